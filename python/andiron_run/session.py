@@ -3,6 +3,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import sys
 import warnings
 from typing import Any
@@ -16,6 +17,8 @@ from andiron_run.context import SparkContext, default_parallelism
 SUBMITTED: dict[str, str] = json.loads(os.environ.get("ANDIRON_RUN_CONF", "{}"))
 # By this the server divides ranges and local rows; see crates/spark/resolver/src/resolve/slices.rs.
 PARALLELISM = "spark.andiron.defaultParallelism"
+# The addresses for which a job gets the sessions of its run. Other sessions would outlive it.
+OWN_SERVER = re.compile(r"local|sc://(localhost|127\.0\.0\.1|\[::1])\b")
 # Settings of a JVM, its cluster or its jars; the server has no use for them.
 LOCAL = ("spark.remote", "spark.master", "spark.jars", "spark.submit.", "spark.driver.", "spark.executor.", "spark.cores.",
          "spark.sql.catalogImplementation")
@@ -50,7 +53,9 @@ class Builder(connect.SparkSession.Builder):
 
     def create(self) -> Any:
         asked = self._options.get("spark.remote", "local")
-        if self._channel_builder is None and asked.startswith("local"):
+        if "ANDIRON_JOB" in os.environ and (self._channel_builder or not (OWN_SERVER.match(asked) or asked == os.environ["SPARK_REMOTE"])):
+            raise ValueError("a job runs in the Spark of its node; remove the address of another server from the script")
+        if self._channel_builder is None and (asked.startswith("local") or "ANDIRON_JOB" in os.environ):
             self._options["spark.remote"] = os.environ["SPARK_REMOTE"]
         return super().create()
 

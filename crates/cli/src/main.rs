@@ -5,6 +5,8 @@ mod data_folder;
 mod dead_letters;
 mod from_env;
 mod health;
+#[cfg(feature = "spark")]
+mod jobs;
 mod logging;
 #[cfg(feature = "spark")]
 mod mirror;
@@ -12,9 +14,12 @@ mod mirror;
 mod queries;
 mod run;
 mod serve;
+mod spark_submit;
 #[cfg(feature = "spark")]
 mod sql;
 mod status;
+#[cfg(feature = "spark")]
+mod submit;
 mod takeover;
 
 use andiron_tools::commands::{completions, links, overview, schema};
@@ -38,6 +43,10 @@ struct Andiron {
 enum Command {
     Run(Box<run::Run>),
     Serve(serve::Serve),
+    #[cfg(feature = "spark")]
+    Submit(Box<submit::Submit>),
+    #[cfg(feature = "spark")]
+    Jobs(jobs::Jobs),
     #[cfg(feature = "spark")]
     Sql(sql::Sql),
     Status(status::Status),
@@ -85,6 +94,10 @@ fn main() -> std::process::ExitCode {
         Command::Serve(serve) => serve.with_image_defaults().run(log, || {}).map(|()| std::process::ExitCode::SUCCESS),
         #[cfg(feature = "spark")]
         Command::Sql(sql) => sql.run(),
+        #[cfg(feature = "spark")]
+        Command::Submit(submit) => submit.run(),
+        #[cfg(feature = "spark")]
+        Command::Jobs(jobs) => jobs.run(),
         Command::Status(status) => status.run(),
         Command::Health(health) => health.run(),
         #[cfg(feature = "spark")]
@@ -113,7 +126,7 @@ fn main() -> std::process::ExitCode {
 /// The child process in which `serve` and `run` run queries.
 #[cfg(feature = "spark")]
 fn engine() -> std::process::ExitCode {
-    match andiron_server::run_engine(logging::begin_in_engine) {
+    match andiron_server::run_engine(logging::begin_in_engine, run::BRIDGE) {
         Ok(()) => std::process::ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("andiron: cannot run the engine process, which only `serve` and `run` start: {error}");

@@ -18,6 +18,8 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use kafka::Kafka;
 pub(crate) use options::Run;
+#[cfg(feature = "spark")]
+pub(crate) use python::BRIDGE;
 
 /// The setting of Spark that `andiron_connectors::kafka_access` reads.
 const ALIASES: &str = "spark.andiron.kafka.aliases";
@@ -37,7 +39,7 @@ impl Run {
         if !self.attached && !self.module {
             script::check(self.script())?;
         }
-        let mut settings = self.settings()?;
+        let mut settings = self.spark.settings(self.script(), self.name.as_deref())?;
         let token =
             Token::configured(settings.remove(SPARK_CONNECT_TOKEN).as_deref())?.filter(|_| self.remote.is_none());
         let script = (!self.attached).then(|| self.python()).transpose()?;
@@ -82,7 +84,7 @@ impl Run {
     }
 
     fn python(&self) -> anyhow::Result<Script> {
-        let more_paths = self.python_path()?;
+        let more_paths = self.spark.python_path()?;
         let python = python::interpreter()?;
         let bridge = python::write_bridge()?;
         let mut command = tokio::process::Command::new(&python);

@@ -5,7 +5,7 @@ mod shell;
 mod statements;
 
 use std::io::{self, IsTerminal, Read};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use andiron_connect_client::SparkSession;
@@ -115,23 +115,25 @@ pub(crate) async fn open_session(
     server: &Server,
     settings: &[(String, String)],
 ) -> anyhow::Result<(SparkSession, String)> {
-    let properties = match &server.command_config {
-        Some(file) => load_properties(&file.to_string_lossy())
-            .map_err(|why| anyhow!("cannot read {}: {}", file.display(), why.text()))?,
-        None => Vec::new(),
-    };
+    let client = client_settings(server.command_config.as_deref())?;
     let user = std::env::var("USER").unwrap_or_default();
     let remote = queries::named_remote(server).await?;
     let session = SparkSession::connect(&remote, &user).await.map_err(queries::with_remedy)?;
-
-    for (name, value) in properties.iter().filter(|(name, _)| name != "bootstrap.servers") {
-        let is_of_registry =
-            ["schema.registry.", "basic.auth.", "bearer.auth."].iter().any(|own| name.starts_with(own));
-        let client = if is_of_registry { "" } else { "kafka." };
-        session.set(&format!("spark.andiron.kafka.table.{client}{name}"), value).await?;
-    }
-    for (key, value) in settings {
+    for (key, value) in client.iter().chain(settings) {
         session.set(key, value).await?;
     }
     Ok((session, remote))
+}
+
+/// The settings that give the tables of topics the properties of a client's file.
+pub(crate) fn client_settings(file: Option<&Path>) -> anyhow::Result<Vec<(String, String)>> {
+    let Some(file) = file else { return Ok(Vec::new()) };
+    let properties = load_properties(&file.to_string_lossy());
+    let properties = properties.map_err(|why| anyhow!("cannot read {}: {}", file.display(), why.text()))?;
+    let setting = |(name, value): (String, String)| {
+        let is_of_registry =
+            ["schema.registry.", "basic.auth.", "bearer.auth."].iter().any(|own| name.starts_with(own));
+        (format!("spark.andiron.kafka.table.{}{name}", if is_of_registry { "" } else { "kafka." }), value)
+    };
+    Ok(properties.into_iter().filter(|(name, _)| name != "bootstrap.servers").map(setting).collect())
 }

@@ -14,7 +14,10 @@ use serde_json::{Value, json};
 
 use andiron_tools::print::print_json;
 
-/// Show the quorum, topics, consumer groups, streaming queries and disk space of a running server
+#[cfg(feature = "spark")]
+use crate::jobs::{client::JobsClient, output};
+
+/// Show the quorum, topics, consumer groups, streaming queries, jobs and disk space of a running server
 #[derive(Debug, Args)]
 pub(crate) struct Status {
     #[command(flatten)]
@@ -63,12 +66,18 @@ impl Status {
             };
             #[cfg(feature = "spark")]
             let workers = if queries.is_ok() { workers::list(&remote).await } else { Vec::new() };
+            #[cfg(feature = "spark")]
+            let jobs = if queries.is_ok() { jobs(&remote).await } else { None };
             if self.json {
                 let kafka = kafka.to_json();
                 #[cfg(feature = "spark")]
                 let kafka = with_queries(kafka, &andiron_connect_client::redact_url(&remote), &queries);
                 #[cfg(feature = "spark")]
-                let kafka = workers::add_to_json(kafka, &workers);
+                let mut kafka = workers::add_to_json(kafka, &workers);
+                #[cfg(feature = "spark")]
+                {
+                    kafka["jobs"] = json!(jobs.map(|jobs| Vec::from_iter(jobs.iter().map(output::to_json))));
+                }
                 print_json(&kafka);
             } else {
                 status::print(&kafka);
@@ -81,11 +90,23 @@ impl Status {
                         Err(error) => print_line(format_args!("No streaming queries: {error}")),
                     }
                     workers::print(&workers);
+                    if let Some(jobs) = jobs.filter(|jobs| !jobs.is_empty()) {
+                        print_line("");
+                        output::print_table(&jobs);
+                    }
                 }
             }
             Ok(if kafka.unreachable.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
         })
     }
+}
+
+/// None if the server runs no jobs, or their coordinator does not answer soon.
+#[cfg(feature = "spark")]
+async fn jobs(remote: &str) -> Option<Vec<andiron_jobs::api::JobStatus>> {
+    const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(3);
+    let list = async { JobsClient::connect(remote.to_owned()).await?.list().await };
+    tokio::time::timeout(WAIT_MAX, list).await.ok()?.ok()
 }
 
 #[cfg(feature = "spark")]

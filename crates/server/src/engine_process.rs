@@ -1,12 +1,13 @@
 //! Runs the engine in a child process of the same binary, so that no query can end the broker (decision 0007).
 //!
 //! The server accepts the connections of Spark Connect and of the worker port, and passes their descriptors to the
-//! child, which it starts when the first request arrives. No request or result passes through the server, unless it
+//! child, which it starts when the first request arrives or the cluster has jobs. No request or result passes through the server, unless it
 //! terminates TLS.
 
 mod channel;
 mod child;
 mod exit;
+mod jobs_channel;
 mod metrics;
 mod supervisor;
 mod tls_proxy;
@@ -26,9 +27,12 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::console::LocalEngine;
+use crate::jobs::relay::JobRelay;
 use crate::limits::{ENGINE_CONNECTIONS_SILENT_MAX, ENGINE_FIRST_BYTE_MAX};
 use crate::ports::PortTls;
 use crate::{SPARK_CONNECT, Token, WORKER};
+
+use supervisor::Supervisor;
 
 pub use child::run_engine;
 pub use messages::EngineLog;
@@ -60,7 +64,7 @@ impl Protection {
     }
 }
 
-/// The part of an engine in queries on several machines. By default it has none.
+/// The part of an engine in its cluster. By default it has none.
 #[derive(Default)]
 pub(crate) struct Cluster {
     /// Those of the worker port.
@@ -68,6 +72,7 @@ pub(crate) struct Cluster {
     pub(crate) settings: Option<messages::ClusterSettings>,
     /// The addresses of the workers that its queries use.
     pub(crate) workers: watch::Sender<Vec<String>>,
+    pub(crate) jobs: Option<JobRelay>,
 }
 
 /// A connection for the engine process.
@@ -146,8 +151,9 @@ impl EngineProcess {
         let local = LocalEngine { url: Secret::new(&start.connect_url), token, metrics: metrics.clone() };
         let local = (!start.connect_url.is_empty()).then(|| Arc::new(local));
         let (stop, stopped) = oneshot::channel();
+        let (workers, jobs) = (cluster.workers, cluster.jobs);
         let supervise =
-            supervisor::supervise(start, withheld_variables, metrics.clone(), cluster.workers, connections, stopped);
+            Supervisor { start, withheld_variables, metrics: metrics.clone(), workers, jobs, connections }.run(stopped);
         Ok(Self { accepting, stop, supervising: tokio::spawn(supervise), metrics, local })
     }
 

@@ -7,6 +7,7 @@ mod engine_process;
 mod error;
 mod http;
 mod instance;
+mod jobs;
 mod limits;
 mod monitoring;
 mod node;

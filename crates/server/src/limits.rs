@@ -59,7 +59,7 @@ pub(crate) const ENGINE_FIRST_BYTE_MAX: Duration = Duration::from_secs(30);
 #[cfg(feature = "spark")]
 pub(crate) const ENGINE_METRICS_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// How long the engine process may take to stop its queries before it is killed.
+/// How long the engine process may take to stop its jobs and queries before it is killed.
 #[cfg(feature = "spark")]
 pub(crate) const ENGINE_STOP_MAX: Duration = Duration::from_secs(2);
 
@@ -70,3 +70,17 @@ pub(crate) const ENGINE_OUTPUT_WAIT_MAX: Duration = Duration::from_millis(500);
 /// How much of that output is copied at a time.
 #[cfg(feature = "spark")]
 pub(crate) const ENGINE_OUTPUT_STEP_BYTES: usize = 64 * 1024;
+
+/// How long a request about jobs tries to reach their coordinator, which is longer than a broker's session, and the pause
+/// between attempts.
+#[cfg(feature = "spark")]
+pub(crate) const JOBS_WAIT_MAX: Duration = Duration::from_secs(20);
+pub(crate) const JOBS_RETRY: Duration = Duration::from_millis(100);
+
+/// The ended engine processes of which the next one tells that coordinator.
+#[cfg(feature = "spark")]
+pub(crate) const JOBS_EXITS_MAX: usize = 8;
+
+/// The least time between two starts of an engine process without a client.
+#[cfg(feature = "spark")]
+pub(crate) const ENGINE_RESTART_MIN: Duration = Duration::from_secs(1);

@@ -227,7 +227,8 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     #[cfg(feature = "spark")]
     let spark = {
         addresses.extend(spark.iter().flat_map(|spark| spark.addresses()));
-        spark.map(|spark| spark.serve(node.config(), Some(&node), registry_url, &monitoring)).transpose()?
+        let kafka = Some((&node, security.own_users()));
+        spark.map(|spark| spark.serve(node.config(), kafka, registry_url, &monitoring)).transpose()?
     };
 
     if let Some(index) = console_listener {

@@ -4,6 +4,7 @@ mod environment;
 mod tables;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use andiron_broker::Node;
 use andiron_broker::config::{BrokerConfig, Listener};
@@ -14,6 +15,7 @@ use andiron_metadata::config::SESSION_PREFIXES;
 use andiron_security::tls::ClientAuth;
 
 use crate::engine_process::Protection;
+use crate::jobs::relay::JobRelay;
 use crate::ports::{self, PortTls};
 use crate::sockets::{self, ListenerSockets};
 use crate::workers::Workers;
@@ -56,11 +58,12 @@ impl SparkListener {
         self.connect.iter().chain(&self.workers.port).map(|(address, _)| address.clone()).collect()
     }
 
-    /// Accepts clients within the current runtime. A node that is only a worker has no `kafka`.
+    /// Accepts clients within the current runtime. A node that is only a worker has no `kafka`: the node, and the users as
+    /// which it logs in.
     pub(crate) fn serve(
         self,
         config: &BrokerConfig,
-        kafka: Option<&Node>,
+        kafka: Option<(&Arc<Node>, Vec<String>)>,
         registry_url: Option<String>,
         monitoring: &Monitoring,
     ) -> Result<EngineProcess, StartError> {
@@ -72,9 +75,10 @@ impl SparkListener {
             settings: session_settings(config),
             ..Default::default()
         };
+        let mut cluster = self.workers.into_cluster(kafka.as_ref().map(|(node, _)| &***node));
+        cluster.jobs = kafka.filter(|_| self.connect.is_some()).and_then(|(node, users)| JobRelay::new(node, users));
         let (url, sockets) = self.connect.map(|(address, at)| (address.spark_remote(), at.sockets)).unwrap_or_default();
-        let engine =
-            EngineProcess::listen_in(self.workers.into_cluster(kafka), sockets, &options, url, self.protection);
+        let engine = EngineProcess::listen_in(cluster, sockets, &options, url, self.protection);
         let engine = engine.map_err(StartError::Socket)?;
 
         let metrics = engine.metrics();

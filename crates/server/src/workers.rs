@@ -83,7 +83,8 @@ impl Workers {
                 }
             });
         }
-        Cluster { sockets: port.map(|(_, at)| at.sockets).unwrap_or_default(), settings: Some(settings), workers }
+        let sockets = port.map(|(_, at)| at.sockets).unwrap_or_default();
+        Cluster { sockets, settings: Some(settings), workers, jobs: None }
     }
 }
 

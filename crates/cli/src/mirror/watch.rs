@@ -1,29 +1,15 @@
-//! Starts the query of a mirror through Spark Connect, and prints a line for each batch.
+//! Prints a line for each batch of a mirror.
 
 use andiron_connect_client::SparkSession;
 use andiron_connect_client::proto::command::CommandType;
 use andiron_connect_client::proto::execute_plan_response::ResponseType;
 use andiron_connect_client::proto::streaming_query_command::{AwaitTerminationCommand, Command};
 use andiron_connect_client::proto::streaming_query_command_result::ResultType;
-use andiron_connect_client::proto::{StreamingQueryCommand, StreamingQueryInstanceId, WriteStreamOperationStart};
-use andiron_tools::commands::dead_letters::counted;
+use andiron_connect_client::proto::{StreamingQueryCommand, StreamingQueryInstanceId};
+use andiron_connect_client::summary::batch_summary;
 use andiron_tools::print::print_line;
-use anyhow::Context as _;
-use serde_json::Value;
 
 const REPORT_INTERVAL_MS: i64 = 500;
-
-pub(super) async fn start(
-    session: &SparkSession,
-    query: WriteStreamOperationStart,
-) -> anyhow::Result<StreamingQueryInstanceId> {
-    let responses = session.command(CommandType::WriteStreamOperationStart(query)).await?;
-    let id = responses.into_iter().find_map(|response| match response {
-        ResponseType::WriteStreamOperationStartResult(started) => started.query_id,
-        _ => None,
-    });
-    id.context("the server did not start the query")
-}
 
 /// Returns when the query has ended, with its error if it failed.
 pub(super) async fn report(session: &SparkSession, id: StreamingQueryInstanceId) -> anyhow::Result<()> {
@@ -42,7 +28,7 @@ pub(super) async fn report(session: &SparkSession, id: StreamingQueryInstanceId)
         if let Some(ResultType::RecentProgress(recent)) = ask(Command::RecentProgress(true)).await? {
             for text in &recent.recent_progress_json {
                 if let Some((batch, line)) =
-                    summary(&serde_json::from_str(text)?).filter(|(batch, _)| *batch > reported)
+                    batch_summary(&serde_json::from_str(text)?).filter(|(batch, _)| *batch > reported)
                 {
                     print_line(format_args!("Batch {batch}: {line}"));
                     reported = batch;
@@ -54,15 +40,4 @@ pub(super) async fn report(session: &SparkSession, id: StreamingQueryInstanceId)
             return Ok(());
         }
     }
-}
-
-/// None for a trigger without records.
-fn summary(progress: &Value) -> Option<(i64, String)> {
-    let source = &progress["sources"][0];
-    let mut line = counted(source["numInputRows"].as_u64().filter(|records| *records > 0)?, "record");
-    let metric = |name: &str| source["metrics"][name].as_str();
-    if let Some(letters) = metric("numDeadLetters").filter(|letters| *letters != "0") {
-        line += &format!(", {letters} of them to {}", metric("deadLetterTopics")?);
-    }
-    Some((progress["batchId"].as_i64()?, line))
 }

@@ -13,7 +13,7 @@ const PROBE: &str = "import importlib.util as u, sys; \
     sys.exit(', '.join(m for m in ('pyspark', 'pandas', 'pyarrow', 'grpc', 'grpc_status') if u.find_spec(m) is None) or 0)";
 
 /// The package, file by file.
-const BRIDGE: &[(&str, &str)] = &[
+pub(crate) const BRIDGE: &[(&str, &str)] = &[
     ("sitecustomize.py", include_str!("../../../../python/sitecustomize.py")),
     ("andiron_run/__init__.py", include_str!("../../../../python/andiron_run/__init__.py")),
     ("andiron_run/adapt.py", include_str!("../../../../python/andiron_run/adapt.py")),

@@ -6,8 +6,10 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
 /// Share groups are not supported, but a data directory written by Apache Kafka may have their topic.
 const SHARE_STATE_TOPIC: &str = "__share_group_state";
+/// The topic of Andiron's jobs. Nodes run the programs in it, so no client may write to it.
+pub const JOBS_TOPIC: &str = "__andiron_jobs";
 
 /// Whether the topic is internal, so that clients may not write to it (`Topic.isInternal`).
 pub fn is_internal(name: &str) -> bool {
-    [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC].contains(&name)
+    [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC, JOBS_TOPIC].contains(&name)
 }

@@ -6,21 +6,26 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
 use andiron_engine::{Engine, EngineOptions};
+use andiron_job_runner::{Runner, RunnerOptions};
 use parking_lot::Mutex;
 use rustix::process::{Signal, getpid, kill_process_group};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 
+use super::jobs_channel::{JobsChannel, PendingCalls};
 use super::{EngineLog, channel, exit};
 use crate::workers::membership::Membership;
 use andiron_connect_client::messages::{Command, Report, Session, Start};
 
 /// Serves the connections that the server passes on, until SIGTERM or the server's end. `start_log` sets up logging and returns
-/// the function that changes its filter.
+/// the function that changes its filter. `bridge` has the names and texts of the Python files that scripts get.
 ///
 /// # Errors
 /// When the process was not started by a server, or the system refuses threads.
-pub fn run_engine<F: Fn(&str) + Send + 'static>(start_log: impl FnOnce(EngineLog) -> F) -> io::Result<()> {
+pub fn run_engine<F: Fn(&str) + Send + 'static>(
+    start_log: impl FnOnce(EngineLog) -> F,
+    bridge: &'static [(&'static str, &'static str)],
+) -> io::Result<()> {
     // Both files exist on Linux only. The highest score makes this process and its workers the OOM killer's first choice.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
     let _ = std::fs::write("/proc/self/comm", "andiron-engine");
@@ -60,11 +65,31 @@ pub fn run_engine<F: Fn(&str) + Send + 'static>(start_log: impl FnOnce(EngineLog
         &start.previous_exit,
     )?;
     let queries = server.query_lister();
+    let (pending, has_jobs) = (PendingCalls::default(), Arc::new(Notify::new()));
+    let runner = start.jobs.map(|jobs| {
+        let runner = Runner::new(RunnerOptions {
+            member: serde_json::from_str(&jobs.member)?,
+            engine: Arc::clone(&engine),
+            sessions: server.user_sessions(),
+            threads: server.threads.clone(),
+            server: Box::new(JobsChannel { send: send.clone(), pending: pending.clone() }),
+            dir: jobs.dir.into(),
+            shared_paths: start.cluster.iter().flat_map(|cluster| &cluster.shared_paths).map(Into::into).collect(),
+            bridge,
+        });
+        server.serve_jobs(runner.handler());
+        io::Result::Ok((runner, Arc::clone(&has_jobs)))
+    });
+    let runner = runner.transpose()?;
     let member = Membership { engine, settings: start.cluster.unwrap_or_default(), runtime: server.threads.clone() };
 
     std::thread::Builder::new().name("andiron-control".to_owned()).spawn(move || {
         while let Ok((command, connection)) = channel::receive_blocking(&socket) {
-            let Command { log_filter, list_queries, is_for_worker, workers } = command;
+            let Command { log_filter, list_queries, is_for_worker, workers, has_jobs: are_due, jobs_answer } = command;
+            jobs_answer.into_iter().for_each(|answer| pending.complete(answer));
+            if are_due {
+                has_jobs.notify_one();
+            }
             if list_queries {
                 let cluster = member.engine.node().map(andiron_connect::cluster_report);
                 send(Report { queries: Some(queries()), cluster, ..Report::default() });
@@ -87,8 +112,22 @@ pub fn run_engine<F: Fn(&str) + Send + 'static>(start_log: impl FnOnce(EngineLog
     })?;
 
     runtime.block_on(async {
-        terminate.recv().await;
+        run_jobs(runner, &mut terminate).await;
         server.shutdown().await;
     });
     Ok(())
+}
+
+/// Sends heartbeats from the time that the cluster has jobs. Returns after SIGTERM, when the jobs have left.
+async fn run_jobs(runner: Option<(Runner, Arc<Notify>)>, terminate: &mut tokio::signal::unix::Signal) {
+    let Some((mut runner, has_jobs)) = runner else { return terminate.recv().await.unwrap_or_default() };
+    tokio::select! {
+        _ = terminate.recv() => return,
+        () = has_jobs.notified() => {}
+    }
+    tokio::select! {
+        _ = terminate.recv() => {}
+        () = runner.run() => {}
+    }
+    runner.leave().await;
 }

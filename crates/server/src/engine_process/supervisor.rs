@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
-use std::process::{ExitStatus, Stdio};
+use std::process::Stdio;
+use std::sync::Arc;
 
-use andiron_connect_client::messages::{Addresses, Command, Report, Session, Start};
+use andiron_connect_client::messages::{Addresses, Command, JobsCall, Report, Session, Start};
 use andiron_security::secret::SPARK_CONNECT_TOKEN_VARIABLE;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::io::BufReader;
@@ -14,63 +15,137 @@ use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::process::Child;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::Instant;
 
 use super::exit::{ExitWatch, oom_kills};
 use super::{Accepted, ENGINE_COMMAND, LOG, QueryMetrics, channel};
-use crate::limits::ENGINE_STOP_MAX;
+use crate::jobs::relay::JobRelay;
+use crate::limits::{ENGINE_RESTART_MIN, ENGINE_STOP_MAX};
 
-/// Runs one engine process after the other, each from a client's connection until it ends.
-pub(super) async fn supervise(
-    mut start: Start,
-    withheld_variables: Vec<OsString>,
-    metrics: QueryMetrics,
-    workers: watch::Sender<Vec<String>>,
-    mut connections: mpsc::Receiver<Accepted>,
-    mut stopped: oneshot::Receiver<()>,
-) {
-    loop {
-        let first = tokio::select! {
-            biased;
-            _ = &mut stopped => return,
-            Some(connection) = connections.recv() => connection,
-        };
-        let (mut engine, mut commands) = match Engine::spawn(&start.sessions, &withheld_variables, &metrics) {
-            Ok(spawned) => spawned,
-            Err(error) => {
-                tracing::error!(%error, "cannot start the engine process; the client's connection is closed");
-                continue;
-            }
-        };
+/// Runs one engine process after the other, each from a client's connection until it ends. With jobs there is always one.
+pub(super) struct Supervisor {
+    pub(super) start: Start,
+    pub(super) withheld_variables: Vec<OsString>,
+    pub(super) metrics: QueryMetrics,
+    pub(super) workers: watch::Sender<Vec<String>>,
+    pub(super) jobs: Option<JobRelay>,
+    pub(super) connections: mpsc::Receiver<Accepted>,
+}
 
-        let is_stopping = tokio::select! {
-            _ = &mut stopped => true,
-            _ = engine.child.wait() => false,
-            Err(error) = send_commands(&mut commands, &mut start, first, &mut connections, &workers, &metrics) => {
-                tracing::debug!(%error, "cannot write to the engine process");
-                false
+impl Supervisor {
+    pub(super) async fn run(mut self, mut stopped: oneshot::Receiver<()>) {
+        let mut next_start = Instant::now();
+        loop {
+            let jobs_are_due = async {
+                tokio::time::sleep_until(next_start).await;
+                has_jobs(self.jobs.as_ref()).await;
+            };
+            let first = tokio::select! {
+                biased;
+                _ = &mut stopped => return,
+                Some(connection) = self.connections.recv() => Some(connection),
+                () = jobs_are_due => None,
+            };
+            next_start = Instant::now() + ENGINE_RESTART_MIN;
+            self.start.jobs = self.jobs.as_mut().map(JobRelay::engine_starts);
+            let (mut engine, mut commands) = match Engine::spawn(&self) {
+                Ok(spawned) => spawned,
+                Err(error) => {
+                    tracing::error!(%error, "cannot start the engine process; the client's connection is closed");
+                    continue;
+                }
+            };
+
+            // The engine needs answers until its jobs have left the node.
+            let (pid, sending) = (engine.pid, self.send_commands(&mut commands, first));
+            let mut is_stopping = false;
+            let stopping = async {
+                let _ = (&mut stopped).await;
+                is_stopping = true;
+                let _ = kill_process(pid, Signal::TERM);
+                tokio::time::sleep(ENGINE_STOP_MAX).await;
+            };
+            tokio::select! {
+                () = stopping => {}
+                _ = engine.child.wait() => {}
+                Err(error) = sending => {
+                    tracing::debug!(%error, "cannot write to the engine process");
+                    let _ = tokio::time::timeout(ENGINE_STOP_MAX, engine.child.wait()).await;
+                }
             }
-        };
-        let pid = engine.pid.as_raw_pid();
-        let status = engine.stop().await;
-        let reported = engine.reported.await.unwrap_or_default();
-        let reason = engine.exit.reason(status, reported.oom_kills).await;
-        if is_stopping {
-            return;
+            // Also its Python workers: one of foreachBatch would go on with the next process.
+            let _ = kill_process_group(pid, Signal::KILL);
+            let status = engine.child.wait().await;
+            let reported = engine.reported.await.unwrap_or_default();
+            let reason = engine.exit.reason(status, reported.oom_kills).await;
+            if is_stopping {
+                return;
+            }
+            self.engine_ended(pid, reported, reason);
         }
+    }
 
-        start.sessions = reported.sessions.into_values().collect();
-        metrics.engine_ended(&start.sessions, &reason);
-        let queries =
-            start.sessions.iter().flat_map(|session| &session.queries).filter(|query| query.is_active).count();
+    fn engine_ended(&mut self, pid: Pid, reported: Reported, reason: String) {
+        self.start.sessions = reported.sessions.into_values().collect();
+        self.metrics.engine_ended(&self.start.sessions, &reason);
+        self.jobs.iter_mut().for_each(|jobs| jobs.engine_ended(&reason));
+        let queries = self.start.sessions.iter().flat_map(|session| &session.queries);
         tracing::error!(
-            pid,
+            pid = pid.as_raw_pid(),
             reason,
-            queries,
+            queries = queries.filter(|query| query.is_active).count(),
             "the engine process ended, and its queries with it; the next call starts a new one"
         );
-        start.previous_exit = reason;
+        self.start.previous_exit = reason;
     }
+
+    /// Sends the start message, and then connections, workers, log filters, requests for metrics and answers as they come.
+    async fn send_commands(&mut self, commands: &mut Commands, mut connection: Option<Accepted>) -> io::Result<()> {
+        let Commands { socket, jobs_answers } = commands;
+        let mut log = LOG.subscribe();
+        self.start.log = Some(log.borrow_and_update().clone());
+        channel::send(socket, &self.start, None).await?;
+        let mut workers = self.workers.subscribe();
+        channel::send(socket, &set_workers(&mut workers), None).await?;
+
+        let mut jobs = self.jobs.as_ref();
+        loop {
+            if let Some(Accepted { connection, is_for_worker }) = connection.take() {
+                let command = Command { is_for_worker, ..Command::default() };
+                channel::send(socket, &command, Some(connection.into_std()?.as_fd())).await?;
+            }
+            let command = tokio::select! {
+                Some(next) = self.connections.recv() => {
+                    connection = Some(next);
+                    continue;
+                }
+                () = self.metrics.requested() => Command { list_queries: true, ..Command::default() },
+                _ = workers.changed() => set_workers(&mut workers),
+                _ = log.changed() => Command { log_filter: Some(log.borrow_and_update().filter.clone()), ..Command::default() },
+                Some(answer) = jobs_answers.recv() => Command { jobs_answer: Some(answer), ..Command::default() },
+                () = has_jobs(jobs) => {
+                    jobs = None;
+                    Command { has_jobs: true, ..Command::default() }
+                }
+            };
+            channel::send(socket, &command, None).await?;
+        }
+    }
+}
+
+/// Returns once the cluster has jobs, if this node runs them.
+async fn has_jobs(jobs: Option<&JobRelay>) {
+    match jobs {
+        Some(jobs) => drop(jobs.has_jobs.subscribe().wait_for(|has_jobs| *has_jobs).await),
+        None => std::future::pending().await,
+    }
+}
+
+/// The way to an engine process.
+struct Commands {
+    socket: OwnedWriteHalf,
+    jobs_answers: mpsc::Receiver<JobsCall>,
 }
 
 /// A started engine process.
@@ -91,11 +166,7 @@ struct Reported {
 }
 
 impl Engine {
-    fn spawn(
-        sessions: &[Session],
-        withheld_variables: &[OsString],
-        metrics: &QueryMetrics,
-    ) -> io::Result<(Self, OwnedWriteHalf)> {
+    fn spawn(Supervisor { start, withheld_variables, metrics, jobs, .. }: &Supervisor) -> io::Result<(Self, Commands)> {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
         let (reports, commands) = UnixStream::from_std(ours)?.into_split();
@@ -121,55 +192,12 @@ impl Engine {
         metrics.engine_started();
 
         let exit = ExitWatch::new(child.stderr.take());
-        let sessions = sessions.iter().map(|session| (session.server_side_id.clone(), session.clone())).collect();
-        let reported =
-            tokio::spawn(receive_reports(reports, Reported { sessions, oom_kills: oom_kills() }, metrics.clone()));
-        Ok((Self { child, pid, exit, reported }, commands))
-    }
-
-    /// Ends the process unless it has ended, and then its Python workers: one of foreachBatch would go on with the next process.
-    async fn stop(&mut self) -> io::Result<ExitStatus> {
-        if self.child.id().is_some() {
-            let _ = kill_process(self.pid, Signal::TERM);
-            let _ = tokio::time::timeout(ENGINE_STOP_MAX, self.child.wait()).await;
-        }
-        let _ = kill_process_group(self.pid, Signal::KILL);
-        self.child.wait().await
-    }
-}
-
-/// Sends the start message, and then connections, workers, log filters and requests for metrics as they come.
-async fn send_commands(
-    socket: &mut OwnedWriteHalf,
-    start: &mut Start,
-    first: Accepted,
-    connections: &mut mpsc::Receiver<Accepted>,
-    workers: &watch::Sender<Vec<String>>,
-    metrics: &QueryMetrics,
-) -> io::Result<()> {
-    let mut log = LOG.subscribe();
-    start.log = Some(log.borrow_and_update().clone());
-    channel::send(socket, start, None).await?;
-    let mut workers = workers.subscribe();
-    channel::send(socket, &set_workers(&mut workers), None).await?;
-
-    let mut connection = Some(first);
-    loop {
-        if let Some(Accepted { connection, is_for_worker }) = connection.take() {
-            let command = Command { is_for_worker, ..Command::default() };
-            channel::send(socket, &command, Some(connection.into_std()?.as_fd())).await?;
-        }
-        tokio::select! {
-            Some(next) = connections.recv() => connection = Some(next),
-            () = metrics.requested() => {
-                channel::send(socket, &Command { list_queries: true, ..Command::default() }, None).await?;
-            }
-            _ = workers.changed() => channel::send(socket, &set_workers(&mut workers), None).await?,
-            _ = log.changed() => {
-                let command = Command { log_filter: Some(log.borrow_and_update().filter.clone()), ..Command::default() };
-                channel::send(socket, &command, None).await?;
-            }
-        }
+        let sessions = start.sessions.iter().map(|session| (session.server_side_id.clone(), session.clone())).collect();
+        let (answers, jobs_answers) = mpsc::channel(1);
+        let (reported, jobs) =
+            (Reported { sessions, oom_kills: oom_kills() }, jobs.clone().map(|jobs| Arc::new((jobs, answers))));
+        let reported = tokio::spawn(receive_reports(reports, reported, metrics.clone(), jobs));
+        Ok((Self { child, pid, exit, reported }, Commands { socket: commands, jobs_answers }))
     }
 }
 
@@ -178,10 +206,20 @@ fn set_workers(workers: &mut watch::Receiver<Vec<String>>) -> Command {
 }
 
 /// Applies the engine's reports until the socket is closed.
-async fn receive_reports(socket: OwnedReadHalf, mut reported: Reported, metrics: QueryMetrics) -> Reported {
-    let mut socket = BufReader::new(socket);
-    while let Ok(Report { server_side_id, session, oom_kills, queries, cluster }) = channel::receive(&mut socket).await
-    {
+async fn receive_reports(
+    socket: OwnedReadHalf,
+    mut reported: Reported,
+    metrics: QueryMetrics,
+    jobs: Option<Arc<(JobRelay, mpsc::Sender<JobsCall>)>>,
+) -> Reported {
+    let (mut socket, mut answering) = (BufReader::new(socket), JoinSet::new());
+    while let Ok(report) = channel::receive(&mut socket).await {
+        let Report { server_side_id, session, oom_kills, queries, cluster, jobs_call } = report;
+        if let Some((JobsCall { id, json }, jobs)) = jobs_call.zip(jobs.clone()) {
+            while answering.try_join_next().is_some() {}
+            answering.spawn(async move { jobs.1.send(JobsCall { id, json: jobs.0.answer(&json).await }).await });
+            continue;
+        }
         if let Some(listed) = queries {
             metrics.update(listed.queries, cluster.unwrap_or_default());
             continue;

@@ -1,6 +1,7 @@
 //! The engine as other processes see it: a client of Spark Connect and of our own gRPC service, which lists the streaming
 //! queries of all sessions, and the messages between a server and its engine process.
 
+pub mod mirror;
 mod remote;
 mod session;
 pub mod summary;
@@ -8,6 +9,7 @@ mod tls;
 
 use std::time::Duration;
 
+use andiron_jobs::api::{Answer, Request as JobsRequest};
 use futures::future::BoxFuture;
 use tokio::net::TcpStream;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -127,7 +129,12 @@ impl QueriesClient {
                 channel.map_err(|reason| QueriesError::Tls { url: url.clone(), reason })
             };
             let channel = tokio::time::timeout(CONNECT_MAX, connect).await.map_err(|_| unreachable())??;
-            Ok(QueriesClient { url, token, grpc: tonic::client::Grpc::new(channel) })
+            // One row or one job can be larger than gRPC's default limit.
+            Ok(QueriesClient {
+                url,
+                token,
+                grpc: tonic::client::Grpc::new(channel).max_decoding_message_size(usize::MAX),
+            })
         })
     }
 
@@ -166,6 +173,16 @@ impl QueriesClient {
         Box::pin(async move {
             let _: v1::StopResponse = self.call("Stop", v1::StopRequest { run_id: run_id.to_owned() }).await?;
             Ok(())
+        })
+    }
+
+    /// Sends a request about jobs.
+    pub fn jobs<'a>(&'a mut self, request: &'a JobsRequest) -> Pending<'a, Answer> {
+        Box::pin(async move {
+            let invalid = |error: serde_json::Error| QueriesError::Failed { class: None, message: error.to_string() };
+            let request = v1::JobsMessage { json: serde_json::to_string(request).map_err(invalid)? };
+            let answer: v1::JobsMessage = self.call("Jobs", request).await?;
+            serde_json::from_str(&answer.json).map_err(invalid)
         })
     }
 

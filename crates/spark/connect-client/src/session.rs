@@ -54,9 +54,7 @@ impl SparkSession {
     /// Connects by a URL as PySpark takes it.
     pub fn connect<'a>(url: &'a str, user: &'a str) -> Pending<'a, Self> {
         Box::pin(async move {
-            let mut client = QueriesClient::connect(url).await?;
-            // One row can be larger than gRPC's default limit.
-            client.grpc = client.grpc.max_decoding_message_size(usize::MAX);
+            let client = QueriesClient::connect(url).await?;
             let user = Some(proto::UserContext { user_id: user.to_owned(), ..Default::default() });
             Ok(Self { caller: Caller { client, session_id: Uuid::new_v4().to_string(), user }, is_released: false })
         })

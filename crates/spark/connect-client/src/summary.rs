@@ -77,3 +77,16 @@ mod tests {
         assert_eq!((state_rows(&Value::Null), state_rows(&json!({"stateOperators": []}))), (None, None));
     }
 }
+
+/// The number of a batch and how many records it has read. None for a trigger without records.
+pub fn batch_summary(progress: &Value) -> Option<(i64, String)> {
+    let records = progress["numInputRows"].as_u64().filter(|records| *records > 0)?;
+    let mut line = format!("{records} record{}", if records == 1 { "" } else { "s" });
+    for source in progress["sources"].as_array()? {
+        let metric = |name: &str| source["metrics"][name].as_str();
+        if let Some(letters) = metric("numDeadLetters").filter(|letters| *letters != "0") {
+            line += &format!(", {letters} of them to {}", metric("deadLetterTopics")?);
+        }
+    }
+    Some((progress["batchId"].as_i64()?, line))
+}

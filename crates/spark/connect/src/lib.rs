@@ -8,6 +8,7 @@ mod codec;
 mod config;
 mod errors;
 mod execute;
+mod jobs;
 pub mod jvm_errors;
 mod limits;
 mod queries;
@@ -35,6 +36,7 @@ use andiron_connect_client::messages::Session;
 use andiron_connect_client::v1::ListResponse;
 use andiron_secret::Secret;
 use authentication::Authenticator;
+pub use jobs::{JobsHandler, UserSessions};
 pub use queries::cluster_report;
 use service_state::{ServiceState, expire_sessions};
 pub use session::recovery::Reporter;
@@ -128,6 +130,15 @@ impl ConnectServer {
     pub fn query_lister(&self) -> impl Fn() -> ListResponse + use<> {
         let service_state = Arc::clone(&self.service_state);
         move || service_state.queries()
+    }
+
+    pub fn user_sessions(&self) -> UserSessions {
+        UserSessions(Arc::clone(&self.service_state))
+    }
+
+    /// Without a handler, requests about jobs are refused.
+    pub fn serve_jobs(&self, handler: JobsHandler) {
+        self.service_state.jobs.get_or_init(|| handler);
     }
 
     /// Stops all queries and then the server, and waits briefly for each.

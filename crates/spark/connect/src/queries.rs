@@ -7,7 +7,9 @@ use std::{
     task::{Context, Poll},
 };
 
+use andiron_engine::Session;
 use andiron_engine::query::StreamingQuery;
+use andiron_jobs::api::job_of_user;
 use tonic::{
     Request, Response, Status,
     body::Body,
@@ -55,6 +57,7 @@ impl Service<http::Request<Body>> for QueriesService {
             "List" => unary!(service_state, request, v1::ListRequest => v1::ListResponse, list_queries),
             "Stop" => unary!(service_state, request, v1::StopRequest => v1::StopResponse, stop_query),
             "Describe" => unary!(service_state, request, v1::DescribeRequest => v1::DescribeResponse, describe_query),
+            "Jobs" => unary!(service_state, request, v1::JobsMessage => v1::JobsMessage, call_jobs),
             "ListWorkers" => {
                 unary!(service_state, request, v1::ListWorkersRequest => v1::ListWorkersResponse, list_workers)
             }
@@ -103,18 +106,31 @@ impl ServiceState {
     }
 
     async fn stop_query(&self, request: v1::StopRequest) -> Result<v1::StopResponse, Status> {
-        self.run(&request.run_id)?.stop().await;
+        let (session, query) = self.run(&request.run_id)?;
+        if let Some(job) = job_of_user(session.user()) {
+            let message = format!("the query belongs to the job {job}; stop that with `andiron jobs stop {job}`");
+            return Err(Status::failed_precondition(message));
+        }
+        query.stop().await;
         Ok(v1::StopResponse {})
     }
 
+    async fn call_jobs(&self, request: v1::JobsMessage) -> Result<v1::JobsMessage, Status> {
+        let off = "it runs no jobs: they need `andiron serve` with a broker and andiron.jobs.enable=true";
+        let handler = self.jobs.get().ok_or_else(|| Status::failed_precondition(off))?;
+        Ok(v1::JobsMessage { json: handler(request.json).await })
+    }
+
     async fn describe_query(&self, request: v1::DescribeRequest) -> Result<v1::DescribeResponse, Status> {
-        let query = self.run(&request.run_id)?;
+        let (_, query) = self.run(&request.run_id)?;
         Ok(v1::DescribeResponse { plan: query.explain(), recent_progress_json: query.brief_progress() })
     }
 
-    fn run(&self, run_id: &str) -> Result<Arc<StreamingQuery>, Status> {
-        let mut queries = self.sessions.all().into_iter().flat_map(|session| session.session.queries().all());
-        let query = queries.find(|query| query.run_id() == run_id);
-        query.ok_or_else(|| Status::not_found(format!("no query has the run id {run_id}")))
+    fn run(&self, run_id: &str) -> Result<(Arc<Session>, Arc<StreamingQuery>), Status> {
+        let found = self.sessions.all().into_iter().find_map(|session| {
+            let query = session.session.queries().all().into_iter().find(|query| query.run_id() == run_id)?;
+            Some((Arc::clone(&session.session), query))
+        });
+        found.ok_or_else(|| Status::not_found(format!("no query has the run id {run_id}")))
     }
 }

@@ -1,6 +1,6 @@
 //! The handlers of Spark Connect's gRPC methods.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use andiron_engine::{Engine, SparkError};
 use andiron_plan::proto;
@@ -11,7 +11,9 @@ use uuid::Uuid;
 use crate::{
     analyze, artifacts, config,
     errors::{all_details, invalid_handle, invalid_plan},
-    execute, jvm_errors,
+    execute,
+    jobs::JobsHandler,
+    jvm_errors,
     limits::{EXPIRY_INTERVAL, OPERATION_DETACHED},
     session::operation::Operation,
     session::recovery::{self, Reporter, RunningCall},
@@ -24,6 +26,7 @@ pub(super) struct ServiceState {
     pub(super) engine: Arc<Engine>,
     pub(super) sessions: Sessions,
     pub(super) reporter: Reporter,
+    pub(super) jobs: OnceLock<JobsHandler>,
 }
 
 /// Extracts the [`Caller`] from a request.
@@ -40,7 +43,7 @@ macro_rules! caller {
 
 impl ServiceState {
     pub(super) fn new(engine: Arc<Engine>, reporter: Reporter) -> Self {
-        Self { engine, sessions: Sessions::default(), reporter }
+        Self { engine, sessions: Sessions::default(), reporter, jobs: OnceLock::new() }
     }
 
     fn session(&self, caller: &Caller<'_>) -> Result<Arc<ConnectSession>, Status> {

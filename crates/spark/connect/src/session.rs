@@ -11,6 +11,7 @@ use std::{
 };
 
 use andiron_engine::{Engine, Session, SparkError, conf::SparkVersion, query::StreamingQuery};
+use andiron_jobs::api::job_of_user;
 use andiron_plan::proto;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -170,7 +171,8 @@ impl ConnectSession {
     }
 
     fn is_idle(&self, now: Instant) -> bool {
-        self.operations.lock().is_empty()
+        self.session.job().is_none()
+            && self.operations.lock().is_empty()
             && self.session.queries().active().is_empty()
             && now.duration_since(*self.last_used.lock()) >= SESSION_IDLE
     }
@@ -221,7 +223,8 @@ impl Sessions {
         let session = match open.get(&key) {
             Some(session) => Arc::clone(session),
             None => {
-                if self.closed.lock().0.contains(&key) {
+                let is_of_ended_run = job_of_user(&key.0).is_some() && engine.job(&key.0).is_none();
+                if is_of_ended_run || self.closed.lock().0.contains(&key) {
                     return Err(invalid_handle("SESSION_CLOSED", &key.1, "Session was closed."));
                 }
                 if caller.observed.is_some_and(|observed| !observed.is_empty()) {
@@ -303,7 +306,10 @@ impl Sessions {
     }
 
     fn remember_failed_queries(&self, session: &ConnectSession) {
-        self.remember_failed(described(&session.session).into_iter().filter(|query| query.error.is_some()));
+        // A job shows its own failure.
+        if session.session.job().is_none() {
+            self.remember_failed(described(&session.session).into_iter().filter(|query| query.error.is_some()));
+        }
     }
 
     fn remember_failed(&self, queries: impl Iterator<Item = Query>) {
@@ -351,6 +357,10 @@ impl Sessions {
 
     pub(super) fn all(&self) -> Vec<Arc<ConnectSession>> {
         self.open.lock().values().cloned().collect()
+    }
+
+    pub(super) fn take_of_user(&self, user: &str) -> Vec<Arc<ConnectSession>> {
+        self.open.lock().extract_if(|(of, _), _| of == user).map(|(_, session)| session).collect()
     }
 
     pub(super) fn take_idle(&self) -> Vec<(Key, Arc<ConnectSession>)> {

@@ -5,10 +5,13 @@ mod command;
 mod connectors;
 mod explain;
 pub mod ipc;
+pub mod job;
 pub mod observed;
 mod panics;
+pub mod pipeline;
 pub mod query;
 mod query_manager;
+pub mod rewind;
 mod session;
 
 pub use andiron_catalog::restriction;

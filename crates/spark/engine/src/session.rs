@@ -22,6 +22,7 @@ pub use self::engine::{Engine, EngineOptions};
 use self::runner::Runner;
 use crate::command::{CommandOutcome, cache_command};
 use crate::explain::{ExplainMode, explain};
+use crate::job::JobRun;
 use crate::query_manager::QueryManager;
 
 /// A client's session. It dereferences to its settings and catalog, which are all that the layers below get of it.
@@ -31,6 +32,7 @@ pub struct Session {
     engine: Arc<Engine>,
     resolver: ResolverSession,
     queries: QueryManager,
+    job: Option<Arc<dyn JobRun>>,
 }
 
 /// A running query's rows, in the types that Spark's clients expect.
@@ -56,13 +58,22 @@ impl Session {
         let user_code = UserCode::default();
         let runner = Runner::new(&engine, user_code.clone());
         let resolver = ResolverSession::new(user, id, Arc::clone(engine.shared()), user_code, runner);
-        resolver.conf().start_with(&engine.options().settings);
-        Self { engine, resolver, queries: QueryManager::default() }
+        let (job, mut settings) = (engine.job(user), engine.options().settings.clone());
+        if let Some(job) = &job {
+            settings.extend(job.settings().clone());
+            resolver.conf().set_job(Arc::clone(job) as _);
+        }
+        resolver.conf().start_with(&settings);
+        Self { engine, resolver, queries: QueryManager::default(), job }
     }
 
     fn cloned_as(&self, id: &str) -> Self {
         let resolver = self.resolver.cloned_as(id, Runner::new(&self.engine, self.user_code().clone()));
-        Self { engine: Arc::clone(&self.engine), resolver, queries: QueryManager::default() }
+        Self { engine: Arc::clone(&self.engine), resolver, queries: QueryManager::default(), job: self.job.clone() }
+    }
+
+    pub fn job(&self) -> Option<&Arc<dyn JobRun>> {
+        self.job.as_ref()
     }
 
     pub fn engine(&self) -> &Arc<Engine> {

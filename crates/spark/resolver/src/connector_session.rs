@@ -6,7 +6,7 @@ use std::sync::Arc;
 use andiron_catalog::CatalogSession;
 use andiron_catalog::bindings::BindingSession;
 use andiron_connectors::connector::{ConnectorSession, Pending};
-use andiron_connectors::kafka_access::{KafkaConnector, with_aliases};
+use andiron_connectors::kafka_access::{KafkaConnector, for_session};
 use andiron_plan::spec::{Expr, GroupKind, Relation, RelationNode, StructType};
 use andiron_planner::resolved::{BatchStream, Resolved};
 use andiron_python::UserCode;
@@ -90,7 +90,7 @@ impl ConnectorSession for ResolverSession {
     }
 
     fn kafka(&self) -> Arc<dyn KafkaConnector> {
-        with_aliases(Arc::clone(&self.shared().kafka.read()), CatalogSession::conf(self))
+        for_session(Arc::clone(&self.shared().kafka.read()), CatalogSession::conf(self))
     }
 
     fn user_code(&self) -> &UserCode {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use andiron_plan::sql::Dialect;
 use parking_lot::RwLock;
@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::SparkError;
 use crate::datetime::{ParserPolicy, TimeSettings, Zone};
+use crate::job::JobLease;
 use crate::limits::SETTINGS_MAX;
 use crate::options::redacted;
 pub use crate::settings::SparkVersion;
@@ -40,11 +41,13 @@ pub struct Conf {
     /// The server's values, to which RESET returns.
     initial: RwLock<Arc<Settings>>,
     version: RwLock<SparkVersion>,
+    job: OnceLock<Arc<dyn JobLease>>,
 }
 
 impl Default for Conf {
     fn default() -> Self {
-        Self { values: RwLock::default(), initial: RwLock::default(), version: RwLock::new(SparkVersion::V3_5) }
+        let version = RwLock::new(SparkVersion::V3_5);
+        Self { values: RwLock::default(), initial: RwLock::default(), version, job: OnceLock::new() }
     }
 }
 
@@ -66,7 +69,24 @@ impl Clone for Conf {
 impl Conf {
     fn with_values(&self, values: Settings) -> Self {
         let initial = RwLock::new(Arc::clone(&self.initial.read()));
-        Self { values: RwLock::new(values), initial, version: RwLock::new(self.version()) }
+        Self { values: RwLock::new(values), initial, version: RwLock::new(self.version()), job: self.job.clone() }
+    }
+
+    /// Makes a new session, and all copies of its settings, part of a job.
+    pub fn set_job(&self, job: Arc<dyn JobLease>) {
+        self.job.get_or_init(|| job);
+    }
+
+    pub fn job(&self) -> Option<&dyn JobLease> {
+        self.job.get().map(Arc::as_ref)
+    }
+
+    /// See [`JobLease::check`]. A session outside a job may always write.
+    pub async fn check_lease(&self) -> Result<(), SparkError> {
+        match self.job() {
+            Some(job) => job.check().await,
+            None => Ok(()),
+        }
     }
 
     /// Gives a new session the server's values, which the server has checked.

@@ -5,6 +5,7 @@ pub mod conf;
 pub mod datetime;
 pub mod error;
 pub mod intervals;
+pub mod job;
 pub mod json_text;
 pub mod keys;
 pub mod leaves;

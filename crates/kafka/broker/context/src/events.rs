@@ -8,6 +8,7 @@ use std::sync::Arc;
 use tracing::{info, warn};
 
 use andiron_coordinator::events::{GroupEvent, GroupEventKind, RebalanceReason, RemovalReason, TransactionEvent};
+use andiron_jobs::coordinator::{JobEvent, JobEventKind};
 use andiron_metadata::image::{BrokerEvent, MetadataEvent, PartitionEvent, ResourceKind};
 use andiron_protocol::KafkaUuid as _;
 
@@ -25,6 +26,23 @@ pub trait LogEvent {
 impl LogEvent for Infallible {
     fn log(&self) {
         match *self {}
+    }
+}
+
+impl LogEvent for JobEvent {
+    fn log(&self) {
+        let (job, node) = (&*self.job, self.node);
+        match &self.kind {
+            JobEventKind::Submitted { version } => info!(target: TARGET, job, version, "job submitted"),
+            JobEventKind::Rejected { reason } => warn!(target: TARGET, job, node, reason, "job version rejected"),
+            JobEventKind::Assigned { epoch } => info!(target: TARGET, job, node, epoch, "job assigned"),
+            JobEventKind::Failed { reason } => warn!(target: TARGET, job, node, reason, "job failed"),
+            JobEventKind::SetAside => warn!(target: TARGET, job, node, "job set aside"),
+            JobEventKind::Stopped => info!(target: TARGET, job, node, "job stopped"),
+            JobEventKind::Done => info!(target: TARGET, job, node, "job done"),
+            JobEventKind::Rewound => info!(target: TARGET, job, node, "job rewound"),
+            JobEventKind::Removed => info!(target: TARGET, job, "job removed"),
+        }
     }
 }
 

@@ -27,6 +27,12 @@ pub enum ResponseFrame {
 }
 
 impl ResponseFrame {
+    /// A message with its size before it. Without one the connection is closed.
+    pub fn sized(message: Option<Vec<u8>>) -> ResponseFrame {
+        let sized = |message: Vec<u8>| [&(message.len() as u32).to_be_bytes()[..], &message].concat();
+        message.map_or(ResponseFrame::Close, |message| ResponseFrame::bytes(sized(message).into()))
+    }
+
     /// A frame that is one buffer.
     pub fn bytes(frame: Bytes) -> ResponseFrame {
         ResponseFrame::Frame(vec![FramePart::Bytes(frame)])

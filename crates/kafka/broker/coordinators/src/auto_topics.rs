@@ -18,12 +18,15 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use andiron_protocol::messages::{CreateTopicsRequest, TopicName};
-use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use andiron_protocol::topic::{JOBS_TOPIC, OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 
-use crate::limits::{AUTO_CREATION_WAIT_MS, MISSING_BROKERS_WAIT_MS, MISSING_BROKERS_WAIT_MS_ALONE};
+use crate::limits::{
+    AUTO_CREATION_WAIT_MS, JOBS_SEGMENT_BYTES, MISSING_BROKERS_WAIT_MS, MISSING_BROKERS_WAIT_MS_ALONE,
+};
 
-/// The replication factor of `_schemas` if there are enough brokers; Confluent's default.
-const SCHEMAS_REPLICATION_FACTOR: i32 = 3;
+/// The topics whose replication factor has no setting, and what it is if there are enough brokers: Confluent's default.
+const FIXED_FACTOR_TOPICS: [&str; 2] = [andiron_registry::TOPIC, JOBS_TOPIC];
+const FIXED_FACTOR: i32 = 3;
 
 /// Called with the error of each topic that could not be created.
 pub type CreationCallback = Box<dyn FnOnce(BTreeMap<String, ErrorCode>) + Send>;
@@ -67,7 +70,8 @@ impl AutoTopics {
         }
 
         if is_single_node(&self.quorum) {
-            return topic != andiron_registry::TOPIC && now < seen.since.saturating_add(MISSING_BROKERS_WAIT_MS_ALONE);
+            return !FIXED_FACTOR_TOPICS.contains(&topic)
+                && now < seen.since.saturating_add(MISSING_BROKERS_WAIT_MS_ALONE);
         }
         if !expects_more_nodes(&self.quorum, key, seen.nodes) {
             return now < seen.since.saturating_add(MISSING_BROKERS_WAIT_MS);
@@ -144,10 +148,10 @@ pub(crate) fn is_single_node(quorum: &Quorum) -> bool {
     broker_count(image) == 1 && image.controllers().count() <= 1 && quorum.config().settings.is_standalone()
 }
 
-/// The setting that says how many brokers an internal topic waits for. `_schemas` has none of its own.
+/// The setting that says how many brokers an internal topic waits for. `_schemas` and the topic of jobs have none of their own.
 fn factor_key(topic: &str) -> Option<&'static str> {
     match topic {
-        OFFSETS_TOPIC | andiron_registry::TOPIC => Some("offsets.topic.replication.factor"),
+        OFFSETS_TOPIC | andiron_registry::TOPIC | JOBS_TOPIC => Some("offsets.topic.replication.factor"),
         TRANSACTION_STATE_TOPIC => Some("transaction.state.log.replication.factor"),
         _ => None,
     }
@@ -156,7 +160,7 @@ fn factor_key(topic: &str) -> Option<&'static str> {
 /// The replication factor of an internal topic if there are enough brokers.
 fn wanted_replicas(quorum: &Quorum, topic: &str) -> Option<i32> {
     match topic {
-        andiron_registry::TOPIC => Some(SCHEMAS_REPLICATION_FACTOR),
+        _ if FIXED_FACTOR_TOPICS.contains(&topic) => Some(FIXED_FACTOR),
         _ => factor_key(topic).map(|key| quorum.config().settings.int(key)),
     }
 }
@@ -197,7 +201,7 @@ fn submit(quorum: &Quorum, client: Option<Client>, topics: Vec<CreatableTopic>, 
 fn definition(quorum: &Quorum, name: &str) -> CreatableTopic {
     let settings = &quorum.config().settings;
     let (wanted, brokers) = (wanted_replicas(quorum, name), broker_count(&quorum.replicas.snapshot().image));
-    if wanted > Some(brokers) && name != andiron_registry::TOPIC {
+    if wanted > Some(brokers) && !FIXED_FACTOR_TOPICS.contains(&name) {
         tracing::warn!(topic = name, wanted, brokers, "creating an internal topic with fewer replicas than configured");
     }
     // Without a value here the controller's defaults hold.
@@ -231,6 +235,14 @@ fn definition(quorum: &Quorum, name: &str) -> CreatableTopic {
         andiron_registry::TOPIC => {
             topic.with_num_partitions(1).with_configs(vec![config("cleanup.policy", "compact".to_owned())])
         }
+        JOBS_TOPIC => topic.with_num_partitions(1).with_configs(vec![
+            config("cleanup.policy", "compact".to_owned()),
+            config("compression.type", "producer".to_owned()),
+            config("max.message.bytes", JOBS_SEGMENT_BYTES.to_string()),
+            config("min.insync.replicas", (factor / 2 + factor % 2).to_string()),
+            config("segment.bytes", JOBS_SEGMENT_BYTES.to_string()),
+            config("unclean.leader.election.enable", "false".to_owned()),
+        ]),
         _ => topic,
     }
 }

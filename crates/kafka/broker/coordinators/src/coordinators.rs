@@ -8,6 +8,7 @@ use andiron_metadata::image::Image;
 
 use crate::auto_topics::AutoTopics;
 use crate::groups::Groups;
+use crate::jobs::Jobs;
 use crate::loader;
 use crate::producer_ids::ProducerIdManager;
 use crate::registry::Schemas;
@@ -21,6 +22,7 @@ pub struct Coordinators {
     pub groups: Arc<Groups>,
     pub transactions: Arc<Transactions>,
     pub schemas: Arc<Schemas>,
+    pub jobs: Arc<Jobs>,
 }
 
 impl Coordinators {
@@ -30,7 +32,8 @@ impl Coordinators {
         let groups = Groups::new(quorum);
         let transactions = Transactions::new(quorum, Arc::clone(&groups), Arc::clone(&producer_ids));
         let schemas = Schemas::new(quorum, Arc::clone(&auto_topics));
-        Coordinators { quorum: Arc::clone(quorum), auto_topics, producer_ids, groups, transactions, schemas }
+        let jobs = Jobs::new(quorum, Arc::clone(&auto_topics));
+        Coordinators { quorum: Arc::clone(quorum), auto_topics, producer_ids, groups, transactions, schemas, jobs }
     }
 
     /// Brings the coordinators in line with the node's image, which has just replaced `before`.
@@ -45,17 +48,23 @@ impl Coordinators {
         // Groups first: a prepared transaction may have to write markers to their logs.
         loader::reconcile(&*self.groups, &self.quorum, &snapshot, now);
         loader::reconcile(&*self.transactions, &self.quorum, &snapshot, now);
+        loader::reconcile(&*self.jobs, &self.quorum, &snapshot, now);
     }
 
     /// Fires the timers that are due.
     pub fn deadline(&self, now: i64) {
         self.groups.runtimes.deadline(now);
         self.transactions.runtimes.deadline(now);
+        self.jobs.runtimes.deadline(now);
     }
 
     /// When [`Coordinators::deadline`] is to be called next.
     pub fn next_deadline(&self) -> i64 {
-        let deadlines = [self.groups.runtimes.next_deadline(), self.transactions.runtimes.next_deadline()];
+        let deadlines = [
+            self.groups.runtimes.next_deadline(),
+            self.transactions.runtimes.next_deadline(),
+            self.jobs.runtimes.next_deadline(),
+        ];
         deadlines.into_iter().flatten().fold(i64::MAX, i64::min)
     }
 
@@ -64,6 +73,7 @@ impl Coordinators {
         self.groups.abandon();
         self.transactions.runtimes.abandon();
         self.schemas.abandon();
+        self.jobs.runtimes.abandon();
     }
 
     /// Drops the queued work, which refers to the coordinators, when the node stops.

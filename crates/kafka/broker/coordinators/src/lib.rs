@@ -1,9 +1,11 @@
-//! The state machines that run on the partitions of internal topics: group and transaction coordinators, and the schema
-//! registry.
+//! The state machines that run on the partitions of internal topics: group and transaction coordinators, the schema
+//! registry, and the coordinator of jobs.
 
 pub mod auto_topics;
 mod coordinators;
+pub mod forwarded;
 pub mod groups;
+pub mod jobs;
 mod limits;
 pub mod loader;
 mod machine_runtime;

@@ -47,3 +47,6 @@ pub(crate) const REGISTRY_REFUSALS_MAX: usize = 4_096;
 
 /// How long a coordinator waits before it writes markers again that a partition did not take.
 pub(crate) const MARKER_RETRY_MS: i64 = 100;
+
+/// The segments and batches of the topic of jobs. A new leader reads the active segment, which heartbeats fill.
+pub(crate) const JOBS_SEGMENT_BYTES: i32 = 8 << 20;

@@ -8,7 +8,7 @@ use andiron_broker_context::authorize::{Operation, Resource};
 use andiron_broker_context::quotas::{Flow, Quotas};
 use andiron_broker_context::response::{Reply, Responder};
 use andiron_broker_context::session::{ListenerType, Session};
-use andiron_broker_coordinators::registry::forwarding;
+use andiron_broker_coordinators::forwarded;
 use andiron_protocol::api;
 use andiron_protocol::frame::{self, Header};
 use andiron_protocol::messages::ApiKey;
@@ -26,8 +26,8 @@ pub fn handle(
     now: i64,
     reply: Reply,
 ) -> Result<(), Refusal> {
-    if is_registry_request(services, session, &frame, now) {
-        return Ok(forwarding::handle(&services.coordinators.schemas, &frame, now, reply)?);
+    if is_forwarded_request(services, session, &frame, now) {
+        return Ok(forwarded::handle(&services.coordinators, &frame, now, reply)?);
     }
 
     let frame_bytes = frame.len();
@@ -75,12 +75,10 @@ fn throttle(call: &Call<'_>, key: ApiKey, frame_bytes: usize) -> i32 {
     }
 }
 
-/// Whether a frame is a forwarded request to the schema registry that this connection may send.
-fn is_registry_request(services: &Services, session: &Session, frame: &[u8], now: i64) -> bool {
-    frame.starts_with(&forwarding::API_KEY.to_be_bytes())
-        && session.listener_type == ListenerType::Broker
-        && services
-            .permissions(session, forwarding::API_KEY, now)
-            .check(Operation::ClusterAction, Resource::Cluster)
-            .is_ok()
+/// Whether a frame is a request to the schema registry or the coordinator of jobs that this connection may send.
+fn is_forwarded_request(services: &Services, session: &Session, frame: &[u8], now: i64) -> bool {
+    forwarded::api_key(frame).is_some_and(|key| {
+        session.listener_type == ListenerType::Broker
+            && services.permissions(session, key, now).check(Operation::ClusterAction, Resource::Cluster).is_ok()
+    })
 }

@@ -28,7 +28,7 @@ use andiron_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
 };
 use andiron_protocol::messages::{ProduceRequest, ProduceResponse};
-use andiron_protocol::topic::is_internal;
+use andiron_protocol::topic::{JOBS_TOPIC, is_internal};
 use andiron_storage::{AppendData, AppendOrigin, RecordError, TransactionProof};
 
 use crate::call::Call;
@@ -375,9 +375,9 @@ fn empty_response(topic: &TopicProduceData, version: i16) -> TopicProduceRespons
     }
 }
 
-/// As in Kafka, only the client id `__admin_client` may write to internal topics.
+/// As in Kafka, only the client id `__admin_client` may write to internal topics, and none to that of jobs.
 fn may_write(call: &Call<'_>, entry: &TopicEntry) -> Result<(), ErrorCode> {
-    if is_internal(&entry.name) && call.client_id.as_str() != "__admin_client" {
+    if is_internal(&entry.name) && (call.client_id.as_str() != "__admin_client" || *entry.name == *JOBS_TOPIC) {
         return Err(ErrorCode::InvalidTopicException);
     }
     Ok(())

@@ -13,6 +13,7 @@ use andiron_broker_coordinators::auto_topics::CreationCallback;
 use andiron_broker_coordinators::registry::RegistryAnswer;
 use andiron_broker_handlers::call::Refusal;
 use andiron_broker_handlers::dispatch;
+use andiron_jobs::api::{Answer, Request as JobsRequest};
 use andiron_metadata::config::Effective;
 use andiron_protocol::messages::create_topics_request::CreatableTopic;
 use andiron_registry::rest::{HttpAnswer, HttpRequest, Media};
@@ -82,6 +83,19 @@ impl Node {
     /// Creates the missing ones of these topics in the node's own name, then calls `then` with the errors by topic.
     pub fn create_topics(&self, topics: Vec<CreatableTopic>, now: i64, then: CreationCallback) {
         self.services.coordinators.auto_topics.create_topics(topics, now, then);
+    }
+
+    /// Sends a request to the coordinator of jobs, once. `timeout_ms` bounds the wait for another node. `done` is called
+    /// unless this node stops, perhaps before this returns.
+    pub fn call_jobs(
+        &self,
+        now: i64,
+        request: JobsRequest,
+        timeout_ms: i64,
+        done: impl FnOnce(Answer) + Send + 'static,
+    ) {
+        self.context.scheduler.advance_clock(now);
+        self.services.coordinators.jobs.call(now, request, timeout_ms, Box::new(done));
     }
 
     /// The registered schemas, as far as this node knows them to be committed.

@@ -107,7 +107,8 @@ impl Drop for RunningCall<'_> {
 /// Reports the session if it has changed.
 pub(crate) fn report(session: &ConnectSession, reporter: &Reporter) {
     let mut recovery = session.recovery.lock();
-    if recovery.is_closed {
+    // A job starts anew in the next process.
+    if recovery.is_closed || session.session.job().is_some() {
         return;
     }
 

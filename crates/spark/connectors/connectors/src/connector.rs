@@ -23,7 +23,7 @@ pub use self::sink::{
     Batch, MicroBatchSink, RealTimeWriter, Replaced, SinkWrite, StreamWrite, TableWrite, path_missing,
 };
 pub use self::source::linger;
-pub use self::source::{BoundedRows, MicroBatchSource, refuse_schema};
+pub use self::source::{BoundedRows, MicroBatchSource, TopicPosition, refuse_schema};
 pub use self::table_format::{RowCounts, TableDetails, TableFormat, TargetTable};
 pub use self::write::{DataWriter, RepeatableWriter, WriteCodec, WriteInput, WriteTask, count_rows};
 use andiron_operators::codec::Codec;

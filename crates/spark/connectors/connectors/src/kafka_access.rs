@@ -194,20 +194,33 @@ impl KafkaConnector for Sockets {
 /// The setting with addresses that stand for others in `bootstrap.servers`: `ALIAS=ADDRESS`, separated by commas.
 const ALIASES: &str = "spark.andiron.kafka.aliases";
 
-/// The connector for a session with these settings.
-pub fn with_aliases(connector: Arc<dyn KafkaConnector>, conf: &Conf) -> Arc<dyn KafkaConnector> {
+/// The prefix of the settings that give a client property to the tables of topics.
+const TABLE_PROPERTIES: &str = "spark.andiron.kafka.table.kafka.";
+const PROTOCOL: &str = "security.protocol";
+
+/// The properties with which the tables of a session log in.
+fn login_properties(conf: &Conf) -> IndexMap<String, String> {
+    let is_of_login = |name: &str| name == PROTOCOL || name.starts_with("sasl.") || name.starts_with("ssl.");
+    let property = |(key, value): (String, String)| Some((key.strip_prefix(TABLE_PROPERTIES)?.to_owned(), value));
+    conf.all().into_iter().filter_map(property).filter(|(name, _)| is_of_login(name)).collect()
+}
+
+/// The connector for a session with these settings. In a job, a client that names no protocol logs in as the tables do.
+pub fn for_session(connector: Arc<dyn KafkaConnector>, conf: &Conf) -> Arc<dyn KafkaConnector> {
+    let login = conf.job().map(|_| login_properties(conf)).unwrap_or_default();
     match conf.get(ALIASES) {
-        Some(aliases) => Arc::new(Aliased { connector, aliases }),
-        None => connector,
+        None if login.is_empty() => connector,
+        aliases => Arc::new(SessionConnector { connector, aliases: aliases.unwrap_or_default(), login }),
     }
 }
 
-struct Aliased {
+struct SessionConnector {
     connector: Arc<dyn KafkaConnector>,
     aliases: String,
+    login: IndexMap<String, String>,
 }
 
-impl Aliased {
+impl SessionConnector {
     fn address<'a>(&'a self, server: &'a str) -> &'a str {
         // An address may begin with the name of its listener.
         let given = server.trim().rsplit("://").next().unwrap_or(server);
@@ -220,11 +233,16 @@ impl Aliased {
         if let Some(servers) = properties.get_mut("bootstrap.servers") {
             *servers = servers.split(',').map(|server| self.address(server)).collect::<Vec<_>>().join(",");
         }
+        if !properties.contains_key(PROTOCOL) {
+            for (name, value) in &self.login {
+                properties.entry(name.clone()).or_insert_with(|| value.clone());
+            }
+        }
         properties
     }
 }
 
-impl KafkaConnector for Aliased {
+impl KafkaConnector for SessionConnector {
     fn access(&self, properties: &IndexMap<String, String>) -> Result<Arc<dyn KafkaAccess>, SparkError> {
         self.connector.access(&self.replaced(properties))
     }

@@ -272,6 +272,7 @@ impl<'a> Transaction<'a> {
 
         for attempt in 0..=retries_max {
             self.check_table_exists().await?;
+            self.session.conf().check_lease().await?;
             if self.publish(&entry, version).await? {
                 return Ok(CommitDigest::new(version, Some(&entry.content)));
             }

@@ -100,12 +100,23 @@ async fn table_query(session: &dyn ConnectorSession, read: NamedRead<'_>) -> Res
     })
 }
 
-async fn connect(session: &dyn ConnectorSession, options: &Options) -> Result<Arc<dyn KafkaAccess>, SparkError> {
+/// The properties of the client with which a table of these options reads.
+pub fn client_properties(session: &dyn ConnectorSession, of_server: &Options, of_read: &Options) -> Properties {
+    properties(&table_options(session, of_server, of_read))
+}
+
+type Properties = indexmap::IndexMap<String, String>;
+
+fn properties(options: &Options) -> Properties {
     let property = |(key, value): (&str, &str)| Some((key.strip_prefix("kafka.")?.to_owned(), value.to_owned()));
+    options.iter().filter_map(property).collect()
+}
+
+async fn connect(session: &dyn ConnectorSession, options: &Options) -> Result<Arc<dyn KafkaAccess>, SparkError> {
     let note = |error: SparkError| {
         error.with_note(&format!("The tables of topics connect with the settings {SETTING_PREFIX}kafka.*."))
     };
-    let access = session.kafka().access(&options.iter().filter_map(property).collect()).map_err(note)?;
+    let access = session.kafka().access(&properties(options)).map_err(note)?;
     reach(&*access).await.map_err(note)?;
     Ok(access)
 }

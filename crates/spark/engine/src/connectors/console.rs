@@ -1,4 +1,5 @@
-//! The connector `console`, which prints a DataFrame or each batch of a stream as a table on the server's standard output.
+//! The connector `console`, which prints a DataFrame or each batch of a stream as a table on the server's standard output,
+//! or in the log of its job.
 
 use andiron_connectors::connector::{
     Batch, Capability, Connector, ConnectorSession, MicroBatchSink, Pending, SinkWrite, StreamWrite,
@@ -33,7 +34,7 @@ impl Connector for Console {
         request: &'a SinkWrite,
     ) -> Pending<'a, ()> {
         Box::pin(async move {
-            println!("{}", ConsoleSink::new(&request.options)?.table(session, rows).await?.0);
+            print(session, &ConsoleSink::new(&request.options)?.table(session, rows).await?.0);
             Ok(())
         })
     }
@@ -44,6 +45,13 @@ impl Connector for Console {
         request: StreamWrite<'a>,
     ) -> Pending<'a, Box<dyn MicroBatchSink>> {
         Box::pin(async move { Ok(Box::new(ConsoleSink::new(&request.options)?) as _) })
+    }
+}
+
+fn print(session: &dyn ConnectorSession, text: &str) {
+    match session.conf().job() {
+        Some(job) => job.print(text),
+        None => println!("{text}"),
     }
 }
 
@@ -95,7 +103,7 @@ impl MicroBatchSink for ConsoleSink {
         Box::pin(async move {
             let (table, total) = self.table(batch.session, batch.rows).await?;
             let line = "-------------------------------------------";
-            println!("{line}\nBatch: {}\n{line}\n{table}", batch.id);
+            print(batch.session, &format!("{line}\nBatch: {}\n{line}\n{table}", batch.id));
             Ok(Some(total as i64))
         })
     }

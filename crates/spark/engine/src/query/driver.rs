@@ -30,6 +30,7 @@ pub(super) use self::evolution::Evolution;
 pub(super) use self::real_time::RealTime;
 use super::progress::{BatchStats, ProgressReporter};
 use crate::Session;
+use crate::job::{self, JobRun};
 use crate::panics::without_panic;
 use crate::query_manager::StreamingQuery;
 
@@ -67,6 +68,8 @@ pub(super) struct Driver {
     pub batch_time_ms: i64,
     /// The checkpoint is deleted when the query has stopped without an error.
     pub is_temporary: bool,
+    /// The job that has registered the query.
+    pub job: Option<Arc<dyn JobRun>>,
     pub progress: ProgressReporter,
     /// The batch that is running or was run last.
     pub batch: Option<i64>,
@@ -128,6 +131,7 @@ impl Driver {
 
     /// Initializes the sources and builds the machine from the checkpoint.
     pub(super) async fn recover(&mut self) -> Result<MicroBatch, SparkError> {
+        self.start_session.conf().check_lease().await?;
         for (index, planned) in self.sources.iter_mut().enumerate() {
             planned.source.initialize(&self.store, index).await?;
             match self.trigger {
@@ -175,6 +179,11 @@ impl Driver {
         for (planned, end) in self.sources.iter_mut().zip(machine.committed()) {
             planned.source.committed(query, end.as_deref());
         }
+        if let Some(job) = &self.job {
+            let sources = self.sources.iter().zip(machine.committed());
+            let positions = sources.flat_map(|(planned, end)| planned.source.positions(end.as_deref()));
+            job.set_positions(&self.store.root().plain(), positions.map(job::position).collect());
+        }
     }
 
     /// Normalizes the offsets' JSON, because Spark orders partitions of two digits differently.
@@ -217,6 +226,9 @@ impl Driver {
     /// Carries out the machine's next action and passes it the outcome.
     pub(super) async fn step(&mut self, machine: &mut MicroBatch) -> Result<ControlFlow<()>, SparkError> {
         let Step { number, action } = machine.next(now_ms());
+        if !matches!(action, Action::Sleep { .. } | Action::Stop) {
+            self.start_session.conf().check_lease().await?;
+        }
         let mut poll = None;
         let outcome = match action {
             Action::AskSources { from } => {

@@ -160,6 +160,12 @@ async fn prepare(session: &Arc<Session>, start: &WriteStreamStart, rows: Resolve
         None => None,
     };
 
+    let job = session.job().filter(|_| !is_temporary).cloned();
+    match (&job, session.conf().job()) {
+        (Some(job), _) => crate::job::register(&**job, &query, store.root(), session.conf()).await?,
+        (None, Some(job)) => job.print("WARNING: a query has no checkpointLocation, so each restart begins it anew"),
+        (None, None) => {}
+    }
     session.queries().register(&query)?;
     Ok(Driver {
         progress: ProgressReporter::new(Arc::clone(&query)),
@@ -176,6 +182,7 @@ async fn prepare(session: &Arc<Session>, start: &WriteStreamStart, rows: Resolve
         evolution,
         batch_time_ms: now_ms(),
         is_temporary,
+        job,
         batch: None,
         current: CurrentBatch::default(),
         batch_due_ms: None,

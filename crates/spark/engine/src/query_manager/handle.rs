@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use andiron_plan::spec::QueryInstanceId;
@@ -49,6 +50,7 @@ struct QueryState {
 }
 
 /// What a query reads and writes, as described in its progress reports.
+#[derive(PartialEq)]
 pub struct Endpoints {
     pub sources: Vec<String>,
     pub sink: String,
@@ -71,6 +73,7 @@ pub struct StreamingQuery {
     /// The number of calls of `processAllAvailable`, and the last of them that has been satisfied.
     drain_requests: watch::Sender<u64>,
     drained: watch::Sender<u64>,
+    is_awaited: AtomicBool,
 }
 
 impl StreamingQuery {
@@ -93,6 +96,7 @@ impl StreamingQuery {
             ended: watch::Sender::new(false),
             drain_requests: watch::Sender::new(0),
             drained: watch::Sender::new(0),
+            is_awaited: AtomicBool::new(false),
         })
     }
 
@@ -156,6 +160,11 @@ impl StreamingQuery {
         self.state.lock().recent.back().map(Progress::to_json)
     }
 
+    /// The batch of the latest progress report.
+    pub fn last_batch(&self) -> Option<i64> {
+        self.state.lock().recent.back().map(|progress| progress.batch_id)
+    }
+
     pub fn exception(&self) -> Option<QueryFailure> {
         self.state.lock().failure.clone()
     }
@@ -177,7 +186,17 @@ impl StreamingQuery {
         self.stopping.send_replace(true);
     }
 
-    async fn wait_ended(&self) {
+    /// Whether its program has begun to wait for it, and so has probably started all its queries.
+    pub fn is_awaited(&self) -> bool {
+        self.is_awaited.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn mark_awaited(&self) {
+        self.is_awaited.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns when the query has ended, with or without an error.
+    pub async fn wait_ended(&self) {
         // The sender lives as long as the query, so the wait cannot fail.
         let _ = self.ended.subscribe().wait_for(|ended| *ended).await;
     }
@@ -187,6 +206,7 @@ impl StreamingQuery {
     /// # Errors
     /// The query's error, if it failed.
     pub async fn await_termination(&self, timeout_ms: Option<i64>) -> Result<bool, SparkError> {
+        self.mark_awaited();
         match timeout_ms {
             None => self.wait_ended().await,
             Some(ms) => {

@@ -45,6 +45,7 @@ impl QueryManager {
     /// # Errors
     /// The query's error, if it failed.
     pub async fn await_any_termination(&self, timeout_ms: Option<i64>) -> Result<bool, SparkError> {
+        self.active().iter().for_each(|query| query.mark_awaited());
         let mut terminated = self.terminated.subscribe();
         let wait = terminated.wait_for(Option::is_some);
         let ended = match timeout_ms {

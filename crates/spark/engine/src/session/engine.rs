@@ -14,6 +14,7 @@ use datafusion::prelude::SessionContext;
 use parking_lot::{Mutex, RwLock};
 
 use crate::connectors;
+use crate::job::JobRun;
 use crate::session::Session;
 
 #[derive(Debug, Clone)]
@@ -54,6 +55,8 @@ pub struct Engine {
     connect_url: RwLock<Option<String>>,
     memory: OnceLock<QueryMemory>,
     node: OnceLock<Node>,
+    /// By the user of their sessions.
+    jobs: RwLock<HashMap<String, Arc<dyn JobRun>>>,
 }
 
 impl Engine {
@@ -74,6 +77,7 @@ impl Engine {
             connect_url: RwLock::default(),
             memory: OnceLock::new(),
             node: OnceLock::new(),
+            jobs: RwLock::default(),
         })
     }
 
@@ -119,6 +123,18 @@ impl Engine {
 
     pub fn set_connect_url(&self, url: impl Into<String>) {
         *self.connect_url.write() = Some(url.into());
+    }
+
+    /// Makes the new sessions of a user part of a job's run, or ends that.
+    pub fn set_job(&self, user: &str, job: Option<Arc<dyn JobRun>>) {
+        match job {
+            Some(job) => self.jobs.write().insert(user.to_owned(), job),
+            None => self.jobs.write().remove(user),
+        };
+    }
+
+    pub fn job(&self, user: &str) -> Option<Arc<dyn JobRun>> {
+        self.jobs.read().get(user).cloned()
     }
 
     /// Returns a session, creating it on first use.

@@ -129,7 +129,7 @@ impl Definition {
     }
 
     /// Fails if a session cannot change the setting.
-    pub(crate) fn check_modifiable(&self) -> Result<(), SparkError> {
+    pub fn check_modifiable(&self) -> Result<(), SparkError> {
         if self.scope != Scope::Static || self.support == Support::Harmless {
             return Ok(());
         }

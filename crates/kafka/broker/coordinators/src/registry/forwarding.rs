@@ -19,7 +19,7 @@ use super::{Location, Schemas, refused, unknown_leader};
 use crate::limits::REGISTRY_FORWARD_MS_MAX;
 
 /// Far above Kafka's API keys and those of other vendors.
-pub const API_KEY: i16 = 32_001;
+pub(crate) const API_KEY: i16 = 32_001;
 const VERSION: i16 = 0;
 
 /// The status if the broker does not lead `_schemas` and has done nothing.
@@ -101,16 +101,13 @@ impl Schemas {
 }
 
 /// Handles a forwarded request. It is never forwarded again.
-pub fn handle(schemas: &Arc<Schemas>, mut frame: &[u8], now: i64, reply: Reply) -> Result<(), FrameError> {
+pub(crate) fn handle(schemas: &Arc<Schemas>, mut frame: &[u8], now: i64, reply: Reply) -> Result<(), FrameError> {
     let forwarded = ForwardedRequest::decode(VERSION, &mut frame).ok().filter(|request| request.api_version == VERSION);
     let ForwardedRequest { correlation_id, method, path, query, body, .. } = forwarded.ok_or(FrameError::Header)?;
     let respond = move |answer: Result<HttpAnswer, u16>| {
         let (status, body) =
             answer.map_or_else(|status| (status, Bytes::new()), |answer| (answer.status, answer.body.into()));
-        reply.send(match (ForwardedResponse { correlation_id, status, body }).to_vec(VERSION) {
-            Ok(frame) => ResponseFrame::bytes([&(frame.len() as u32).to_be_bytes()[..], &frame].concat().into()),
-            Err(_) => ResponseFrame::Close,
-        });
+        reply.send(ResponseFrame::sized(ForwardedResponse { correlation_id, status, body }.to_vec(VERSION).ok()));
     };
     let request = HttpRequest { method: &method, path: &path, query: &query, body: &body, ..HttpRequest::default() };
     let state = schemas.is_current().then(|| schemas.state().ok()).flatten();

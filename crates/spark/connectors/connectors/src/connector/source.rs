@@ -83,6 +83,15 @@ pub async fn linger(polling_delay: Duration) {
     }
 }
 
+/// The first offsets of a topic that a query has yet to read.
+pub struct TopicPosition {
+    pub topic: String,
+    /// In Kafka's text form, if the broker has told it.
+    pub topic_id: Option<String>,
+    /// By partition.
+    pub offsets: Vec<(i32, i64)>,
+}
+
 /// A streaming source of one query.
 #[async_trait]
 pub trait MicroBatchSource: Send {
@@ -130,6 +139,11 @@ pub trait MicroBatchSource: Send {
     /// Reports how far the checkpoint is committed (`None` for the initial offset), at the start of a run and after each
     /// batch. `query` is the name of the query, or else its id.
     fn committed(&mut self, _query: &str, _end: Option<&str>) {}
+
+    /// The topics that it reads, and where it would go on after `end` (`None` for the initial offset).
+    fn positions(&self, _end: Option<&str>) -> Vec<TopicPosition> {
+        Vec::new()
+    }
 
     /// Converts a checkpointed offset to canonical form, so that offsets can be compared as strings.
     fn normalize(&self, offset: &str) -> Result<String, SparkError> {

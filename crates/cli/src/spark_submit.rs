@@ -1,0 +1,125 @@
+//! The options of `spark-submit`, so that its command lines work with `andiron run` and `andiron submit`.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use andiron_tools::parse_properties;
+use anyhow::{Context as _, bail};
+use clap::{Args, ValueEnum};
+
+#[derive(Debug, Args)]
+pub(crate) struct SparkOptions {
+    /// Setting of Spark, as `SparkSession.builder.config` sets it
+    #[arg(short, long, value_name = "KEY=VALUE")]
+    conf: Vec<String>,
+    /// File with settings of Spark, a name and a value on each line
+    #[arg(long, value_name = "FILE")]
+    properties_file: Option<PathBuf>,
+    /// Python files, zips or eggs that the script imports
+    #[arg(long, value_name = "FILES", value_delimiter = ',')]
+    pub(crate) py_files: Vec<PathBuf>,
+    /// Files that the script finds by SparkFiles.get
+    #[arg(long, value_name = "FILES")]
+    files: Option<String>,
+
+    /// Master URL that the script is told; Spark runs in one process
+    #[arg(long, value_name = "URL", help_heading = PASSED_OVER)]
+    master: Option<String>,
+    /// Where the driver runs; always here
+    #[arg(long, value_name = "MODE", help_heading = PASSED_OVER)]
+    deploy_mode: Option<DeployMode>,
+    /// Maven packages; Kafka, Delta and the other formats are built in
+    #[arg(long, value_name = "PACKAGES", help_heading = PASSED_OVER)]
+    packages: Option<String>,
+    /// Maven packages to leave out
+    #[arg(long, value_name = "PACKAGES", help_heading = PASSED_OVER)]
+    exclude_packages: Option<String>,
+    /// Maven repositories
+    #[arg(long, value_name = "URLS", help_heading = PASSED_OVER)]
+    repositories: Option<String>,
+    /// Jars; there is no JVM
+    #[arg(long, value_name = "JARS", help_heading = PASSED_OVER)]
+    jars: Option<String>,
+    /// Archives for executors
+    #[arg(long, value_name = "ARCHIVES", help_heading = PASSED_OVER)]
+    archives: Option<String>,
+    /// Memory of the driver's JVM
+    #[arg(long, value_name = "MEMORY", help_heading = PASSED_OVER)]
+    driver_memory: Option<String>,
+    /// Cores of the driver
+    #[arg(long, value_name = "NUMBER", help_heading = PASSED_OVER)]
+    driver_cores: Option<String>,
+    /// Options of the driver's JVM
+    #[arg(long, value_name = "OPTIONS", allow_hyphen_values = true, help_heading = PASSED_OVER)]
+    driver_java_options: Option<String>,
+    /// Library path of the driver's JVM
+    #[arg(long, value_name = "PATH", help_heading = PASSED_OVER)]
+    driver_library_path: Option<String>,
+    /// Class path of the driver's JVM
+    #[arg(long, value_name = "PATH", help_heading = PASSED_OVER)]
+    driver_class_path: Option<String>,
+    /// Memory of an executor's JVM
+    #[arg(long, value_name = "MEMORY", help_heading = PASSED_OVER)]
+    executor_memory: Option<String>,
+    /// Cores of an executor
+    #[arg(long, value_name = "NUMBER", help_heading = PASSED_OVER)]
+    executor_cores: Option<String>,
+    /// Cores of all executors
+    #[arg(long, value_name = "NUMBER", help_heading = PASSED_OVER)]
+    total_executor_cores: Option<String>,
+    /// Number of executors
+    #[arg(long, value_name = "NUMBER", help_heading = PASSED_OVER)]
+    num_executors: Option<String>,
+    /// Queue of YARN
+    #[arg(long, value_name = "NAME", help_heading = PASSED_OVER)]
+    queue: Option<String>,
+}
+
+const PASSED_OVER: &str = "Options of spark-submit that change nothing here";
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum DeployMode {
+    Client,
+    Cluster,
+}
+
+impl SparkOptions {
+    /// What goes on the script's path: the folder of a module, or the archive itself.
+    pub(crate) fn python_path(&self) -> anyhow::Result<Vec<PathBuf>> {
+        let entry = |file: &PathBuf| {
+            let file = std::path::absolute(file)?;
+            if !file.exists() {
+                bail!("--py-files: {} does not exist", file.display());
+            }
+            let is_module = file.extension().is_some_and(|extension| extension == "py");
+            Ok(if is_module { file.parent().map(Path::to_owned).unwrap_or_default() } else { file })
+        };
+        self.py_files.iter().filter(|file| !file.as_os_str().is_empty()).map(entry).collect()
+    }
+
+    /// The settings of Spark; an option of its own goes before `--conf`, and that before the file.
+    pub(crate) fn settings(&self, script: &Path, name: Option<&str>) -> anyhow::Result<BTreeMap<String, String>> {
+        let mut settings = BTreeMap::new();
+        if let Some(script) = script.file_name() {
+            settings.insert("spark.app.name".to_owned(), script.to_string_lossy().into_owned());
+        }
+        if let Some(file) = &self.properties_file {
+            let bytes = std::fs::read(file).with_context(|| format!("--properties-file {}", file.display()))?;
+            let given = parse_properties(&bytes);
+            let given = given.map_err(|why| anyhow::anyhow!("--properties-file {}: {}", file.display(), why.text()))?;
+            settings.extend(given.into_iter().map(|(key, value)| (key, value.trim().to_owned())));
+        }
+        for pair in &self.conf {
+            let (key, value) = pair.split_once('=').with_context(|| format!("--conf {pair}: expected KEY=VALUE"))?;
+            settings.insert(key.to_owned(), value.to_owned());
+        }
+        let own = [
+            ("spark.app.name", &name.map(str::to_owned)),
+            ("spark.master", &self.master),
+            ("spark.files", &self.files),
+            ("spark.jars.packages", &self.packages),
+        ];
+        settings.extend(own.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value.clone()?))));
+        Ok(settings)
+    }
+}

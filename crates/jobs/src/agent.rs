@@ -1,0 +1,229 @@
+//! A node's side of the heartbeats: which runs it holds, what it has yet to report of them, and until when they may commit.
+//!
+//! One heartbeat is under way at a time. The caller passes on only the response to the latest.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use crate::heartbeat::{Assignment, Ending, Heartbeat, Member, Report, RunId, Task};
+use crate::job::{Line, Position, Query};
+use crate::limits::{LINE_BYTES_MAX, LOG_BYTES_MAX, POSITIONS_INTERVAL_MS, REPORT_BYTES_MAX, RUN_REPORT_BYTES_MAX};
+
+pub struct Agent {
+    member: Member,
+    runs: BTreeMap<RunId, HeldRun>,
+    /// When the latest heartbeat was sent.
+    sent_at: i64,
+    lease_until: i64,
+    is_leaving: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Effect {
+    Start(RunId, Box<Task>),
+    /// The caller reports the end with [`Agent::ended`].
+    Stop(RunId),
+}
+
+/// Whether a run may write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Permission {
+    Granted,
+    /// Not before a heartbeat is answered.
+    Pending,
+    Revoked,
+}
+
+#[derive(Default)]
+struct HeldRun {
+    is_stopping: bool,
+    is_ready: bool,
+    ending: Option<Ending>,
+    queries: BTreeMap<String, Query>,
+    /// The number of changes, that of the last query's start among them, and how many were sent and confirmed.
+    changes: u64,
+    registered: u64,
+    sent: u64,
+    confirmed: u64,
+    has_new_positions: bool,
+    positions_due: i64,
+    log: UnconfirmedLog,
+}
+
+#[derive(Default)]
+struct UnconfirmedLog {
+    first: u64,
+    lines: VecDeque<Line>,
+    bytes: usize,
+    /// The number after the last line that was sent.
+    sent: u64,
+}
+
+impl Agent {
+    pub fn new(member: Member) -> Agent {
+        Agent { member, runs: BTreeMap::new(), sent_at: i64::MIN, lease_until: i64::MIN, is_leaving: false }
+    }
+
+    pub fn member(&self) -> &Member {
+        &self.member
+    }
+
+    /// The time between heartbeats.
+    pub fn interval_ms(&self) -> i64 {
+        self.member.timeout_ms / 6
+    }
+
+    /// The next heartbeat, which must be sent no earlier than `now`.
+    pub fn heartbeat(&mut self, now: i64) -> Heartbeat {
+        self.sent_at = now;
+        let mut budget = REPORT_BYTES_MAX;
+        let reports = self.runs.iter_mut().filter_map(|(id, run)| run.report(id, now, &mut budget)).collect();
+        let held = self.runs.keys().cloned().collect();
+        Heartbeat { member: self.member.clone(), held, reports, is_leaving: self.is_leaving }
+    }
+
+    /// Takes the response to the latest heartbeat.
+    pub fn assigned(&mut self, assignments: Vec<Assignment>) -> Vec<Effect> {
+        // The coordinator counts the whole timeout from the heartbeat's arrival. The rest is for clocks of different speed.
+        self.lease_until = self.sent_at.saturating_add(self.member.timeout_ms / 10 * 9);
+        self.member.exits.clear();
+        self.runs.values_mut().for_each(HeldRun::confirm);
+
+        let (mut effects, mut assigned) = (Vec::new(), BTreeSet::new());
+        for Assignment { run: id, is_stopping, task } in assignments {
+            assigned.insert(id.clone());
+            match (self.runs.get_mut(&id), task) {
+                (Some(run), _) if is_stopping => effects.extend(run.stop().then_some(Effect::Stop(id))),
+                (None, _) if is_stopping => {
+                    let run = HeldRun { is_stopping, ending: Some(Ending::Stopped), changes: 1, ..HeldRun::default() };
+                    self.runs.insert(id, run);
+                }
+                (None, Some(task)) if !self.is_leaving => {
+                    self.runs.insert(id.clone(), HeldRun::default());
+                    effects.push(Effect::Start(id, task));
+                }
+                _ => {}
+            }
+        }
+        let revoked = self.runs.extract_if(.., |id, _| !assigned.contains(id));
+        let stops = revoked.filter_map(|(id, mut run)| run.stop().then_some(Effect::Stop(id)));
+        stops.chain(effects).collect()
+    }
+
+    /// Gives up all runs. The next heartbeat tells the coordinator that they can start elsewhere.
+    pub fn leave(&mut self) -> Vec<Effect> {
+        self.is_leaving = true;
+        self.runs.iter_mut().filter_map(|(id, run)| run.stop().then(|| Effect::Stop(id.clone()))).collect()
+    }
+
+    /// A run may write while its lease lasts, once the coordinator has stored all its queries.
+    pub fn permission(&self, id: &RunId, now: i64) -> Permission {
+        match self.runs.get(id).filter(|run| !run.is_stopping && run.ending.is_none()) {
+            None => Permission::Revoked,
+            Some(run) if now < self.lease_until && run.registered <= run.confirmed => Permission::Granted,
+            Some(_) => Permission::Pending,
+        }
+    }
+
+    /// Adds a query that is about to start.
+    pub fn register(&mut self, id: &RunId, query: Query) {
+        self.change(id, |run| {
+            run.queries.insert(query.checkpoint.clone(), query);
+            run.registered = run.changes;
+            run.positions_due = i64::MIN;
+        });
+    }
+
+    pub fn set_positions(&mut self, id: &RunId, checkpoint: &str, positions: Vec<Position>) {
+        if let Some(run) = self.runs.get_mut(id)
+            && let Some(query) = run.queries.get_mut(checkpoint).filter(|query| query.positions != positions)
+        {
+            query.positions = positions;
+            run.has_new_positions = true;
+        }
+    }
+
+    /// The run has shown that it can start.
+    pub fn ready(&mut self, id: &RunId) {
+        self.change(id, |run| run.is_ready = true);
+    }
+
+    pub fn ended(&mut self, id: &RunId, ending: Ending) {
+        let ending = match ending {
+            Ending::Failed(reason) => Ending::Failed(shortened(reason)),
+            other => other,
+        };
+        self.change(id, |run| run.ending = Some(ending));
+    }
+
+    /// Adds a line to the job's log. If lines come faster than they are stored, the oldest are dropped.
+    pub fn print(&mut self, id: &RunId, time_ms: i64, text: String) {
+        let Some(HeldRun { log, .. }) = self.runs.get_mut(id) else { return };
+        let line = Line { time_ms, text: shortened(text) };
+        log.bytes += line.bytes();
+        log.lines.push_back(line);
+        while log.bytes > LOG_BYTES_MAX {
+            log.drop_first();
+        }
+    }
+
+    fn change(&mut self, id: &RunId, change: impl FnOnce(&mut HeldRun)) {
+        if let Some(run) = self.runs.get_mut(id) {
+            run.changes += 1;
+            change(run);
+        }
+    }
+}
+
+impl HeldRun {
+    /// Returns whether the caller has to stop it.
+    fn stop(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_stopping, true) && self.ending.is_none()
+    }
+
+    fn report(&mut self, id: &RunId, now: i64, budget: &mut usize) -> Option<Report> {
+        if self.has_new_positions && now >= self.positions_due {
+            (self.has_new_positions, self.positions_due) = (false, now.saturating_add(POSITIONS_INTERVAL_MS));
+            self.changes += 1;
+        }
+        let mut room = RUN_REPORT_BYTES_MAX.min(*budget);
+        let fits = |line: &&Line| room.checked_sub(line.bytes()).map(|rest| room = rest).is_some();
+        let lines: Vec<Line> = self.log.lines.iter().take_while(fits).cloned().collect();
+        *budget -= lines.iter().map(Line::bytes).sum::<usize>();
+        self.log.sent = self.log.first + lines.len() as u64;
+
+        // The coordinator takes no lines after the end.
+        let is_held_back = self.ending.is_some() && lines.len() < self.log.lines.len();
+        self.sent = if is_held_back { self.confirmed } else { self.changes };
+        let has_changed = self.sent > self.confirmed;
+        (has_changed || !lines.is_empty()).then(|| Report {
+            run: id.clone(),
+            is_ready: self.is_ready && has_changed,
+            ending: self.ending.clone().filter(|_| !is_held_back),
+            queries: self.queries.values().filter(|_| has_changed).cloned().collect(),
+            first_line: self.log.first,
+            lines,
+        })
+    }
+
+    fn confirm(&mut self) {
+        self.confirmed = self.sent;
+        while self.log.first < self.log.sent {
+            self.log.drop_first();
+        }
+    }
+}
+
+impl UnconfirmedLog {
+    fn drop_first(&mut self) {
+        self.bytes -= self.lines.pop_front().map_or(0, |line| line.bytes());
+        self.first += 1;
+    }
+}
+
+fn shortened(mut text: String) -> String {
+    if text.len() > LINE_BYTES_MAX {
+        text.truncate(text.floor_char_boundary(LINE_BYTES_MAX));
+        text.push_str(" ...");
+    }
+    text
+}

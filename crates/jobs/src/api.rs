@@ -1,0 +1,202 @@
+//! The requests to the coordinator and its responses. They travel as JSON, between nodes and from `andiron jobs`.
+
+use serde::{Deserialize, Serialize};
+
+use crate::definition::{Definition, Kind};
+use crate::heartbeat::{Assignment, Heartbeat};
+use crate::job::{Line, Position, Query, Rewind};
+
+/// All requests may be repeated after a lost response.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum Request {
+    /// `id` is random. The node that gets the request sets `node`.
+    Submit {
+        name: String,
+        id: String,
+        node: i32,
+        definition: Box<Definition>,
+    },
+    Stop {
+        name: String,
+    },
+    Start {
+        name: String,
+    },
+    Remove {
+        name: String,
+    },
+    Rewind {
+        name: String,
+        rewind: Rewind,
+    },
+    /// The dry run of a rewind. An engine answers it, not the coordinator.
+    PlanRewind {
+        name: String,
+        to_ms: i64,
+    },
+    /// How the submission or rewind with this id has ended.
+    Outcome {
+        name: String,
+        id: String,
+    },
+    List,
+    Describe {
+        name: String,
+    },
+    /// The lines from this number on, as far as they are kept.
+    Log {
+        name: String,
+        from: u64,
+    },
+    Holds,
+    Heartbeat(Box<Heartbeat>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum Response {
+    /// A change is stored. Nodes carry it out later.
+    Accepted,
+    Plan(RewindPlan),
+    /// The outcome so far. A failure is [`JobError::Failed`].
+    Outcome {
+        is_complete: bool,
+        job: Box<JobStatus>,
+    },
+    Jobs(Vec<JobStatus>),
+    Job {
+        job: Box<JobStatus>,
+        definition: Box<Definition>,
+    },
+    /// `next` is the number after the last line.
+    Log {
+        lines: Vec<Line>,
+        next: u64,
+    },
+    Holds(Vec<Hold>),
+    Assignments(Vec<Assignment>),
+}
+
+pub type Answer = Result<Response, JobError>;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "camelCase")]
+pub enum JobError {
+    #[error("there is no job named {0}")]
+    NotFound(String),
+    /// The request is wrong in itself.
+    #[error("{0}")]
+    Invalid(String),
+    /// The job's state or kind does not allow it.
+    #[error("{0}")]
+    Conflict(String),
+    /// A version could not start, or a rewind is not possible.
+    #[error("{0}")]
+    Failed(String),
+    /// The coordinator did not answer. The request may have taken effect.
+    #[error("the coordinator of jobs is not available: {0}")]
+    Unavailable(String),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum State {
+    Starting,
+    Running,
+    /// It has failed, and starts again after a pause.
+    Restarting,
+    /// For its node, or for the search for a job that ends the engine.
+    Waiting,
+    Stopping,
+    Stopped,
+    Done,
+    Rewinding,
+    SetAside,
+}
+
+impl State {
+    pub const ALL: [State; 9] = {
+        use State::*;
+        [Starting, Running, Restarting, Waiting, Stopping, Stopped, Done, Rewinding, SetAside]
+    };
+
+    pub fn name(self) -> &'static str {
+        match self {
+            State::Starting => "starting",
+            State::Running => "running",
+            State::Restarting => "restarting",
+            State::Waiting => "waiting",
+            State::Stopping => "stopping",
+            State::Stopped => "stopped",
+            State::Done => "done",
+            State::Rewinding => "rewinding",
+            State::SetAside => "set-aside",
+        }
+    }
+}
+
+/// A job as users see it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct JobStatus {
+    pub name: String,
+    pub kind: Kind,
+    /// The name of its file, or the topic and table of a mirror.
+    pub program: String,
+    pub version: u32,
+    pub submitted_ms: i64,
+    pub state: State,
+    /// What it waits for.
+    pub detail: Option<String>,
+    /// Where it runs or ran last.
+    pub node: i32,
+    pub is_movable: bool,
+    /// The epoch and the start of its run, if it has one.
+    pub epoch: Option<i64>,
+    pub started_ms: Option<i64>,
+    pub restarts: u32,
+    /// The last failure of this version, also if the job runs again.
+    pub error: Option<Line>,
+    pub queries: Vec<Query>,
+}
+
+/// Records that a job has yet to read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hold {
+    pub job: String,
+    pub position: Position,
+}
+
+/// What a rewind would do. Each text is a sentence for the user.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RewindPlan {
+    pub queries: Vec<QueryRewind>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct QueryRewind {
+    /// Its name, or else its id.
+    pub query: String,
+    pub checkpoint: String,
+    /// The last batch that stays, and its time; none if the query returns to its start.
+    pub batch: Option<i64>,
+    pub time_ms: Option<i64>,
+    /// What moves back: offsets, state and tables.
+    pub changes: Vec<String>,
+    /// What cannot be undone.
+    pub warnings: Vec<String>,
+}
+
+/// The user of the Spark sessions of a run.
+pub fn session_user(job: &str, epoch: i64) -> String {
+    format!("job:{job}:{epoch}")
+}
+
+/// The job of a user that [`session_user`] has made.
+pub fn job_of_user(user: &str) -> Option<&str> {
+    let (job, epoch) = user.strip_prefix("job:")?.split_once(':')?;
+    epoch.parse::<i64>().ok().map(|_| job)
+}

@@ -1,0 +1,154 @@
+//! What users ask for: submit, stop, start, remove and rewind.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{Draft, JobEventKind};
+use crate::api::JobError;
+use crate::definition::{Definition, check_name};
+use crate::job::{Goal, Job, Rewind, Trial, Version};
+use crate::limits::JOBS_MAX;
+use crate::record::Record;
+
+impl Draft<'_> {
+    pub(super) fn submit(&mut self, name: &str, id: String, node: i32, definition: Definition) -> Result<(), JobError> {
+        check_name(name)?;
+        definition.check()?;
+        let earlier = self.job(name).ok().cloned();
+        if earlier.as_ref().is_some_and(|earlier| earlier.version.id == id) || self.refusal(&id).is_some() {
+            return Ok(());
+        }
+        match &earlier {
+            Some(_) => self.check_replaceable(name, &definition)?,
+            None if self.jobs.len() >= JOBS_MAX => {
+                return Err(JobError::Conflict(format!("a cluster has at most {JOBS_MAX} jobs; remove one first")));
+            }
+            None => {}
+        }
+
+        let number = earlier.as_ref().map_or(1, |earlier| earlier.version.number.saturating_add(1));
+        let mut job = Job {
+            version: Version { id: id.clone(), number, submitted_ms: self.wall_ms },
+            trial: Some(Trial { earlier: None }),
+            goal: Goal::Run,
+            rewind: None,
+            rewound: None,
+            node,
+            run: None,
+            restarts: 0,
+            failures: 0,
+            error: None,
+            queries: BTreeMap::new(),
+        };
+        if let Some(mut earlier) = earlier {
+            (job.node, job.run, job.queries) = (earlier.node, earlier.run.take(), std::mem::take(&mut earlier.queries));
+            job.rewound.clone_from(&earlier.rewound);
+            job.trial = Some(Trial { earlier: Some(Box::new(earlier)) });
+            job.stop_run();
+        }
+        self.jobs.insert(name.to_owned(), Arc::new(job));
+        self.soft.restarts_at.remove(name);
+        self.records.push(Record::Definition { job: name.to_owned(), id, value: Some(Arc::new(definition)) });
+        self.event(name, JobEventKind::Submitted { version: number });
+        Ok(())
+    }
+
+    fn check_replaceable(&self, name: &str, definition: &Definition) -> Result<(), JobError> {
+        let earlier = &self.definition(name)?.program;
+        if !definition.program.may_replace(earlier) {
+            return Err(JobError::Conflict(format!(
+                "the name {name} is in use by the {} job {}; choose another name, or run `andiron jobs remove {name}` first",
+                earlier.kind().name(),
+                earlier.summary()
+            )));
+        }
+        self.check_settled(name)
+    }
+
+    /// Fails while an earlier submission, rewind or removal is under way.
+    fn check_settled(&self, name: &str) -> Result<(), JobError> {
+        let job = self.job(name)?;
+        let reason = match job {
+            Job { goal: Goal::Remove, .. } => "it is being removed",
+            Job { rewind: Some(_), .. } => "it is being rewound",
+            Job { trial: Some(_), .. } => {
+                "another submission is starting; wait for it, or cancel it with `andiron jobs stop`"
+            }
+            _ => return Ok(()),
+        };
+        Err(JobError::Conflict(format!("the job {name} is in use: {reason}")))
+    }
+
+    pub(super) fn stop(&mut self, name: &str) -> Result<(), JobError> {
+        self.job(name)?;
+        self.reject(name, "it was stopped before it had started");
+        let Ok(job) = self.job_mut(name) else { return Ok(()) };
+        if job.goal == Goal::Run {
+            job.goal = Goal::Stop;
+        }
+        if job.rewind.is_none() {
+            job.stop_run();
+        }
+        Ok(())
+    }
+
+    pub(super) fn start(&mut self, name: &str) -> Result<(), JobError> {
+        self.check_settled(name)?;
+        let job = self.job_mut(name)?;
+        (job.goal, job.failures) = (Goal::Run, 0);
+        self.soft.restarts_at.remove(name);
+        Ok(())
+    }
+
+    pub(super) fn remove(&mut self, name: &str) -> Result<(), JobError> {
+        let job = self.job_mut(name)?;
+        (job.goal, job.trial, job.rewind) = (Goal::Remove, None, None);
+        job.stop_run();
+        self.forget_if_removed(name);
+        Ok(())
+    }
+
+    pub(super) fn rewind(&mut self, name: &str, rewind: Rewind) -> Result<(), JobError> {
+        let job = self.job(name)?;
+        let is_known = job.rewind.as_ref() == Some(&rewind) || job.rewound.as_ref() == Some(&rewind.id);
+        if is_known || self.refusal(&rewind.id).is_some() {
+            return Ok(());
+        }
+        self.check_settled(name)?;
+        let job = self.job_mut(name)?;
+        (job.rewind, job.failures) = (Some(rewind), 0);
+        job.stop_run();
+        self.soft.restarts_at.remove(name);
+        Ok(())
+    }
+
+    /// Gives up a version that has never run, if the job has one. The job returns to its earlier version, or is removed.
+    pub(super) fn reject(&mut self, name: &str, reason: &str) {
+        let Ok(job) = self.job_mut(name) else { return };
+        let Some(Trial { earlier }) = job.trial.take() else { return };
+        let id = job.version.id.clone();
+        job.stop_run();
+        match earlier {
+            Some(earlier) => {
+                *job =
+                    Job { node: job.node, run: job.run.take(), queries: std::mem::take(&mut job.queries), ..*earlier };
+            }
+            None => job.goal = Goal::Remove,
+        }
+        self.remember_refusal(id, reason.to_owned());
+        self.event(name, JobEventKind::Rejected { reason: reason.to_owned() });
+        self.forget_if_removed(name);
+    }
+
+    pub(super) fn forget_if_removed(&mut self, name: &str) {
+        if self.job(name).is_ok_and(|job| job.goal == Goal::Remove && job.run.is_none()) {
+            self.event(name, JobEventKind::Removed);
+            self.jobs.remove(name);
+            self.soft.restarts_at.remove(name);
+        }
+    }
+
+    pub(super) fn refusal(&self, id: &str) -> Option<&String> {
+        self.soft.refusals.iter().find(|(refused, _)| refused == id).map(|(_, reason)| reason)
+    }
+}

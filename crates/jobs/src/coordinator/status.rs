@@ -1,0 +1,98 @@
+//! Answers the requests that change nothing.
+
+use super::Draft;
+use crate::api::{Answer, Hold, JobError, JobStatus, Response, State};
+use crate::job::{Goal, Job};
+
+impl Draft<'_> {
+    pub(super) fn status(&self, name: &str) -> Result<JobStatus, JobError> {
+        let (job, program) = (self.job(name)?, &self.definition(name)?.program);
+        let (state, detail) = self.state(name, job);
+        Ok(JobStatus {
+            name: name.to_owned(),
+            kind: program.kind(),
+            program: program.summary(),
+            version: job.version.number,
+            submitted_ms: job.version.submitted_ms,
+            state,
+            detail,
+            node: job.node,
+            is_movable: job.is_movable(),
+            epoch: job.run.as_ref().map(|run| run.epoch),
+            started_ms: job.run.as_ref().map(|run| run.started_ms),
+            restarts: job.restarts,
+            error: job.error.clone(),
+            queries: job.queries.values().cloned().collect(),
+        })
+    }
+
+    fn state(&self, name: &str, job: &Job) -> (State, Option<String>) {
+        let (members, node) = (&self.soft.members, job.node);
+        let is_node_missing = match &job.run {
+            Some(run) => !members.may_hold_lease(&run.incarnation, self.now),
+            None => {
+                let live = members.live(self.now);
+                job.needs_run() && !live.contains_key(&node) && (!job.is_movable() || live.is_empty())
+            }
+        };
+        if is_node_missing {
+            let detail = match job.queries.values().find(|query| !query.is_shared) {
+                Some(query) => {
+                    format!("waits for node {node}, which has the files of the checkpoint {}", query.checkpoint)
+                }
+                None if job.is_movable() => "waits for a node that runs jobs".to_owned(),
+                None => format!("waits for node {node}, where it was submitted"),
+            };
+            return (State::Waiting, Some(detail));
+        }
+
+        let pause_ms = self.soft.restarts_at.get(name).map(|at| at - self.now).filter(|pause_ms| *pause_ms > 0);
+        let pause = pause_ms.map(|ms| format!("starts again in {} s", ms.unsigned_abs().div_ceil(1000)));
+        match (&job.run, job.goal) {
+            (None, _) if job.needs_run() && self.is_held_back(name) => {
+                (State::Waiting, Some(format!("waits until the job is found that ends the engine of node {node}")))
+            }
+            _ if job.rewind.is_some() => (State::Rewinding, pause),
+            (Some(run), Goal::Run) if run.is_ready && !run.is_stopping => (State::Running, None),
+            (None, Goal::Run) if job.failures > 0 => (State::Restarting, pause),
+            (_, Goal::Run) => (State::Starting, None),
+            (Some(_), _) | (None, Goal::Remove) => (State::Stopping, None),
+            (None, Goal::Stop) => (State::Stopped, None),
+            (None, Goal::Done) => (State::Done, None),
+            (None, Goal::SetAside) => (
+                State::SetAside,
+                Some(format!("ended the engine again and again; `andiron jobs start {name}` tries again")),
+            ),
+        }
+    }
+
+    pub(super) fn describe(&self, name: &str) -> Answer {
+        Ok(Response::Job { job: Box::new(self.status(name)?), definition: Box::new(self.definition(name)?.clone()) })
+    }
+
+    pub(super) fn outcome(&self, name: &str, id: &str) -> Answer {
+        let is_complete = self.job(name).ok().and_then(|job| match job {
+            Job { rewind: Some(rewind), .. } if rewind.id == id => Some(false),
+            Job { trial: Some(_), version, .. } if version.id == id => Some(false),
+            Job { goal: Goal::Remove, .. } => None,
+            _ => job.definitions().chain(&job.rewound).any(|known| known == id).then_some(true),
+        });
+        match is_complete {
+            Some(is_complete) => Ok(Response::Outcome { is_complete, job: Box::new(self.status(name)?) }),
+            None => Err(JobError::Failed(self.refusal(id).cloned().unwrap_or_else(|| {
+                "the job was removed or replaced meanwhile, or the request failed while the coordinator moved"
+                    .to_owned()
+            }))),
+        }
+    }
+
+    /// A job that is done holds nothing.
+    pub(super) fn holds(&self) -> Vec<Hold> {
+        let holding = self.jobs.iter().filter(|(_, job)| job.goal != Goal::Done || job.rewind.is_some());
+        let holds = holding.flat_map(|(name, job)| {
+            let positions = job.queries.values().flat_map(|query| &query.positions);
+            positions.map(|position| Hold { job: name.clone(), position: position.clone() })
+        });
+        holds.collect()
+    }
+}

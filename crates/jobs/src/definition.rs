@@ -1,0 +1,154 @@
+//! What a user submits. It is stored as JSON, so fields may be added but not renamed.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::api::JobError;
+use crate::limits::{DEFINITION_BYTES_MAX, NAME_CHARS_MAX};
+
+/// A program with its settings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Definition {
+    pub program: Program,
+    /// The settings of its Spark sessions. Values may refer to config providers.
+    pub settings: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Program {
+    Python(Script),
+    /// The statements of a pipeline.
+    Sql {
+        file: String,
+        text: String,
+    },
+    Mirror(Mirror),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Kind {
+    Python,
+    Sql,
+    Mirror,
+}
+
+/// A PySpark script. All lists but `arguments` have names of `files`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Script {
+    pub main: String,
+    pub arguments: Vec<String>,
+    /// The archives on Python's path.
+    pub archives: Vec<String>,
+    /// What `SparkFiles.get` finds.
+    pub spark_files: Vec<String>,
+    pub files: BTreeMap<String, Content>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Content {
+    Text(String),
+    /// For a file that is not UTF-8.
+    Base64(String),
+}
+
+/// The options of `andiron mirror`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Mirror {
+    pub topic: String,
+    pub path: String,
+    /// Without one, the mirror stops at the current end of the topic.
+    pub interval: Option<String>,
+    /// By default the table decides, or for a new one the topic.
+    pub upsert: Option<bool>,
+    pub schema: Option<String>,
+    pub partition_by: Vec<String>,
+    /// Without one, a record that cannot be decoded fails the mirror.
+    pub dead_letter_topic: Option<String>,
+    /// The options of the topic's table. Values may refer to config providers.
+    pub options: Vec<(String, String)>,
+}
+
+impl Kind {
+    pub fn name(self) -> &'static str {
+        match self {
+            Kind::Python => "python",
+            Kind::Sql => "sql",
+            Kind::Mirror => "mirror",
+        }
+    }
+}
+
+impl Program {
+    pub fn kind(&self) -> Kind {
+        match self {
+            Program::Python(_) => Kind::Python,
+            Program::Sql { .. } => Kind::Sql,
+            Program::Mirror(_) => Kind::Mirror,
+        }
+    }
+
+    /// The name of its file, or the topic and table of a mirror.
+    pub fn summary(&self) -> String {
+        match self {
+            Program::Python(Script { main: file, .. }) | Program::Sql { file, .. } => file.clone(),
+            Program::Mirror(Mirror { topic, path, .. }) => format!("{topic} to {path}"),
+        }
+    }
+
+    /// Whether this can be a later version of `earlier`.
+    pub(crate) fn may_replace(&self, earlier: &Program) -> bool {
+        self.kind() == earlier.kind() && (self.kind() != Kind::Mirror || self.summary() == earlier.summary())
+    }
+}
+
+impl Definition {
+    /// The keys and values that may refer to config providers.
+    pub fn configurable(&mut self) -> impl Iterator<Item = (&String, &mut String)> {
+        let options = match &mut self.program {
+            Program::Mirror(mirror) => &mut mirror.options[..],
+            Program::Python(_) | Program::Sql { .. } => &mut [],
+        };
+        self.settings.iter_mut().chain(options.iter_mut().map(|(key, value)| (&*key, value)))
+    }
+
+    /// The size of its record.
+    pub fn bytes(&self) -> usize {
+        serde_json::to_vec(self).map_or(usize::MAX, |json| json.len())
+    }
+
+    /// Checks the size and the names of the files.
+    pub fn check(&self) -> Result<(), JobError> {
+        if self.bytes() > DEFINITION_BYTES_MAX {
+            return Err(JobError::Invalid(format!(
+                "a job with its files may have at most {} MiB; install large packages in the server's Python",
+                DEFINITION_BYTES_MAX >> 20
+            )));
+        }
+        let Program::Python(script) = &self.program else { return Ok(()) };
+        let is_plain = |name: &str| !["", ".", ".."].contains(&name) && !name.contains(['/', '\0']);
+        let mut names = script.files.keys().chain([&script.main]).chain(&script.archives).chain(&script.spark_files);
+        match names.find(|name| !is_plain(name) || !script.files.contains_key(*name)) {
+            Some(name) => Err(JobError::Invalid(format!("{name:?} is not the name of one of the job's files"))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// A name is also that of a folder, and part of a session's user.
+pub fn check_name(name: &str) -> Result<(), JobError> {
+    let is_valid = name.len() <= NAME_CHARS_MAX
+        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    is_valid.then_some(()).ok_or_else(|| {
+        JobError::Invalid(format!(
+            "{name:?} cannot be the name of a job: use up to {NAME_CHARS_MAX} ASCII letters, digits, '.', '_' and '-', and begin \
+             with a letter or digit"
+        ))
+    })
+}

@@ -1,0 +1,88 @@
+//! What a node's agent and the coordinator tell each other. Either may be repeated, lost or late.
+
+use serde::{Deserialize, Serialize};
+
+use crate::definition::Definition;
+use crate::job::{Line, Query, Rewind};
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RunId {
+    pub job: String,
+    pub epoch: i64,
+}
+
+/// An engine process that runs jobs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Member {
+    pub node: i32,
+    /// Random for each process.
+    pub incarnation: String,
+    /// How long it may be silent before its jobs move.
+    pub timeout_ms: i64,
+    /// The earlier processes of this node whose end its server has seen, oldest first.
+    pub exits: Vec<Exit>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Exit {
+    pub incarnation: String,
+    /// Completes the sentence "The engine process ...".
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Heartbeat {
+    pub member: Member,
+    /// The runs that it was told to start.
+    pub held: Vec<RunId>,
+    /// Those with changes that the coordinator has not confirmed.
+    pub reports: Vec<Report>,
+    /// It has given up all leases, and takes no more runs.
+    pub is_leaving: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Report {
+    pub run: RunId,
+    pub is_ready: bool,
+    pub ending: Option<Ending>,
+    pub queries: Vec<Query>,
+    /// The number of the run's lines before `lines`.
+    pub first_line: u64,
+    pub lines: Vec<Line>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Ending {
+    Done,
+    Stopped,
+    Failed(String),
+    /// A rewind is not possible, and nothing was changed.
+    Refused(String),
+}
+
+/// A run that belongs to the agent. The lease of a run that the response lacks is over.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Assignment {
+    pub run: RunId,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_stopping: bool,
+    /// For a run that the agent does not hold yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub task: Option<Box<Task>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Task {
+    pub definition: Definition,
+    pub version: u32,
+    /// Set if the run rewinds the queries instead of starting the program.
+    pub rewind: Option<Rewind>,
+    /// Those of earlier runs.
+    pub queries: Vec<Query>,
+}

@@ -1,0 +1,153 @@
+//! The durable state of a job. It is stored as JSON, so fields may be added but not renamed.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Job {
+    pub version: Version,
+    /// Set until `version` has run for the first time.
+    pub trial: Option<Trial>,
+    pub goal: Goal,
+    /// Precedes the goal until it is complete or refused.
+    pub rewind: Option<Rewind>,
+    /// The id of the last complete rewind.
+    pub rewound: Option<String>,
+    /// Where it runs or ran last, and at first where it was submitted.
+    pub node: i32,
+    pub run: Option<Run>,
+    /// The runs of this version that failed or were lost.
+    pub restarts: u32,
+    /// The failures since the last stable run.
+    pub failures: u32,
+    /// Why the last of those runs ended.
+    pub error: Option<Line>,
+    /// By their checkpoints.
+    pub queries: BTreeMap<String, Query>,
+}
+
+/// Names a definition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Version {
+    /// The id of its submission.
+    pub id: String,
+    pub number: u32,
+    pub submitted_ms: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Trial {
+    /// What the job returns to if the new version cannot start.
+    pub earlier: Option<Box<Job>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Goal {
+    Run,
+    Stop,
+    /// It has ended by itself.
+    Done,
+    /// It has ended the engine again and again.
+    SetAside,
+    Remove,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Rewind {
+    /// The same in all attempts.
+    pub id: String,
+    pub to_ms: i64,
+}
+
+/// One attempt of one engine process to run or rewind the job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Run {
+    /// Greater than that of every earlier run under the job's name.
+    pub epoch: i64,
+    /// Identifies the engine process.
+    pub incarnation: String,
+    /// How long that process may be silent.
+    pub timeout_ms: i64,
+    pub started_ms: i64,
+    pub is_ready: bool,
+    /// Whether it is told to stop.
+    pub is_stopping: bool,
+    /// Set if the coordinator stops it as failed.
+    pub failure: Option<String>,
+    /// The checkpoints of the queries that it has started.
+    pub checkpoints: Vec<String>,
+}
+
+/// A streaming query that has a lasting checkpoint.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Query {
+    /// The id in its checkpoint.
+    pub id: String,
+    pub name: Option<String>,
+    /// An absolute path or a URL.
+    pub checkpoint: String,
+    /// Whether every node reaches its checkpoint, and the files that it streams from and to.
+    pub is_shared: bool,
+    /// As in progress reports.
+    pub sources: Vec<String>,
+    pub sink: String,
+    /// The option `topic` of a Kafka sink.
+    pub sink_topic: Option<String>,
+    pub positions: Vec<Position>,
+}
+
+/// The first offsets of a topic that a query would read after a restart.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Position {
+    pub topic: String,
+    /// In Kafka's text form, if the broker has told it.
+    pub topic_id: Option<String>,
+    /// Partitions with their offsets. A partition that is missing is read from its beginning.
+    pub offsets: Vec<(i32, i64)>,
+}
+
+/// A text with its time since the epoch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Line {
+    pub time_ms: i64,
+    pub text: String,
+}
+
+impl Job {
+    /// Whether another node could continue it. Without a query that is unknown.
+    pub fn is_movable(&self) -> bool {
+        !self.queries.is_empty() && self.queries.values().all(|query| query.is_shared)
+    }
+
+    pub(crate) fn needs_run(&self) -> bool {
+        self.goal == Goal::Run || self.rewind.is_some()
+    }
+
+    pub(crate) fn stop_run(&mut self) {
+        if let Some(run) = &mut self.run {
+            run.is_stopping = true;
+        }
+    }
+
+    /// The ids of the definitions that it needs.
+    pub(crate) fn definitions(&self) -> impl Iterator<Item = &String> {
+        let earlier = self.trial.iter().flat_map(|trial| &trial.earlier);
+        earlier.map(|earlier| &earlier.version.id).chain([&self.version.id])
+    }
+}
+
+impl Line {
+    /// About its size as JSON.
+    pub(crate) fn bytes(&self) -> usize {
+        self.text.len() + 32
+    }
+}

@@ -1,0 +1,177 @@
+//! The streaming query of a mirror, from the table of a topic into a Delta table. `andiron mirror` and jobs both start it as
+//! clients of Spark Connect.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use andiron_client::{Admin, Isolation, MetadataError, TopicPartition};
+use andiron_jobs::definition::Mirror;
+use anyhow::{Context as _, bail};
+
+use crate::proto::command::CommandType;
+use crate::proto::execute_plan_response::ResponseType;
+use crate::proto::write_stream_operation_start::{SinkDestination, Trigger};
+use crate::proto::{StreamingQueryInstanceId, WriteStreamOperationStart};
+use crate::{Column, QueriesError, SparkSession, proto};
+
+const EMPTY_TOPIC_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+pub struct Planned {
+    pub query: WriteStreamOperationStart,
+    /// The line for the user once it has started.
+    pub summary: String,
+}
+
+/// Waits for the first record of an empty topic, after a call of `on_empty`. None if the mirror is to stop at the topic's end
+/// instead.
+pub async fn plan(
+    mirror: &Mirror,
+    admin: &Admin,
+    session: &SparkSession,
+    on_empty: &(dyn Fn() + Sync),
+) -> anyhow::Result<Option<Planned>> {
+    let Mirror { topic, path, .. } = mirror;
+    let partitions = match admin.client().topic(topic).await {
+        Err(MetadataError::UnknownTopic { .. }) => {
+            bail!("there is no topic {topic}; `andiron status` lists the topics")
+        }
+        found => Vec::from_iter(found?.partitions.iter().map(|it| TopicPartition::new(&**topic, it.partition))),
+    };
+    let existing = existing_columns(session, "delta", path).await?;
+    let metadata = without_patterns(&format!("{}/metadata", checkpoint(mirror)));
+    if !existing.is_empty() && existing_columns(session, "text", &metadata).await?.is_empty() {
+        bail!("{path} has a table that is not a mirror of {topic}, or has lost its checkpoint; choose another path");
+    }
+    let upserts = upserts(mirror, admin, &existing).await?;
+
+    // Producers register their schema with their first record, and there is no sample before it.
+    if is_empty(admin, &partitions).await? {
+        on_empty();
+        if mirror.interval.is_none() {
+            return Ok(None);
+        }
+        while is_empty(admin, &partitions).await? {
+            tokio::time::sleep(EMPTY_TOPIC_POLL_INTERVAL).await;
+        }
+    }
+
+    let query = query(mirror, read_options(mirror, &existing, upserts), upserts);
+    let summary = format!("Mirroring {topic} to {path}{}", if upserts { ", the latest value of each key" } else { "" });
+    Ok(Some(Planned { query, summary }))
+}
+
+pub async fn start(
+    session: &SparkSession,
+    query: WriteStreamOperationStart,
+) -> anyhow::Result<StreamingQueryInstanceId> {
+    let responses = session.command(CommandType::WriteStreamOperationStart(query)).await?;
+    let id = responses.into_iter().find_map(|response| match response {
+        ResponseType::WriteStreamOperationStartResult(started) => started.query_id,
+        _ => None,
+    });
+    id.context("the server did not start the query")
+}
+
+async fn is_empty(admin: &Admin, partitions: &[TopicPartition]) -> anyhow::Result<bool> {
+    let ranges = admin.client().offset_ranges(partitions, Isolation::ReadCommitted).await?;
+    Ok(ranges.iter().all(std::ops::Range::is_empty))
+}
+
+/// VACUUM skips names that begin with an underscore.
+fn checkpoint(mirror: &Mirror) -> String {
+    format!("{}/_checkpoint/{}", mirror.path, mirror.topic)
+}
+
+/// A table keeps the mode in which it was created.
+async fn upserts(mirror: &Mirror, admin: &Admin, existing: &[Column]) -> anyhow::Result<bool> {
+    let has_keys = existing.iter().any(|column| column.name == "raw_key" && column.type_name == "binary");
+    match mirror.upsert {
+        Some(upserts) if existing.is_empty() => Ok(upserts),
+        None if existing.is_empty() => is_compacted(admin, &mirror.topic).await,
+        Some(false) if has_keys => {
+            bail!("{} has the latest value of each key; --append needs another path", mirror.path)
+        }
+        Some(true) if !has_keys => bail!("{} has every record; --upsert needs another path", mirror.path),
+        _ => Ok(has_keys),
+    }
+}
+
+fn read_options(mirror: &Mirror, existing: &[Column], upserts: bool) -> HashMap<String, String> {
+    let options = [
+        ("mode", Some("FAILFAST".to_owned())),
+        ("includeRaw", Some(upserts.to_string())),
+        ("deadLetterTopic", mirror.dead_letter_topic.clone()),
+        ("valueSchema", mirror.schema.clone()),
+        ("targetSchema", Some(ddl(existing))),
+        ("rescuedRecordColumn", Some("_rescued_record".to_owned())),
+    ];
+    let is_given = |name: &str| mirror.options.iter().any(|(key, _)| key.eq_ignore_ascii_case(name));
+    let defaults = options.into_iter().filter(move |(name, _)| !is_given(name));
+    defaults.filter_map(|(name, value)| Some((name.to_owned(), value?))).chain(mirror.options.clone()).collect()
+}
+
+fn query(mirror: &Mirror, options: HashMap<String, String>, upserts: bool) -> WriteStreamOperationStart {
+    let table = proto::read::NamedTable { unparsed_identifier: format!("kafka.{}", quoted(&mirror.topic)), options };
+    let read = proto::Read { is_streaming: true, read_type: Some(proto::read::ReadType::NamedTable(table)) };
+    let options = [
+        ("checkpointLocation", checkpoint(mirror)),
+        ("schemaEvolution", true.to_string()),
+        ("mergeSchema", true.to_string()),
+        ("latestPerKey", upserts.to_string()),
+    ];
+    WriteStreamOperationStart {
+        input: Some(proto::Relation { common: None, rel_type: Some(proto::relation::RelType::Read(read)) }),
+        format: "delta".to_owned(),
+        options: options.map(|(key, value)| (key.to_owned(), value)).into(),
+        partitioning_column_names: mirror.partition_by.clone(),
+        query_name: format!("mirror {} to {}", mirror.topic, mirror.path),
+        trigger: Some(match &mirror.interval {
+            None => Trigger::AvailableNow(true),
+            Some(interval) => Trigger::ProcessingTimeInterval(spark_interval(interval)),
+        }),
+        sink_destination: Some(SinkDestination::Path(mirror.path.clone())),
+        ..Default::default()
+    }
+}
+
+async fn is_compacted(admin: &Admin, topic: &str) -> anyhow::Result<bool> {
+    let configs =
+        admin.describe_topic_configs(topic).await.with_context(|| format!("cannot read cleanup.policy of {topic}"))?;
+    let policy = configs.into_iter().find(|config| config.name == "cleanup.policy").and_then(|config| config.value);
+    Ok(policy.is_some_and(|policy| policy.contains("compact")))
+}
+
+/// Spells out a unit as Spark needs it.
+fn spark_interval(time: &str) -> String {
+    let unit = time.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
+    let word = match unit.trim() {
+        "ms" => "milliseconds",
+        "" | "s" => "seconds",
+        "m" | "min" => "minutes",
+        "h" => "hours",
+        _ => return time.to_owned(),
+    };
+    format!("{} {word}", &time[..time.len() - unit.len()])
+}
+
+fn quoted(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
+}
+
+/// A reader of files takes its path for a glob.
+fn without_patterns(path: &str) -> String {
+    path.chars().flat_map(|c| r"\*?[]{}".contains(c).then_some('\\').into_iter().chain([c])).collect()
+}
+
+/// Empty if there is no such table or file.
+async fn existing_columns(session: &SparkSession, format: &str, path: &str) -> Result<Vec<Column>, QueriesError> {
+    const MISSING: [&str; 3] = ["PATH_NOT_FOUND", "DELTA_MISSING_DELTA_TABLE", "DELTA_PATH_DOES_NOT_EXIST"];
+    match session.sql(&format!("SELECT * FROM {format}.{}", quoted(path)), Some(0)).await {
+        Err(QueriesError::Failed { class: Some(class), .. }) if MISSING.contains(&class.as_str()) => Ok(Vec::new()),
+        rows => Ok(rows?.columns),
+    }
+}
+
+fn ddl(columns: &[Column]) -> String {
+    Vec::from_iter(columns.iter().map(|column| format!("{} {}", quoted(&column.name), column.sql_type))).join(", ")
+}

@@ -1,0 +1,17 @@
+//! Runs a node's jobs within its engine process (decision 0013). It sends the agent's heartbeats through the server, starts and
+//! stops what the coordinator assigns, and passes on the requests of `andiron jobs`.
+
+mod files;
+mod heartbeats;
+mod limits;
+mod programs;
+mod requests;
+mod run;
+mod script;
+mod server;
+mod shared;
+mod watch;
+
+pub use heartbeats::Runner;
+pub use server::{Server, ServerCall};
+pub use shared::RunnerOptions;

@@ -1,0 +1,36 @@
+//! The times and sizes of the runner.
+
+use std::time::Duration;
+
+/// The pause after a heartbeat without a response, and the shortest between two others.
+pub(crate) const HEARTBEAT_RETRY: Duration = Duration::from_millis(100);
+pub(crate) const HEARTBEAT_GAP_MIN: Duration = Duration::from_millis(20);
+
+/// How long runs may take to stop at a shutdown, and then the last heartbeat. The server waits for both.
+pub(crate) const LEAVE_MAX: Duration = Duration::from_millis(700);
+
+/// How often the queries of a run are looked at while it starts, and later.
+pub(crate) const STARTING_CHECK: Duration = Duration::from_millis(50);
+pub(crate) const RUNNING_CHECK_MS: i64 = 5_000;
+
+/// A run that has not failed by then has started, even within its first batch or without a query.
+pub(crate) const START_MS_MAX: i64 = 30_000;
+
+/// A script that does not wait for its queries has started them all if no further one comes for so long.
+pub(crate) const LAST_QUERY_MS: i64 = 5_000;
+
+/// The time between SIGTERM and SIGKILL for a script, and that for the rest of its output.
+pub(crate) const SCRIPT_STOP_MAX: Duration = Duration::from_millis(500);
+
+/// How long the check of a script's syntax may take.
+pub(crate) const SYNTAX_CHECK_MAX: Duration = Duration::from_secs(30);
+
+/// The end of a script's output that is part of its error.
+pub(crate) const ERROR_OUTPUT_BYTES_MAX: usize = 6 << 10;
+
+/// The output of a script that is read between two pauses of `OUTPUT_PAUSE`, so that it cannot occupy the engine.
+pub(crate) const OUTPUT_LINES_MAX: usize = 1_000;
+pub(crate) const OUTPUT_PAUSE: Duration = Duration::from_millis(10);
+
+/// Shorter secrets are not hidden in logs, where they would match other text.
+pub(crate) const SECRET_BYTES_MIN: usize = 4;

@@ -1,0 +1,116 @@
+//! Drives one run from its start to its end: a script, a pipeline, a mirror or a rewind.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+
+use andiron_client::{Client, ClientConfig};
+use andiron_connect_client::{SparkSession, mirror};
+use andiron_engine::job::{JobLease as _, JobRun as _, client_properties};
+use andiron_engine::rewind::{self, RewindError};
+use andiron_engine::{Options, pipeline};
+use andiron_jobs::definition::{Mirror, Program};
+use andiron_jobs::heartbeat::{Ending, RunId, Task};
+use andiron_jobs::job::{Query, Rewind};
+use futures::FutureExt as _;
+use tokio::sync::oneshot;
+
+use crate::run::Run;
+use crate::script::ScriptProcess;
+use crate::shared::Shared;
+use crate::watch::{QueryWatch, label};
+
+/// Ends when the sender of `stopped` is dropped, if not before.
+pub(crate) async fn run(shared: Arc<Shared>, id: RunId, task: Task, stopped: oneshot::Receiver<()>) {
+    let Task { definition, version, rewind, queries } = task;
+    let ending = match Run::new(&shared, id.clone(), definition).await {
+        Err(error) => Ending::Failed(error.to_string()),
+        Ok(run) => {
+            let action = if rewind.is_some() { "Rewinding" } else { "Starting" };
+            run.print(&format!("{action} version {version} on node {}", shared.options.member.node));
+            drive(&run, rewind.as_ref(), &queries, stopped).await
+        }
+    };
+    shared.report(|agent| agent.ended(&id, ending));
+}
+
+async fn drive(run: &Arc<Run>, rewind: Option<&Rewind>, queries: &[Query], stopped: oneshot::Receiver<()>) -> Ending {
+    run.open();
+    let mut process = None;
+    let work = async {
+        match rewind {
+            Some(rewind) => execute_rewind(run, queries, rewind).await,
+            None => execute(run, &mut process).await.map(|()| Ending::Done),
+        }
+    };
+    let ending = tokio::select! {
+        biased;
+        _ = stopped => Ending::Stopped,
+        ended = AssertUnwindSafe(work).catch_unwind() => match ended {
+            Ok(Ok(ending)) => ending,
+            Ok(Err(error)) => Ending::Failed(run.without_secrets(format!("{error:#}"))),
+            Err(_) => Ending::Failed("an internal error; the node's log has its cause".to_owned()),
+        },
+    };
+    if let Some(process) = process {
+        process.stop().await;
+    }
+    run.close().await;
+
+    run.print(&match &ending {
+        Ending::Done => "Done".to_owned(),
+        Ending::Stopped => "Stopped".to_owned(),
+        Ending::Failed(reason) | Ending::Refused(reason) => format!("Failed: {}", reason.lines().next().unwrap_or("")),
+    });
+    ending
+}
+
+async fn execute(run: &Arc<Run>, process: &mut Option<ScriptProcess>) -> anyhow::Result<()> {
+    match &run.definition.program {
+        Program::Python(script) => {
+            let process = process.insert(ScriptProcess::start(run, script).await?);
+            tokio::select! {
+                ended = process.wait() => ended?,
+                error = QueryWatch::new(run).of_script() => return Err(error),
+            }
+            for query in run.queries().iter().filter(|query| query.is_active()) {
+                let query = label(query);
+                run.print(&format!(
+                    "WARNING: the script has ended, and stops the query {query}; call awaitTermination()"
+                ));
+            }
+            Ok(())
+        }
+        Program::Sql { file, text } => {
+            pipeline::start(&run.session()?, &run.id.job, file, text).await?;
+            QueryWatch::new(run).until_all_end().await
+        }
+        Program::Mirror(mirror) => execute_mirror(run, mirror).await,
+    }
+}
+
+async fn execute_mirror(run: &Arc<Run>, mirror: &Mirror) -> anyhow::Result<()> {
+    let options = Options::new(mirror.options.clone());
+    let client = Client::new(ClientConfig::from_properties(client_properties(&*run.session()?, &options))?);
+    let session = SparkSession::connect(&run.connect_url(), &run.user).await?;
+    let on_empty = || {
+        run.print(&format!("{} has no records yet", mirror.topic));
+        run.report_ready();
+    };
+    let Some(planned) = mirror::plan(mirror, &client.admin(), &session, &on_empty).await? else { return Ok(()) };
+    drop(client);
+
+    mirror::start(&session, planned.query).await?;
+    run.print(&planned.summary);
+    QueryWatch::new(run).until_all_end().await
+}
+
+async fn execute_rewind(run: &Run, queries: &[Query], rewind: &Rewind) -> anyhow::Result<Ending> {
+    match rewind::execute(&run.session()?, queries, rewind).await {
+        Ok(queries) => {
+            queries.into_iter().for_each(|query| run.register(query));
+            Ok(Ending::Done)
+        }
+        Err(RewindError::Refused(error)) => Ok(Ending::Refused(run.without_secrets(error.to_string()))),
+        Err(RewindError::Interrupted(error)) => Err(error.into()),
+    }
+}

@@ -1,0 +1,142 @@
+//! A run as the engine sees it: the settings, lease and log of all sessions of one user.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use andiron_engine::conf::{Conf, Settings};
+use andiron_engine::job::{BUILDER_WAREHOUSE_DIR, JobLease, JobRun, is_shared};
+use andiron_engine::query::StreamingQuery;
+use andiron_engine::settings::{self, Definition as Setting};
+use andiron_engine::{Exception, Session, SparkError};
+use andiron_jobs::agent::Permission;
+use andiron_jobs::api::{JobError, session_user};
+use andiron_jobs::definition::Definition;
+use andiron_jobs::heartbeat::RunId;
+use andiron_jobs::job::{Position, Query};
+use andiron_secret::HIDDEN;
+use andiron_values::datetime::now_ms;
+use futures::future::BoxFuture;
+use tokio::sync::watch;
+
+use crate::limits::SECRET_BYTES_MIN;
+use crate::shared::Shared;
+
+pub(crate) struct Run {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) id: RunId,
+    pub(crate) user: String,
+    /// With its references replaced.
+    pub(crate) definition: Definition,
+    session_settings: Settings,
+    secrets: Vec<String>,
+    is_closed: watch::Sender<bool>,
+}
+
+impl Run {
+    /// Resolves and checks the settings.
+    pub(crate) async fn new(shared: &Arc<Shared>, id: RunId, mut definition: Definition) -> Result<Arc<Run>, JobError> {
+        let mut secrets = shared.options.server.resolve(&mut definition).await?;
+        secrets.retain(|secret| secret.len() >= SECRET_BYTES_MIN);
+        let session_settings = session_settings(&definition.settings);
+        let session_settings =
+            session_settings.map_err(|error| JobError::Invalid(hide(&secrets, error.to_string())))?;
+        let (shared, user, is_closed) =
+            (Arc::clone(shared), session_user(&id.job, id.epoch), watch::Sender::new(false));
+        Ok(Arc::new(Run { shared, id, user, definition, session_settings, secrets, is_closed }))
+    }
+
+    /// Admits the sessions of its user until [`Run::close`].
+    pub(crate) fn open(self: &Arc<Run>) {
+        self.shared.options.engine.set_job(&self.user, Some(Arc::clone(self) as _));
+    }
+
+    pub(crate) async fn close(&self) {
+        self.shared.options.engine.set_job(&self.user, None);
+        self.shared.options.sessions.close(&self.user).await;
+        self.is_closed.send_replace(true);
+    }
+
+    pub(crate) fn session(&self) -> Result<Arc<Session>, SparkError> {
+        self.shared.options.sessions.open(&self.user)
+    }
+
+    /// Running and ended ones.
+    pub(crate) fn queries(&self) -> Vec<Arc<StreamingQuery>> {
+        self.shared.options.sessions.of(&self.user).iter().flat_map(|session| session.queries().all()).collect()
+    }
+
+    /// The URL by which its clients reach this engine.
+    pub(crate) fn connect_url(&self) -> String {
+        let url = self.shared.options.engine.connect_url().unwrap_or_default();
+        format!("{url}{}user_id={}", if url.contains(';') { ";" } else { "/;" }, self.user)
+    }
+
+    pub(crate) fn report_ready(&self) {
+        self.shared.report(|agent| agent.ready(&self.id));
+    }
+
+    pub(crate) fn without_secrets(&self, text: String) -> String {
+        hide(&self.secrets, text)
+    }
+}
+
+fn hide(secrets: &[String], text: String) -> String {
+    secrets.iter().fold(text, |text, secret| if text.contains(secret) { text.replace(secret, HIDDEN) } else { text })
+}
+
+/// Leaves out the static settings that command lines of `spark-submit` have, such as `spark.sql.extensions`.
+fn session_settings(given: &Settings) -> Result<Settings, SparkError> {
+    let conf = Conf::default();
+    for (key, value) in given {
+        if key == settings::WAREHOUSE_DIR.key {
+            conf.set(BUILDER_WAREHOUSE_DIR, value)?;
+        } else if Setting::find(key).is_none_or(|setting| setting.check_modifiable().is_ok()) {
+            conf.set(key, value)?;
+        }
+    }
+    Ok(conf.all())
+}
+
+impl JobLease for Run {
+    fn check(&self) -> BoxFuture<'_, Result<(), SparkError>> {
+        Box::pin(async move {
+            let mut answered = self.shared.answered.subscribe();
+            loop {
+                let permission = self.shared.agent.lock().permission(&self.id, self.shared.now());
+                match permission {
+                    Permission::Granted => return Ok(()),
+                    Permission::Pending => drop(answered.changed().await),
+                    Permission::Revoked => break,
+                }
+            }
+            // The caller is about to be cancelled, and an error would be logged as its failure.
+            let _ = self.is_closed.subscribe().wait_for(|is_closed| *is_closed).await;
+            let message = format!("This run of the job {} has ended, and may no longer write.", self.id.job);
+            Err(SparkError::new(Exception::Spark, "JOB_RUN_ENDED", "57014", message))
+        })
+    }
+
+    fn print(&self, text: &str) {
+        let (text, time_ms) = (self.without_secrets(text.to_owned()), now_ms());
+        let mut agent = self.shared.agent.lock();
+        text.split('\n').for_each(|line| agent.print(&self.id, time_ms, line.to_owned()));
+    }
+}
+
+impl JobRun for Run {
+    fn settings(&self) -> &Settings {
+        &self.session_settings
+    }
+
+    fn is_shared(&self, path: &Path) -> bool {
+        is_shared(&self.shared.options.shared_paths, path)
+    }
+
+    fn register(&self, query: Query) {
+        self.shared.report(|agent| agent.register(&self.id, query));
+    }
+
+    fn set_positions(&self, checkpoint: &str, positions: Vec<Position>) {
+        self.shared.agent.lock().set_positions(&self.id, checkpoint, positions);
+    }
+}

@@ -1,0 +1,189 @@
+//! The Python process of a job, which is a client of this engine as under `andiron run`.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::path::Path;
+use std::process::Stdio;
+use std::sync::Arc;
+
+use andiron_engine::Options;
+use andiron_engine::job::{JobLease as _, client_properties};
+use andiron_jobs::definition::Script;
+use andiron_jobs::limits::LINE_BYTES_MAX;
+use andiron_python::interpreter;
+use anyhow::{Context as _, anyhow, bail};
+use parking_lot::Mutex;
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::files;
+use crate::limits::{ERROR_OUTPUT_BYTES_MAX, OUTPUT_LINES_MAX, OUTPUT_PAUSE, SCRIPT_STOP_MAX, SYNTAX_CHECK_MAX};
+use crate::run::Run;
+
+/// Runs its arguments, and kills their process group when standard input ends, as it does if the engine is killed.
+const GUARD: &str = r#"exec 3<&0; (read _ <&3; kill -KILL 0) >/dev/null 2>&1 & exec "$@" </dev/null 2>&1 3<&-"#;
+
+const SYNTAX_CHECK: &str = "import sys; sys.tracebacklimit = 0; compile(sys.stdin.buffer.read(), sys.argv[1], 'exec')";
+
+/// Within the job's folder.
+const BRIDGE: &str = ".andiron/bridge";
+
+/// The settings that give the script a variable, as on Spark's cluster managers.
+const VARIABLES: [&str; 3] = ["spark.executorEnv.", "spark.yarn.appMasterEnv.", "spark.kubernetes.driverEnv."];
+
+pub(crate) struct ScriptProcess {
+    name: String,
+    node: i32,
+    child: Child,
+    guard: Option<ChildStdin>,
+    reading: JoinSet<()>,
+    last_lines: Arc<Mutex<VecDeque<String>>>,
+}
+
+fn python() -> String {
+    interpreter().to_string_lossy().into_owned()
+}
+
+/// Compiles the script without running it.
+pub(crate) async fn check_syntax(script: &Script) -> anyhow::Result<()> {
+    let source = files::bytes(script.files.get(&script.main).context("the script is missing")?)?;
+    let mut command = Command::new(interpreter());
+    command.args(["-c", SYNTAX_CHECK, &script.main]).stdin(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+    let mut child = command.spawn().with_context(|| {
+        format!("the server cannot start {}; install Python there, or name it in PYSPARK_PYTHON", python())
+    })?;
+    let check = async {
+        if let Some(mut input) = child.stdin.take() {
+            let _ = input.write_all(&source).await;
+        }
+        child.wait_with_output().await
+    };
+    let checked = timeout(SYNTAX_CHECK_MAX, check).await.context("the check of its syntax takes too long")??;
+    if !checked.status.success() {
+        bail!("{} is not valid Python:\n{}", script.main, String::from_utf8_lossy(&checked.stderr).trim_end());
+    }
+    Ok(())
+}
+
+impl ScriptProcess {
+    pub(crate) async fn start(run: &Arc<Run>, script: &Script) -> anyhow::Result<ScriptProcess> {
+        let options = &run.shared.options;
+        let folder = std::path::absolute(options.dir.join(&run.id.job))?;
+        let bridge =
+            options.bridge.iter().map(|(name, text)| Ok((format!("{BRIDGE}/{name}"), text.as_bytes().to_vec())));
+        let own = script.files.iter().map(|(name, content)| Ok((name.clone(), files::bytes(content)?)));
+        let (all, target) = (bridge.chain(own).collect::<std::io::Result<_>>()?, folder.clone());
+        let written = tokio::task::spawn_blocking(move || files::replace(&target, &all)).await?;
+        written.with_context(|| format!("cannot write the job's files to {} (andiron.jobs.dir)", folder.display()))?;
+
+        let mut command = Command::new("sh");
+        command.args(["-c", GUARD, "sh"]).arg(interpreter()).arg(folder.join(&script.main)).args(&script.arguments);
+        command.envs(variables(run, script, &folder)?).stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0);
+        let mut child = command.spawn().context("cannot start the script")?;
+
+        let (mut reading, last_lines) = (JoinSet::new(), Arc::default());
+        if let Some(output) = child.stdout.take() {
+            reading.spawn(read_output(output, Arc::clone(run), Arc::clone(&last_lines)));
+        }
+        let (name, node, guard) = (script.main.clone(), options.member.node, child.stdin.take());
+        Ok(ScriptProcess { name, node, child, guard, reading, last_lines })
+    }
+
+    /// The first line of the error names the exception, and the others are the end of the output.
+    pub(crate) async fn wait(&mut self) -> anyhow::Result<()> {
+        let status = self.child.wait().await?;
+        self.kill_group().await;
+        if status.success() {
+            return Ok(());
+        }
+        let lines = Vec::from(std::mem::take(&mut *self.last_lines.lock()));
+        let is_exception = |line: &&String| {
+            let class = line.split(':').next().unwrap_or_default();
+            !class.contains(' ') && (class.ends_with("Error") || class.ends_with("Exception"))
+        };
+        let cause = match lines.iter().rfind(is_exception) {
+            Some(line) if line.starts_with("ModuleNotFoundError") => {
+                format!("{line}; install its package in {} on node {}, or add it with --py-files", python(), self.node)
+            }
+            Some(line) => line.clone(),
+            None => status.to_string(),
+        };
+        Err(anyhow!("{}", [format!("{} has failed: {cause}", self.name), lines.join("\n")].join("\n").trim_end()))
+    }
+
+    /// Gives the script a moment to handle SIGTERM.
+    pub(crate) async fn stop(mut self) {
+        if let Some(pid) = self.child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+            let _ = kill_process(pid, Signal::TERM);
+            let _ = timeout(SCRIPT_STOP_MAX, self.child.wait()).await;
+        }
+        self.kill_group().await;
+        let _ = self.child.kill().await;
+    }
+
+    async fn kill_group(&mut self) {
+        self.guard = None;
+        // A process that has left the group may keep the pipe open.
+        let _ = timeout(SCRIPT_STOP_MAX, self.reading.join_next()).await;
+    }
+}
+
+fn variables(run: &Run, script: &Script, folder: &Path) -> anyhow::Result<BTreeMap<String, String>> {
+    let mut settings = run.definition.settings.clone();
+    let path = |name: &str| folder.join(name).to_string_lossy().into_owned();
+    if !script.spark_files.is_empty() {
+        settings.insert(
+            "spark.files".to_owned(),
+            Vec::from_iter(script.spark_files.iter().map(|name| path(name))).join(","),
+        );
+    }
+    let given = settings.iter().filter_map(|(key, value)| {
+        Some((VARIABLES.iter().find_map(|prefix| key.strip_prefix(prefix))?.to_owned(), value.clone()))
+    });
+    let mut variables: BTreeMap<String, String> = given.collect();
+
+    let inherited = variables.get("PYTHONPATH").cloned().or_else(|| std::env::var("PYTHONPATH").ok());
+    let own = std::iter::once(BRIDGE).chain(script.archives.iter().map(String::as_str)).map(path);
+    let client = client_properties(&*run.session()?, &Options::default());
+    let servers = client.into_iter().find(|(name, _)| name == "bootstrap.servers").map(|(_, servers)| servers);
+    let registry = run.shared.options.engine.options().table_options.get("schema.registry.url").cloned();
+    let own = [
+        ("ANDIRON_BOOTSTRAP_SERVERS", servers),
+        ("ANDIRON_JOB", Some(run.id.job.clone())),
+        ("ANDIRON_RUN_CONF", Some(serde_json::to_string(&settings)?)),
+        ("ANDIRON_SCHEMA_REGISTRY_URL", registry),
+        ("PYSPARK_PYTHON", Some(python())),
+        ("PYTHONPATH", Some(Vec::from_iter(own.chain(inherited.filter(|path| !path.is_empty()))).join(":"))),
+        ("PYTHONUNBUFFERED", Some("1".to_owned())),
+        ("SPARK_REMOTE", Some(run.connect_url())),
+    ];
+    variables.extend(own.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
+    Ok(variables)
+}
+
+/// Copies the output to the job's log. A long line becomes several.
+async fn read_output(output: ChildStdout, run: Arc<Run>, last_lines: Arc<Mutex<VecDeque<String>>>) {
+    let (mut output, mut line, mut kept_bytes) = (BufReader::new(output), Vec::new(), 0);
+    for count in 1.. {
+        line.clear();
+        if !matches!((&mut output).take(LINE_BYTES_MAX as u64).read_until(b'\n', &mut line).await, Ok(1..)) {
+            return;
+        }
+        let mut text = run.without_secrets(String::from_utf8_lossy(&line).trim_end().to_owned());
+        run.print(&text);
+        {
+            let mut last_lines = last_lines.lock();
+            text.truncate(text.floor_char_boundary(ERROR_OUTPUT_BYTES_MAX / 4));
+            kept_bytes += text.len() + 1;
+            last_lines.push_back(text);
+            while kept_bytes > ERROR_OUTPUT_BYTES_MAX {
+                kept_bytes -= last_lines.pop_front().map_or(kept_bytes, |line| line.len() + 1);
+            }
+        }
+        if count % OUTPUT_LINES_MAX == 0 {
+            tokio::time::sleep(OUTPUT_PAUSE).await;
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! The calls from the engine process to its server, which has the connections to other nodes and the config providers.
+
+use andiron_jobs::api::{Answer, JobError, Request};
+use andiron_jobs::definition::Definition;
+use futures::future::BoxFuture;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+#[derive(Serialize, Deserialize)]
+pub enum ServerCall {
+    /// Is answered by an [`Answer`].
+    Coordinator(Request),
+    /// Keys and values. Is answered by the values with their references replaced, or a [`JobError`].
+    Resolve(Vec<(String, String)>),
+}
+
+pub trait Server: Send + Sync {
+    /// Sends a [`ServerCall`] and returns its answer, both as JSON.
+    fn call(&self, json: String) -> BoxFuture<'_, Option<String>>;
+}
+
+impl dyn Server {
+    async fn ask<T: DeserializeOwned>(&self, call: ServerCall) -> Result<T, JobError> {
+        let invalid = |error: serde_json::Error| JobError::Invalid(error.to_string());
+        let answer = self.call(serde_json::to_string(&call).map_err(invalid)?).await;
+        let answer = answer.ok_or_else(|| JobError::Unavailable("the server is stopping".to_owned()))?;
+        serde_json::from_str(&answer).map_err(invalid)?
+    }
+
+    pub(crate) async fn coordinator(&self, request: Request) -> Answer {
+        self.ask(ServerCall::Coordinator(request)).await
+    }
+
+    /// Replaces the references to config providers, and returns the values that had some.
+    pub(crate) async fn resolve(&self, definition: &mut Definition) -> Result<Vec<String>, JobError> {
+        let pairs = definition.configurable().map(|(key, value)| (key.clone(), value.clone())).collect();
+        let resolved: Vec<String> = self.ask(ServerCall::Resolve(pairs)).await?;
+        let changed = definition.configurable().zip(resolved).filter(|((_, value), resolved)| *value != resolved);
+        Ok(changed
+            .map(|((_, value), resolved)| {
+                value.clone_from(&resolved);
+                resolved
+            })
+            .collect())
+    }
+}

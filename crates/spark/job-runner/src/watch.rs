@@ -1,0 +1,112 @@
+//! Follows the queries of a run: tells when it has started, logs their batches, and notices their failures.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use andiron_connect_client::summary::batch_summary;
+use andiron_engine::job::JobLease as _;
+use andiron_engine::query::StreamingQuery;
+use andiron_values::datetime::now_ms;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+
+use crate::limits::{LAST_QUERY_MS, RUNNING_CHECK_MS, START_MS_MAX, STARTING_CHECK};
+use crate::run::Run;
+
+pub(crate) struct QueryWatch<'a> {
+    run: &'a Run,
+    /// When the watch began, until the run has started.
+    starting_since: Option<i64>,
+    /// The last batch that was looked at for the log, by the id of a query's run.
+    logged: BTreeMap<String, i64>,
+}
+
+/// Its name, or the beginning of its id.
+pub(crate) fn label(query: &StreamingQuery) -> &str {
+    query.name().or(query.id().get(..8)).unwrap_or_default()
+}
+
+fn failure(query: &StreamingQuery) -> Option<anyhow::Error> {
+    query.exception().map(|failure| anyhow::anyhow!("the query {} has failed: {}", label(query), failure.cause))
+}
+
+impl<'a> QueryWatch<'a> {
+    pub(crate) fn new(run: &'a Run) -> Self {
+        Self { run, starting_since: Some(now_ms()), logged: BTreeMap::new() }
+    }
+
+    /// For a run whose queries have all been started. The first failure ends it.
+    pub(crate) async fn until_all_end(mut self) -> anyhow::Result<()> {
+        let queries = self.run.queries();
+        let ends = queries.iter().map(|query| async move {
+            query.wait_ended().await;
+            failure(query)
+        });
+        let mut ends: FuturesUnordered<_> = ends.collect();
+        let outcome = loop {
+            tokio::select! {
+                ended = ends.next() => match ended {
+                    None => break Ok(()),
+                    Some(Some(error)) => break Err(error),
+                    Some(None) => {}
+                },
+                () = self.pause() => self.check(&queries, true),
+            }
+        };
+        self.log_batches(&queries);
+        outcome
+    }
+
+    /// Returns the error of a query that the script has neither started again nor ended with.
+    pub(crate) async fn of_script(mut self) -> anyhow::Error {
+        let mut failed_since = None;
+        loop {
+            self.pause().await;
+            let (queries, now) = (self.run.queries(), now_ms());
+            let newest_ms = queries.iter().map(|query| query.started_ms()).max();
+            let is_complete = queries.iter().any(|query| query.is_awaited());
+            self.check(&queries, is_complete || newest_ms.is_some_and(|newest_ms| now - newest_ms >= LAST_QUERY_MS));
+
+            let is_repeated = |query: &StreamingQuery| {
+                queries.iter().any(|it| it.started_ms() > query.started_ms() && it.endpoints() == query.endpoints())
+            };
+            match queries.iter().filter(|query| !is_repeated(query)).find_map(|query| failure(query)) {
+                Some(error) if now - *failed_since.get_or_insert(now) >= RUNNING_CHECK_MS => return error,
+                Some(_) => {}
+                None => failed_since = None,
+            }
+        }
+    }
+
+    /// Running jobs are checked at the same moments, so that the threads wake once for them.
+    async fn pause(&self) {
+        let until_check = Duration::from_millis((RUNNING_CHECK_MS - now_ms() % RUNNING_CHECK_MS).unsigned_abs());
+        tokio::time::sleep(if self.starting_since.is_some() { STARTING_CHECK } else { until_check }).await;
+    }
+
+    /// A run has started when each of its queries has completed a trigger.
+    fn check(&mut self, queries: &[Arc<StreamingQuery>], is_complete: bool) {
+        let Some(since) = self.starting_since else { return self.log_batches(queries) };
+        let has_started = is_complete && queries.iter().all(|query| query.last_batch().is_some());
+        if (has_started || now_ms() - since >= START_MS_MAX) && queries.iter().all(|query| query.exception().is_none())
+        {
+            self.starting_since = None;
+            self.run.print("Running");
+            self.run.report_ready();
+            self.log_batches(queries);
+        }
+    }
+
+    /// Logs the latest batch of each query.
+    fn log_batches(&mut self, queries: &[Arc<StreamingQuery>]) {
+        let earlier = std::mem::take(&mut self.logged);
+        for query in queries {
+            let Some(batch) = query.last_batch() else { continue };
+            self.logged.insert(query.run_id().to_owned(), batch);
+            let progress = (earlier.get(query.run_id()) != Some(&batch)).then(|| query.last_progress()).flatten();
+            if let Some((batch, line)) = progress.and_then(|json| batch_summary(&serde_json::from_str(&json).ok()?)) {
+                self.run.print(&format!("Batch {batch} of {}: {line}", label(query)));
+            }
+        }
+    }
+}
