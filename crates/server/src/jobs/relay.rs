@@ -4,6 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use andiron_broker::Node;
+use andiron_broker::config::BrokerConfig;
 use andiron_connect_client::messages::JobSettings;
 use andiron_job_runner::ServerCall;
 use andiron_jobs::api::{JobError, Request};
@@ -88,8 +89,25 @@ impl JobRelay {
     }
 }
 
+/// Whether clients have logins and ACLs, while the brokers talk on a listener without them.
+fn is_anonymous_among_users(config: &BrokerConfig) -> bool {
+    let is_plain = |name: &str| config.protocol(name).name() == "PLAINTEXT";
+    let mut for_clients = config.listeners.iter().filter(|listener| !config.is_controller_listener(&listener.name));
+    config.settings.given("authorizer.class.name").is_some_and(|class| !class.trim().is_empty())
+        && is_plain(&config.inter_broker_listener())
+        && for_clients.any(|listener| !is_plain(&listener.name))
+}
+
 /// Replaces references to the node's config providers. A secret must be one, because definitions are stored as text.
 fn resolve(node: &Node, own_users: &[String], pairs: &[(String, String)]) -> Result<Vec<String>, String> {
+    let has_user = pairs
+        .iter()
+        .any(|(key, value)| key.ends_with("kafka.security.protocol") && !value.eq_ignore_ascii_case("PLAINTEXT"));
+    if !has_user && is_anonymous_among_users(node.config()) {
+        return Err(
+            "the job would use the brokers' own listener and rights; give the job a user with --job-config".to_owned()
+        );
+    }
     let (mut providers, node_id) = (node.config().providers.clone(), node.config().node_id);
     let resolve = |(key, value): &(String, String)| {
         let resolved = providers.resolve(key, value).map_err(|reason| format!("on node {node_id}, {reason}"))?;

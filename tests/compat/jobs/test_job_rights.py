@@ -1,0 +1,76 @@
+"""Who may submit a job, as whom it reads, and where its secrets are."""
+import pytest
+from job_commands import Jobs, produce
+from nodes import wait_for, write_properties
+from secured import AUTHORIZER, Broker, jaas, password, sasl_settings
+from server import free_port
+
+pytestmark = pytest.mark.spark
+
+TOKEN = "the-token"
+
+COPY = """
+    import os
+    from pyspark.sql import SparkSession
+
+    spark = SparkSession.builder.remote("sc://localhost:15002").getOrCreate()
+    kafka = {"kafka.bootstrap.servers": os.environ["ANDIRON_BOOTSTRAP_SERVERS"]}
+    print(spark.conf.get("spark.andiron.kafka.table.kafka.sasl.jaas.config"))
+    spark.read.format("kafka").options(**kafka, subscribe="payroll").load().select("value").write.format("kafka").save(**kafka, topic="copy")
+"""
+
+
+@pytest.fixture(scope="module")
+def broker(binary, tmp_path_factory):
+    """Brokers talk on a listener without logins, as super users. Only alice may use the topics."""
+    folder, port = tmp_path_factory.mktemp("rights"), free_port()
+    settings = {**AUTHORIZER, "super.users": "User:ANONYMOUS", "spark.connect.grpc.binding.port": port, "spark.connect.authenticate.token": TOKEN,
+                "andiron.jobs.dir": folder / "jobs", "config.providers": "file",
+                "config.providers.file.class": "org.apache.kafka.common.config.provider.FileConfigProvider"}
+    with Broker(binary, folder / "node", settings=settings) as broker:
+        broker.listen("USERS", "SASL_PLAINTEXT", sasl_settings())
+        broker.start()
+        for topic in "payroll", "copy":
+            broker.create(topic)
+        broker.tool("kafka-acls", "--add", "--allow-principal=User:alice", "--operation=All", "--topic=*")
+        produce(broker.node.bootstrap, "payroll", [{"id": 1}])
+        broker.remote = f"sc://localhost:{port}"
+        yield broker
+
+
+@pytest.fixture
+def jobs(binary, broker, tmp_path):
+    return Jobs(binary, f"{broker.remote}/;token={TOKEN}", tmp_path)
+
+
+def login(folder, user, text=None):
+    secrets = write_properties(folder / "secrets.properties", {user: password(user)})
+    module = jaas("PLAIN", username=user, password=text or f"${{file:{secrets}:{user}}}")
+    properties = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.jaas.config": module}
+    return "--job-config", write_properties(folder / "job.properties", properties)
+
+
+def test_the_commands_need_the_token_of_spark_connect(binary, broker, tmp_path):
+    stranger = Jobs(binary, broker.remote, tmp_path)
+    assert "No authentication token provided (SPARK_CONNECT_AUTHENTICATE_TOKEN)" in stranger.refused("a", "a.py", "pass")
+    assert "No authentication token provided" in stranger.error("jobs")
+
+
+def test_a_job_reads_and_writes_as_its_user_and_stores_no_password(jobs, broker, tmp_path):
+    assert "authorized" in jobs.error("mirror", "--name", "a", "payroll", "table", *login(tmp_path, "bob")).lower()
+    assert jobs.submit("copy", "copy_job.py", COPY, *login(tmp_path, "alice"))["state"] == "done"
+    wait_for("the copy", lambda: jobs.rows("SELECT id FROM kafka.copy") == [{"id": 1}])
+
+    assert jobs.log("copy")[-2] == "[hidden]"
+    stored = broker.node.log_bytes("__andiron_jobs", 0)
+    assert b"secrets.properties:alice}" in stored and password("alice").encode() not in stored
+
+
+def test_a_job_without_a_user_does_not_get_the_rights_of_the_brokers(jobs):
+    assert "give the job a user with --job-config" in jobs.refused("a", "a.py", "pass")
+
+
+def test_a_secret_must_be_a_reference_that_leads_somewhere(jobs, tmp_path):
+    for text, reason in [(password("alice"), "is a secret"), ("${vault:alice}", "is a secret"), ("${file:/no/file:alice}", "cannot be read")]:
+        error = jobs.refused("a", "a.py", "pass", *login(tmp_path, "alice", text))
+        assert reason in error and password("alice") not in error
