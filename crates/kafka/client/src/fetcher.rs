@@ -153,19 +153,24 @@ impl Fetcher {
             let (client, isolation) = (self.client.clone(), self.isolation);
             requests.push(Box::pin(async move {
                 let (pool, config) = (client.pool(), client.config());
-                let connected = match kept {
-                    Some((_, connection)) if pool.usable(&connection) => Ok(connection),
-                    _ => pool.lease(&address).await,
+                let fetch = async {
+                    let connection = match kept {
+                        Some((_, connection)) if pool.usable(&connection) => connection,
+                        _ => pool.lease(&address).await?,
+                    };
+                    let rack = &config.client_rack;
+                    let fetched =
+                        fetch::fetch_in_session(&connection, config, &wanted, isolation, &request, rack).await?;
+                    Ok((connection, fetched))
                 };
-                let fetched = match &connected {
-                    Ok(connection) => {
-                        fetch::fetch_in_session(connection, config, &wanted, isolation, &request, &config.client_rack)
-                            .await
-                    }
-                    Err(error) => Err(error.clone()),
+                let due = Duration::from_millis(config.fetch_max_wait_ms.unsigned_abs().into());
+                let fetched = tokio::select! {
+                    biased;
+                    fetched = fetch => fetched,
+                    error = client.metadata().until_fenced(pool, node, &address, due) => Err(error),
                 };
-                let connection = connected.ok().filter(|_| fetched.is_ok()).map(|connection| (address, connection));
-                Response { node, entries, connection, result: fetched }
+                let connection = fetched.as_ref().ok().map(|(connection, _)| (address, Arc::clone(connection)));
+                Response { node, entries, connection, result: fetched.map(|(_, response)| response) }
             }));
         }
         requests

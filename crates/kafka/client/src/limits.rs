@@ -37,3 +37,7 @@ pub const CONSUMER_ERRORS_KEPT_MAX: usize = 16;
 
 /// How long the other brokers may take to learn of a topic or partition that one has reported.
 pub const METADATA_LAG_MAX: std::time::Duration = std::time::Duration::from_secs(5);
+/// How long a broker may take to return metadata before the next one is asked too.
+pub const METADATA_NEXT_BROKER_AFTER: std::time::Duration = std::time::Duration::from_secs(2);
+/// How often a reader whose response is overdue asks whether the cluster still has that broker.
+pub const FENCED_CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);

@@ -11,15 +11,19 @@ use andiron_protocol::messages::metadata_request::MetadataRequestTopic;
 use andiron_protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponseTopic};
 use andiron_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use futures::future::BoxFuture;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::cluster::{BrokerInfo, ClusterView, PartitionInfo, TopicInfo, TopicPartition};
 use crate::config::ClientConfig;
 use crate::error::MetadataError;
-use crate::limits::{METADATA_AGE_MS_MIN, METADATA_LAG_MAX, TOPICS_CACHED_MAX, UNKNOWN_TOPIC_ATTEMPTS_MAX};
+use crate::limits::{
+    FENCED_CHECK_INTERVAL, METADATA_AGE_MS_MIN, METADATA_LAG_MAX, METADATA_NEXT_BROKER_AFTER, TOPICS_CACHED_MAX,
+    UNKNOWN_TOPIC_ATTEMPTS_MAX,
+};
 use crate::pool::{Pool, Purpose};
-use crate::transport::Address;
+use crate::transport::{Address, TransportError};
 use crate::wire::{BrokerConnection, CallError, error_code};
 
 /// Where a partition's requests go.
@@ -107,7 +111,8 @@ impl Metadata {
         })
     }
 
-    /// Requests the metadata of `topics` (`None` for all) from one broker after the other, until one responds.
+    /// Requests the metadata of `topics` (`None` for all) from one broker after the other, until one responds. A slow
+    /// broker is not awaited before the next is asked.
     async fn fetch_once(
         &self,
         pool: &Pool,
@@ -130,17 +135,19 @@ impl Metadata {
             addresses.sort_by_key(|address| *address != first);
         }
 
-        for address in addresses {
-            let response = match broker(pool, &address).await {
-                Ok(connection) => {
-                    let response = connection.call(&request).await;
-                    response.inspect_err(|error| {
-                        if matches!(error, CallError::Transport { .. }) {
-                            pool.warn_disconnected(&address, error);
-                        }
-                    })
-                }
-                Err(error) => Err(error),
+        let (mut unasked, mut requests, mut silent) = (addresses.iter(), FuturesUnordered::new(), Vec::new());
+        loop {
+            if let Some(address) = unasked.next() {
+                requests.push(ask(pool, address, &request));
+                silent.push(address);
+            }
+            let (address, response) = tokio::select! {
+                biased;
+                answered = requests.next() => match answered {
+                    Some(answered) => answered,
+                    None => return Err(last_error),
+                },
+                () = tokio::time::sleep(METADATA_NEXT_BROKER_AFTER), if unasked.len() > 0 => continue,
             };
 
             match response {
@@ -149,7 +156,8 @@ impl Metadata {
                     last_error = CallError::Protocol(format!("{address} does not know the cluster yet"));
                 }
                 Ok(response) => {
-                    let view = self.update(&address, response);
+                    silent.iter().take_while(|earlier| **earlier != address).for_each(|earlier| pool.abandon(earlier));
+                    let view = self.update(address, response);
                     pool.learn(view.brokers.values());
                     return Ok(view);
                 }
@@ -159,8 +167,22 @@ impl Metadata {
                 Err(error) if !matches!(last_error, CallError::Controller(_)) => last_error = error,
                 Err(_) => {}
             }
+            silent.retain(|other| *other != address);
         }
-        Err(last_error)
+    }
+
+    /// Returns once the cluster no longer lists a broker whose response is due after `due`. A broker that hangs or is cut off
+    /// closes no connection, and its partitions have new leaders long before `request.timeout.ms` is over.
+    pub(crate) async fn until_fenced(&self, pool: &Pool, node: i32, address: &Address, due: Duration) -> CallError {
+        tokio::time::sleep(due + FENCED_CHECK_INTERVAL).await;
+        loop {
+            let has_others = self.cache.lock().brokers.keys().any(|other| *other != node);
+            if has_others && self.fetch(pool, Some(&[])).await.is_ok_and(|view| !view.brokers.contains_key(&node)) {
+                pool.abandon(address);
+                return TransportError::lost("the broker does not respond, and has left the cluster").into();
+            }
+            tokio::time::sleep(FENCED_CHECK_INTERVAL).await;
+        }
     }
 
     /// Warns of topics with errors: a client would otherwise wait silently for a misspelled topic.
@@ -278,6 +300,22 @@ impl Metadata {
         let broker = cache.brokers.get(&info.leader)?;
         Some(Leader { node: broker.id, address: broker.address.clone(), topic_id: topic.id, epoch: info.leader_epoch })
     }
+}
+
+async fn ask<'a>(
+    pool: &Pool,
+    address: &'a Address,
+    request: &MetadataRequest,
+) -> (&'a Address, Result<MetadataResponse, CallError>) {
+    let response = match broker(pool, address).await {
+        Ok(connection) => connection.call(request).await.inspect_err(|error| {
+            if matches!(error, CallError::Transport { .. }) {
+                pool.warn_disconnected(address, error);
+            }
+        }),
+        Err(error) => Err(error),
+    };
+    (address, response)
 }
 
 /// Connects to a broker. A controller listener is an error.

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
+use std::time::Duration;
 
 use andiron_protocol::error::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
@@ -60,9 +61,15 @@ pub(crate) fn list<'a>(
                 }
             }
 
-            let requests = by_leader
-                .values()
-                .map(|(leader, indices)| request_offsets(client, leader, queries, indices, isolation));
+            let requests = by_leader.values().map(|(leader, indices)| async move {
+                let fenced =
+                    client.metadata().until_fenced(client.pool(), leader.node, &leader.address, Duration::ZERO);
+                tokio::select! {
+                    biased;
+                    response = request_offsets(client, leader, queries, indices, isolation) => response,
+                    error = fenced => Err(error),
+                }
+            });
             for (response, (_, indices)) in join_all(requests).await.into_iter().zip(by_leader.values()) {
                 match response {
                     Ok(response) => apply_response(client, response, queries, indices, &mut found, &mut last)?,

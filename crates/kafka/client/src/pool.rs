@@ -114,6 +114,11 @@ impl Pool {
         self.slots.lock().retain(|(_, of), _| *of != purpose);
     }
 
+    /// Makes the next control request to a silent broker connect again. Requests in flight keep their connection.
+    pub(crate) fn abandon(&self, address: &Address) {
+        self.slots.lock().remove(&(address.clone(), Purpose::Control));
+    }
+
     /// Leases a connection for exclusive use by one reader.
     pub(crate) async fn lease(&self, address: &Address) -> Result<Arc<BrokerConnection>, CallError> {
         loop {
