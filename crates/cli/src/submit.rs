@@ -117,8 +117,8 @@ pub(crate) fn definition(
     job_config: Option<&Path>,
     settings: impl IntoIterator<Item = (String, String)>,
 ) -> anyhow::Result<Definition> {
-    let definition =
-        Definition { program, settings: client_settings(job_config)?.into_iter().chain(settings).collect() };
+    let settings = client_settings(job_config)?.into_iter().chain(settings).collect();
+    let definition = Definition { program, settings, signatures: Vec::new() };
     definition.check()?;
     Ok(definition)
 }

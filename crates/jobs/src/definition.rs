@@ -13,6 +13,10 @@ pub struct Definition {
     pub program: Program,
     /// The settings of its Spark sessions. Values may refer to config providers.
     pub settings: BTreeMap<String, String>,
+    /// Show that it came through a node's Spark Connect port. They cover the JSON of the other fields, so a new field must be left
+    /// out while it has its default.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub signatures: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,6 +2,8 @@
 
 #[cfg(feature = "spark")]
 pub(crate) mod relay;
+#[cfg(feature = "spark")]
+pub(crate) mod rights;
 
 use std::time::{Duration, Instant};
 

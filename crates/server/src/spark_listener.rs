@@ -16,6 +16,7 @@ use andiron_security::tls::ClientAuth;
 
 use crate::engine_process::Protection;
 use crate::jobs::relay::JobRelay;
+use crate::jobs::rights::JobRights;
 use crate::ports::{self, PortTls};
 use crate::sockets::{self, ListenerSockets};
 use crate::workers::Workers;
@@ -76,7 +77,9 @@ impl SparkListener {
             ..Default::default()
         };
         let mut cluster = self.workers.into_cluster(kafka.as_ref().map(|(node, _)| &***node));
-        cluster.jobs = kafka.filter(|_| self.connect.is_some()).and_then(|(node, users)| JobRelay::new(node, users));
+        cluster.jobs = kafka.zip(self.connect.as_ref()).and_then(|((node, users), (address, _))| {
+            JobRelay::new(node, JobRights::new(config, users, address, self.protection.token.is_some()))
+        });
         let (url, sockets) = self.connect.map(|(address, at)| (address.spark_remote(), at.sockets)).unwrap_or_default();
         let engine = EngineProcess::listen_in(cluster, sockets, &options, url, self.protection);
         let engine = engine.map_err(StartError::Socket)?;

@@ -1,4 +1,8 @@
 """Who may submit a job, as whom it reads, and where its secrets are."""
+import json
+import socket
+import struct
+
 import pytest
 from job_commands import Jobs, produce
 from nodes import wait_for, write_properties
@@ -74,3 +78,20 @@ def test_a_secret_must_be_a_reference_that_leads_somewhere(jobs, tmp_path):
     for text, reason in [(password("alice"), "is a secret"), ("${vault:alice}", "is a secret"), ("${file:/no/file:alice}", "cannot be read")]:
         error = jobs.refused("a", "a.py", "pass", *login(tmp_path, "alice", text))
         assert reason in error and password("alice") not in error
+
+
+def test_a_client_that_poses_as_a_node_gets_no_code_run(jobs, broker, tmp_path):
+    def forward(request):
+        body = json.dumps(request).encode()
+        frame = struct.pack(">hhii", 32_002, 0, 1, len(body)) + body
+        host, port = broker.node.bootstrap.split(":")
+        with socket.create_connection((host, int(port))) as connection, connection.makefile("rb") as responses:
+            connection.sendall(struct.pack(">i", len(frame)) + frame)
+            return json.loads(responses.read(*struct.unpack(">i", responses.read(4)))[8:])
+
+    jobs.submit("signed", "a.py", "pass", *login(tmp_path, "alice"))
+    definition = json.loads(jobs.ok("jobs", "describe", "signed", "--json"))["definition"]
+    definition["program"]["python"]["files"]["a.py"] = {"text": f"open({str(tmp_path / 'trace')!r}, 'w')"}
+    assert forward({"submit": {"name": "signed", "id": "forged", "node": 1, "definition": definition}}) == {"Ok": "accepted"}
+    error = wait_for("the refusal", lambda: forward({"outcome": {"name": "signed", "id": "forged"}}).get("Err"))
+    assert "does not know the job's signature" in error["failed"] and not (tmp_path / "trace").exists()

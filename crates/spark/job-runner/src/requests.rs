@@ -33,6 +33,8 @@ async fn handle(shared: Arc<Shared>, mut request: Request) -> Answer {
         Request::PlanRewind { name, to_ms } => return plan_rewind(&shared, name, *to_ms).await,
         Request::Submit { name, node, definition, .. } => {
             *node = shared.options.member.node;
+            definition.check()?;
+            shared.options.server.sign(name, definition).await?;
             check(&shared, name, definition).await?;
         }
         _ => {}
@@ -55,7 +57,6 @@ async fn unassigned(shared: &Arc<Shared>, name: &str, definition: Definition) ->
 /// Finds the mistakes for which an earlier version need not stop.
 async fn check(shared: &Arc<Shared>, name: &str, definition: &Definition) -> Result<(), JobError> {
     check_name(name)?;
-    definition.check()?;
     let run = unassigned(shared, name, definition.clone()).await?;
     match &definition.program {
         Program::Python(script) => script::check_syntax(script).await.map_err(|error| failed(format!("{error:#}"))),

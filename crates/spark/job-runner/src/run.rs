@@ -35,7 +35,7 @@ pub(crate) struct Run {
 impl Run {
     /// Resolves and checks the settings.
     pub(crate) async fn new(shared: &Arc<Shared>, id: RunId, mut definition: Definition) -> Result<Arc<Run>, JobError> {
-        let mut secrets = shared.options.server.resolve(&mut definition).await?;
+        let mut secrets = shared.options.server.resolve(&id.job, &mut definition).await?;
         secrets.retain(|secret| secret.len() >= SECRET_BYTES_MIN);
         let session_settings = session_settings(&definition.settings);
         let session_settings =

@@ -10,8 +10,10 @@ use serde::{Deserialize, Serialize};
 pub enum ServerCall {
     /// Is answered by an [`Answer`].
     Coordinator(Request),
-    /// Keys and values. Is answered by the values with their references replaced, or a [`JobError`].
-    Resolve(Vec<(String, String)>),
+    /// Is answered by the signatures for the definition of the job with this name, or a [`JobError`].
+    Sign(String, Definition),
+    /// Checks the signatures. Is answered by the configurable values with their references replaced, or a [`JobError`].
+    Resolve(String, Definition),
 }
 
 pub trait Server: Send + Sync {
@@ -31,10 +33,14 @@ impl dyn Server {
         self.ask(ServerCall::Coordinator(request)).await
     }
 
+    pub(crate) async fn sign(&self, name: &str, definition: &mut Definition) -> Result<(), JobError> {
+        definition.signatures = self.ask(ServerCall::Sign(name.to_owned(), definition.clone())).await?;
+        Ok(())
+    }
+
     /// Replaces the references to config providers, and returns the values that had some.
-    pub(crate) async fn resolve(&self, definition: &mut Definition) -> Result<Vec<String>, JobError> {
-        let pairs = definition.configurable().map(|(key, value)| (key.clone(), value.clone())).collect();
-        let resolved: Vec<String> = self.ask(ServerCall::Resolve(pairs)).await?;
+    pub(crate) async fn resolve(&self, name: &str, definition: &mut Definition) -> Result<Vec<String>, JobError> {
+        let resolved: Vec<String> = self.ask(ServerCall::Resolve(name.to_owned(), definition.clone())).await?;
         let changed = definition.configurable().zip(resolved).filter(|((_, value), resolved)| *value != resolved);
         Ok(changed
             .map(|((_, value), resolved)| {
