@@ -76,6 +76,8 @@ enum Benchmark {
     Sink,
     /// CPU per batch, memory, threads and files of streams over 20,000 batches
     Endurance,
+    /// Three jobs on three nodes under twenty minutes of kills, pauses and partitions; the cost of fifty idle jobs
+    Jobs,
     /// Flights, a stateful aggregate and TPC-H on one and three workers of half a core; the costs of tasks and shuffles
     Distributed,
 }
@@ -97,6 +99,7 @@ impl Benchmark {
                 | Self::Pipeline
                 | Self::Sink
                 | Self::Endurance
+                | Self::Jobs
                 | Self::Distributed
         )
     }

@@ -75,3 +75,32 @@ def blackholes(node, nodes):
     yield
     for route in routes:
         run(route.format("del"))
+
+
+@contextlib.contextmanager
+def separable_users():
+    """As `only_loopback`, and yields `cut(user, own_ports, others)`, where `others` has the ports of each other user.
+
+    During a cut no packet passes between the processes of `user` and theirs. All other processes reach both.
+    """
+    @contextlib.contextmanager
+    def cut(user, own_ports, others):
+        barred = [(user, port) for ports in others.values() for port in ports] + [(other, port) for other in others for port in own_ports]
+        with contextlib.ExitStack() as undo:
+            for uid, port in barred:
+                rule = f"pref 1 uidrange {uid}-{uid} ipproto tcp dport {port} blackhole"
+                run(f"ip rule add {rule}")
+                undo.callback(run, f"ip rule del {rule}")
+            yield
+
+    with only_loopback():
+        run_or_skip(" ".join([*as_user(1), "true"]))
+        # Rules have no effect on loopback while the local table comes first.
+        run_or_skip("ip rule add pref 2 lookup local")
+        run("ip rule del pref 0")
+        yield cut
+
+
+def as_user(user):
+    """The prefix of a command that runs with this user id, and still has access to the caller's files."""
+    return ["setpriv", f"--reuid={user}", "--inh-caps=+dac_override", "--ambient-caps=+dac_override", "--securebits=+no_setuid_fixup"]

@@ -277,3 +277,31 @@ async fn a_new_topic_does_not_disappear_because_another_broker_lags() {
         assert_eq!(client.topics(&Topics::All).await.unwrap().len(), 1);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn readers_leave_a_silent_leader_once_the_cluster_has_replaced_it() {
+    let (silent_from, fenced_from) = (Duration::from_secs(1), Duration::from_secs(10));
+    let after_hang = async || {
+        let began = Instant::now();
+        let broker = Broker::new(1, move |cluster, call| {
+            if began.elapsed() >= fenced_from {
+                cluster.nodes = vec![2];
+                cluster.topics.get_mut("t").unwrap()[0].leader = 2;
+            }
+            (call.node == 1 && began.elapsed() >= silent_from).then_some(Reply::Silence)
+        });
+        broker.with(|cluster| cluster.append("t", 0, 6, 10, 0));
+        let client = broker.client(&[]);
+        client.topic("t").await.unwrap();
+        sleep(silent_from).await;
+        client
+    };
+    let in_time = 2 * fenced_from;
+
+    let client = after_hang().await;
+    let partition = [TopicPartition::new("t", 0)];
+    let ranges = timeout(in_time, client.offset_ranges(&partition, Isolation::ReadUncommitted)).await.unwrap();
+    assert_eq!(ranges.unwrap()[0], 0..6);
+    let reader = after_hang().await.read(vec![range(0, 6)], Isolation::ReadUncommitted).remove(0);
+    timeout(in_time, finish(reader)).await.unwrap().unwrap();
+}

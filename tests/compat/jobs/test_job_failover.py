@@ -1,0 +1,148 @@
+"""Jobs on three nodes, one of which is killed, paused or stopped.
+
+On a loaded machine any node may be silent for longer than its lease, so no case relies on a job staying where it is.
+"""
+import signal
+
+import job_faults
+import pytest
+from job_cluster import DeltaLog, JobCluster, paused, processes, send, with_descendants
+from job_commands import produce
+from nodes import wait_for
+
+pytestmark = pytest.mark.spark
+
+# Both sinks get the id of the script's process. The first run that sees the record 1 waits before its MERGE.
+LATE = """
+    import os, pathlib, sys, time
+    from pyspark.sql import SparkSession
+
+    table, folder, broker, run = sys.argv[1], pathlib.Path(sys.argv[2]), os.environ["ANDIRON_BOOTSTRAP_SERVERS"], os.getpid()
+    spark = SparkSession.builder.getOrCreate()
+    spark.sql(f"CREATE TABLE IF NOT EXISTS delta.`{table}` (id BIGINT, run INT) USING delta")
+
+    def merge(batch, _):
+        ids = [row.id for row in batch.collect()]
+        if 1 in ids and not (folder / "held").is_symlink():
+            (folder / "held").symlink_to(f"{run} {broker}")
+            while not (folder / "go").exists():
+                time.sleep(0.05)
+        batch.sparkSession.sql(f'''MERGE INTO delta.`{table}` t USING (SELECT explode(array({str(ids)[1:-1]})) AS id, {run} AS run) s ON t.id = s.id
+                                   WHEN MATCHED THEN UPDATE SET * WHEN NOT MATCHED THEN INSERT *''')
+
+    records = spark.readStream.table("kafka.late")
+    records.writeStream.foreachBatch(merge).start(checkpointLocation=f"{table}-checkpoints/merge")
+    copies = records.selectExpr(f"to_json(named_struct('id', id, 'run', {run})) AS value").writeStream.format("kafka")
+    copies.options(**{"kafka.bootstrap.servers": broker, "topic": "copies"}).start(checkpointLocation=f"{table}-checkpoints/copies")
+    spark.streams.awaitAnyTermination()
+"""
+
+
+@pytest.fixture(scope="module")
+def nodes(binary, tmp_path_factory):
+    with JobCluster(binary, tmp_path_factory.mktemp("failover")) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def cluster(nodes):
+    """All nodes run, and have no job."""
+    nodes.start().jobs().remove_all()
+    return nodes
+
+
+def send_ids(cluster, topic, ids, without=None):
+    produce(",".join(node.bootstrap for node in cluster.running() if node is not without), topic, [{"id": id} for id in ids])
+
+
+def wait_for_ids(cluster, table, count, without=None):
+    cluster.wait_for_rows(f"SELECT id FROM delta.`{table}` ORDER BY id", [(id,) for id in range(count)], without)
+
+
+def mirror(cluster, topic):
+    """A job of the topic's name that has copied the record 0 to MinIO."""
+    log = DeltaLog(cluster.minio, topic)
+    cluster.create(topic, 3)
+    send_ids(cluster, topic, [0])
+    cluster.jobs().ok("mirror", "--name", topic, "--interval", "200ms", *cluster.job_options, topic, log.url)
+    wait_for_ids(cluster, log.url, 1)
+    return log
+
+
+def test_after_a_kill_a_job_moves_and_one_with_a_local_checkpoint_waits_for_its_node(cluster, tmp_path):
+    log, local = mirror(cluster, "moving"), tmp_path / "local"
+    node = cluster.owner("moving")
+    cluster.commands[node.id].ok("mirror", "--name", "local", "--interval", "200ms", "moving", local)
+    wait_for_ids(cluster, local, 1)
+    assert {name: job["movable"] for name, job in cluster.jobs().all().items()} == {"moving": True, "local": False}
+
+    cluster.kill_node(node)
+    cluster.owner("moving", without=node)
+    send_ids(cluster, "moving", range(1, 10))
+    wait_for_ids(cluster, log.url, 10)
+    waiting = cluster.jobs().wait("local", state="waiting", node=node.id)
+    assert waiting["detail"].startswith(f"waits for node {node.id}, which has the files of the checkpoint")
+    assert waiting["detail"].endswith(f"{local}/_checkpoint/moving")
+    assert cluster.rows(f"SELECT id FROM delta.`{local}`") == [(0,)]
+
+    cluster.start()
+    wait_for_ids(cluster, local, 10)
+    assert cluster.owner("local") is node
+    log.assert_each_batch_once()
+
+
+def test_a_paused_owner_that_wakes_after_the_move_commits_nothing(cluster, tmp_path):
+    log, held = DeltaLog(cluster.minio, "late"), tmp_path / "held"
+    for topic in "late", "copies":
+        cluster.create(topic)
+    send_ids(cluster, "late", [0])
+    cluster.jobs().submit("late", "late.py", LATE, *cluster.job_options, arguments=[log.url, tmp_path])
+    send_ids(cluster, "late", [1])
+    wait_for("the run to reach its MERGE", held.is_symlink)
+    script, broker = str(held.readlink()).split()
+    script, node = int(script), next(node for node in cluster.nodes.values() if node.bootstrap == broker)
+
+    def data_files():
+        return {key for key in cluster.minio.keys("late/") if "/" not in key}
+
+    server, *children = with_descendants(node.process.pid)
+    with paused([server, *children]):
+        cluster.owner("late", without=node)
+        send_ids(cluster, "late", [2], without=node)
+        wait_for_ids(cluster, log.url, 3, without=node)
+
+        # While its server sleeps, the engine cannot learn of the move. Only its lease then keeps the MERGE from the log.
+        earlier = data_files()
+        (tmp_path / "go").touch()
+        send(children, signal.SIGCONT)
+        wait_for("the late MERGE to write its file", lambda: data_files() - earlier or script not in processes())
+        send_ids(cluster, "late", [3], without=node)
+        wait_for_ids(cluster, log.url, 4, without=node)
+
+    wait_for("the end of the late script", lambda: script not in processes())
+    assert cluster.rows(f"SELECT id FROM delta.`{log.url}` WHERE run = {script} AND id > 0") == []
+    # Without transactions it may send the batch again that it had begun, but no later one.
+    cluster.wait_for_rows("SELECT DISTINCT id FROM kafka.copies ORDER BY id", [(id,) for id in range(4)])
+    assert cluster.rows(f"SELECT id FROM kafka.copies WHERE run = {script} AND id > 1") == []
+
+
+def test_a_node_that_is_stopped_hands_its_job_over(cluster):
+    log = mirror(cluster, "handed")
+    # A run that is lost counts as a restart. A node that is short of CPU time may end before it has told the coordinator.
+    for count in range(2, 12):
+        before = cluster.start().jobs().wait("handed", state="running")
+        node = cluster.nodes[before["node"]]
+        assert node.stop() == 0
+        after = cluster.jobs().wait("handed", lambda job, node=node: job["node"] != node.id, state="running")
+        send_ids(cluster, "handed", [count - 1])
+        wait_for_ids(cluster, log.url, count)
+        if after["restarts"] == before["restarts"]:
+            break
+    else:
+        pytest.fail(f"the job moved only when its lease was over: {after}")
+    log.assert_each_batch_once()
+
+
+@pytest.mark.wide
+def test_tables_are_as_without_faults_after_two_minutes_of_them(binary, tmp_path):
+    assert job_faults.run(binary, tmp_path, seconds=120, seed=0)
