@@ -18,7 +18,7 @@ use andiron_replication::machine::{Decision, StateMachine, Ticket};
 use self::logs::Log;
 use self::members::Members;
 use self::suspects::Search;
-use crate::api::{Answer, JobError, Request, Response};
+use crate::api::{Answer, JobError, JobStatus, Request, Response};
 use crate::definition::Definition;
 use crate::job::Job;
 use crate::limits::REFUSALS_MAX;
@@ -100,17 +100,15 @@ impl JobCoordinator {
     pub fn job(&self, name: &str) -> Option<&Job> {
         self.jobs.get(name).map(Arc::as_ref)
     }
-}
 
-impl StateMachine for JobCoordinator {
-    type Request = Call;
-    type Response = Answer;
-    type Record = Record;
-    type View = ();
-    type Event = JobEvent;
+    /// The latest state of all jobs, which may not be committed yet. This changes nothing.
+    pub fn statuses(&mut self, now: i64) -> Vec<JobStatus> {
+        self.draft(now).0.statuses()
+    }
 
-    fn handle(&mut self, now: i64, ticket: Ticket, call: Call) -> Decision<Record, Answer, JobEvent> {
-        let mut draft = Draft {
+    /// Also returns the jobs as they are.
+    fn draft(&mut self, now: i64) -> (Draft<'_>, &BTreeMap<String, Arc<Job>>) {
+        let draft = Draft {
             now,
             wall_ms: now.saturating_add(self.wall_clock_offset_ms),
             epoch: self.end,
@@ -121,9 +119,22 @@ impl StateMachine for JobCoordinator {
             records: Vec::new(),
             events: Vec::new(),
         };
+        (draft, &self.jobs)
+    }
+}
+
+impl StateMachine for JobCoordinator {
+    type Request = Call;
+    type Response = Answer;
+    type Record = Record;
+    type View = ();
+    type Event = JobEvent;
+
+    fn handle(&mut self, now: i64, ticket: Ticket, call: Call) -> Decision<Record, Answer, JobEvent> {
+        let (mut draft, before) = self.draft(now);
         let answer = draft.answer(call);
         let events = std::mem::take(&mut draft.events);
-        Decision { events, ..Decision::change(ticket, draft.into_records(&self.jobs), answer) }
+        Decision { events, ..Decision::change(ticket, draft.into_records(before), answer) }
     }
 
     fn set_wall_clock_offset(&mut self, offset_ms: i64) {
@@ -167,10 +178,10 @@ impl Draft<'_> {
             Request::Rewind { name, rewind } => self.rewind(&name, rewind),
             Request::PlanRewind { .. } => Err(JobError::Invalid("only an engine can plan a rewind".to_owned())),
             Request::Outcome { name, id } => return self.outcome(&name, &id),
-            Request::List => return Ok(Response::Jobs(self.jobs.keys().flat_map(|name| self.status(name)).collect())),
+            Request::List => return Ok(Response::Jobs(self.statuses())),
             Request::Describe { name } => return self.describe(&name),
             Request::Log { name, from } => return self.job(&name).map(|_| Log::read(self.logs.get(&name), from)),
-            Request::Holds => return Ok(Response::Holds(self.holds())),
+            Request::Holds => return Ok(Response::Holds(self.holds(is_replicated))),
             Request::Heartbeat(heartbeat) => return Ok(self.heartbeat(*heartbeat, is_replicated)),
         };
         changed.map(|()| Response::Accepted)

@@ -114,6 +114,14 @@ pub struct Position {
     pub offsets: Vec<(i32, i64)>,
 }
 
+impl Position {
+    /// The first offset of a partition that is yet to be read; `None` if the query does not read that partition.
+    pub fn unread(&self, partition: i32) -> Option<i64> {
+        let stored = self.offsets.iter().find(|(index, _)| *index == partition);
+        stored.map(|(_, offset)| *offset).or(Some(0))
+    }
+}
+
 /// A text with its time since the epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -130,6 +138,12 @@ impl Job {
 
     pub(crate) fn needs_run(&self) -> bool {
         self.goal == Goal::Run || self.rewind.is_some()
+    }
+
+    /// Holds all records of its topics, until its queries tell where a rewind has left them.
+    pub(crate) fn reset_positions(&mut self) {
+        let positions = self.queries.values_mut().flat_map(|query| &mut query.positions);
+        positions.flat_map(|position| &mut position.offsets).for_each(|(_, offset)| *offset = 0);
     }
 
     pub(crate) fn stop_run(&mut self) {

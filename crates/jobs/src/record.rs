@@ -25,7 +25,7 @@ pub enum Record {
         first: u64,
         value: Option<Lines>,
     },
-    /// Has no state. Its commit shows that the coordinator which renews a node's lease still leads.
+    /// Has no state. Its commit shows that the coordinator which renews a node's lease, or lists holds (node -1), still leads.
     Lease {
         node: i32,
     },

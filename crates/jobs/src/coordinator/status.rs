@@ -3,6 +3,7 @@
 use super::Draft;
 use crate::api::{Answer, Hold, JobError, JobStatus, Response, State};
 use crate::job::{Goal, Job};
+use crate::record::Record;
 
 impl Draft<'_> {
     pub(super) fn status(&self, name: &str) -> Result<JobStatus, JobError> {
@@ -86,13 +87,25 @@ impl Draft<'_> {
         }
     }
 
+    pub(super) fn statuses(&self) -> Vec<JobStatus> {
+        self.jobs.keys().flat_map(|name| self.status(name)).collect()
+    }
+
     /// A job that is done holds nothing.
-    pub(super) fn holds(&self) -> Vec<Hold> {
-        let holding = self.jobs.iter().filter(|(_, job)| job.goal != Goal::Done || job.rewind.is_some());
-        let holds = holding.flat_map(|(name, job)| {
-            let positions = job.queries.values().flat_map(|query| &query.positions);
-            positions.map(|position| Hold { job: name.clone(), position: position.clone() })
-        });
-        holds.collect()
+    pub(super) fn holds(&mut self, is_replicated: bool) -> Vec<Hold> {
+        let mut holds = Vec::new();
+        for (name, job) in self.jobs.iter().filter(|(_, job)| job.goal != Goal::Done || job.rewind.is_some()) {
+            let mut job = Job::clone(job);
+            if job.rewind.is_some() {
+                job.reset_positions();
+            }
+            let positions = job.queries.into_values().flat_map(|query| query.positions);
+            holds.extend(positions.map(|position| Hold { job: name.clone(), position }));
+        }
+        // Records are deleted on this answer, so a coordinator that no longer leads must not give it.
+        if is_replicated {
+            self.records.push(Record::Lease { node: -1 });
+        }
+        holds
     }
 }

@@ -393,7 +393,7 @@ impl CleanJob {
             let size = self.disk.file_size(&self.dir.join(file_name(source.base, suffix)));
             self.io("reading", size)
         };
-        let (bytes_max, index_max) = (u64::from(self.config.segment_bytes), u64::from(self.config.segment_index_bytes));
+        let (bytes_max, index_max) = (u64::from(self.config.roll_bytes()), u64::from(self.config.segment_index_bytes));
         let mut groups: VecDeque<Range<usize>> = VecDeque::new();
         let (mut base, mut bytes, mut index, mut time) = (0, 0, 0, 0);
         for (at, source) in self.sources[..count].iter().enumerate() {

@@ -3,6 +3,8 @@
 use andiron_protocol::batch::TimestampType;
 use andiron_protocol::compression::Codec;
 
+use crate::limits::{HELD_SEGMENT_BYTES_MIN, HELD_SEGMENTS_MIN};
+
 /// The value of `compression.type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum CompressionType {
@@ -44,6 +46,8 @@ pub struct LogConfig {
     pub retention_ms: i64,
     /// `retention.bytes`, -1 for unlimited
     pub retention_bytes: i64,
+    /// `andiron.retention.jobs.bytes`, 0 if retention and compaction do not wait for jobs
+    pub retention_jobs_bytes: u64,
     /// `file.delete.delay.ms`
     pub file_delete_delay_ms: i64,
     /// `delete.retention.ms`: how long compaction retains tombstones and obsolete transaction markers
@@ -78,6 +82,7 @@ impl Default for LogConfig {
             compact: false,
             retention_ms: 7 * 24 * 3_600_000,
             retention_bytes: -1,
+            retention_jobs_bytes: 0,
             file_delete_delay_ms: 60_000,
             delete_retention_ms: 86_400_000,
             min_compaction_lag_ms: 0,
@@ -90,6 +95,15 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
+    /// The size at which a segment is full: `segment.bytes`, capped at a share of `andiron.retention.jobs.bytes`. Whole segments are
+    /// held, so a larger one could exceed that limit before any warning.
+    pub fn roll_bytes(&self) -> u32 {
+        match u32::try_from(self.retention_jobs_bytes / HELD_SEGMENTS_MIN) {
+            Ok(share) if self.retention_jobs_bytes > 0 => self.segment_bytes.min(share.max(HELD_SEGMENT_BYTES_MIN)),
+            _ => self.segment_bytes,
+        }
+    }
+
     /// The roll interval in milliseconds: `segment.ms`, capped at `max.compaction.lag.ms` for a compacted log because the
     /// active segment is never compacted (KIP-354).
     pub fn roll_ms(&self) -> i64 {

@@ -50,3 +50,8 @@ pub const RECORD_ERRORS_MAX: usize = 10_000;
 
 /// How far after a corrupt header the next intact batch is searched for.
 pub const BATCH_SEARCH_BYTES_MAX: usize = 16 << 20;
+
+/// The number of full segments that fit into `andiron.retention.jobs.bytes`.
+pub const HELD_SEGMENTS_MIN: u64 = 10;
+/// That setting makes no segment smaller than this, which is the lowest `segment.bytes`.
+pub const HELD_SEGMENT_BYTES_MIN: u32 = 1 << 20;

@@ -20,6 +20,7 @@ use crate::types::{DeletedFiles, LogError, SyncTicket, TopicPartition};
 
 mod append;
 mod clean;
+mod hold;
 mod maintain;
 mod open;
 mod read;
@@ -30,6 +31,7 @@ mod replicate;
 mod tests;
 mod verify;
 
+pub use hold::Held;
 pub use open::OpenLog;
 pub use verify::VerifiedRead;
 

@@ -331,7 +331,7 @@ impl Segment {
         if self.size == 0 {
             return Ok(relative(self.base, last_offset).is_none());
         }
-        let full = u64::from(self.size) + u64::from(bytes) > u64::from(config.segment_bytes);
+        let full = u64::from(self.size) + u64::from(bytes) > u64::from(config.roll_bytes());
         let waited = match self.first_timestamp {
             Some(first) if first >= 0 => max_timestamp.saturating_sub(first),
             _ => now.saturating_sub(self.created),

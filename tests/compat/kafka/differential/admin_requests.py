@@ -62,7 +62,7 @@ def configs():
                        [steps.topic_configs], more={"ResourceType": RESOURCE_TYPES, "ConfigOperation": [3], "Value": ["compact,compact", "delete,"]})
     for kind, table in (TOPIC, "topic"), (GROUP, "group"), (CLIENT_METRICS, "client_metrics"):
         for key in (line.split("\t")[0] for line in (CONFIG_TABLES / f"{table}.tsv").read_text().splitlines()):
-            if not key.startswith(("#", "confluent.")):
+            if not key.startswith(("#", "andiron.", "confluent.")):
                 yield Template("IncrementalAlterConfigs", key, alter(kind, "shared", key, "word", ValidateOnly=True), vary=["Value"],
                                values={"Value": CONFIG_VALUES}, since=1)
     yield Template("ListConfigResources", "plain", {"ResourceTypes": [TOPIC]}, more={"ResourceTypes": RESOURCE_TYPES})

@@ -321,6 +321,7 @@ impl BrokerConfig {
             compact: policy.split(',').any(|p| p.trim() == "compact"),
             retention_ms: long("retention.ms"),
             retention_bytes: long("retention.bytes"),
+            retention_jobs_bytes: u64::try_from(long("andiron.retention.jobs.bytes")).unwrap_or(0),
             file_delete_delay_ms: long("file.delete.delay.ms"),
             segment_jitter_ms: long("segment.jitter.ms"),
             delete_retention_ms: long("delete.retention.ms"),

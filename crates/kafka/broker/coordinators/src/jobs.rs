@@ -9,7 +9,7 @@ use andiron_broker_context::response::{Reply, ResponseFrame};
 use andiron_broker_context::{Component, Context};
 use andiron_broker_partitions::replicas::ReplicaManager;
 use andiron_broker_quorum::Quorum;
-use andiron_jobs::api::{Answer, JobError, Request};
+use andiron_jobs::api::{Answer, JobError, JobStatus, Request};
 use andiron_jobs::coordinator::{Call, JobCoordinator};
 use andiron_jobs::record::Record;
 use andiron_protocol::batch::BatchOptions;
@@ -17,7 +17,7 @@ use andiron_protocol::frame::FrameError;
 use andiron_protocol::schema::Message as _;
 use andiron_protocol::topic::JOBS_TOPIC;
 use andiron_protocol::{ErrorCode, message};
-use andiron_replication::machine::{ReplicatedMachine, StateMachine as _, Ticket};
+use andiron_replication::machine::{Decision, ReplicatedMachine, StateMachine as _, Ticket};
 use andiron_storage::TransactionProof;
 
 use crate::auto_topics::AutoTopics;
@@ -80,6 +80,18 @@ impl Jobs {
             Ok(()) => jobs.route(now, request, timeout_ms, done),
             Err(_) => done(Err(unavailable(format_args!("the topic {JOBS_TOPIC} cannot be created")))),
         });
+    }
+
+    /// All jobs if this node is their coordinator, and otherwise none. This waits for no other node.
+    pub fn local_statuses(&self, now: i64) -> Vec<JobStatus> {
+        let mut statuses = Vec::new();
+        if let Ok(coordinator) = self.runtimes.get(0) {
+            coordinator.decide(now, |machine| {
+                statuses = machine.statuses(now);
+                Decision::default()
+            });
+        }
+        statuses
     }
 
     fn route(&self, now: i64, request: Request, timeout_ms: i64, done: JobsCallback) {

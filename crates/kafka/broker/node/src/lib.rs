@@ -21,6 +21,7 @@ pub use andiron_broker_context::session::{ListenerType, Principal, Session};
 pub use andiron_broker_context::wall_clock::WallClock;
 pub use andiron_broker_coordinators::registry::RegistryAnswer;
 pub use andiron_broker_handlers::call::Refusal;
+pub use andiron_broker_partitions::partition::RetentionHold;
 pub use andiron_broker_partitions::replicas::ReplicaStatus;
 pub use andiron_broker_quorum::error::NodeError;
 pub use andiron_broker_quorum::status::{NodeStatus, QuorumStatus};

@@ -3,6 +3,7 @@
 
 mod cluster;
 mod groups;
+mod jobs;
 mod partitions;
 mod topics;
 
@@ -67,6 +68,7 @@ impl Node {
         out.gauge("kafka_server_kafkaserver_brokerstate", "Phase of the broker; 3 is running.").value(state as u8);
         write_log_dirs(&self.replicas, out);
         topics::write(&snapshot, out);
+        jobs::write_holds(&snapshot, out);
         if state == BrokerState::Running {
             groups::write(
                 &self.services.coordinators.groups,
@@ -76,6 +78,7 @@ impl Node {
                 self.wall_clock().at(now),
             );
             write_registry(self, out);
+            jobs::write(&self.services.coordinators.jobs.local_statuses(now), out);
         }
     }
 }

@@ -16,6 +16,7 @@ use andiron_broker_coordinators::Coordinators;
 use andiron_broker_handlers::call::Services;
 use andiron_broker_partitions::cleaner::LogCleaner;
 use andiron_broker_partitions::fetch_session::FetchSessions;
+use andiron_broker_partitions::partition::RetentionHold;
 use andiron_broker_partitions::replicas::{ReplicaManager, ReplicaStatus};
 use andiron_broker_partitions::replication::{Fetchers, FollowerSessions, Scrub};
 use andiron_broker_quorum::Quorum;
@@ -126,6 +127,13 @@ impl Node {
     /// The state of this node's replica of a partition.
     pub fn replica_status(&self, topic: &str, partition: i32) -> Option<ReplicaStatus> {
         self.replicas.replica_status(topic, partition)
+    }
+
+    /// This node's replicas that keep records only because a job has yet to read them.
+    pub fn retention_holds(&self) -> Vec<RetentionHold> {
+        let snapshot = self.replicas.snapshot();
+        let holds = snapshot.partitions().filter_map(|partition| Some(partition.retention_hold()?.0));
+        holds.filter(|hold| hold.held_bytes > 0).collect()
     }
 
     /// Batches of one segment of this node's replica, committed or not; `None` if the batch at `offset` is corrupt.

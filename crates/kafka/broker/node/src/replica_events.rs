@@ -2,8 +2,12 @@
 
 use andiron_broker_context::Component as _;
 use andiron_broker_context::metrics::Metrics;
+use andiron_broker_partitions::holds::{Holds, HoldsCallback};
+use andiron_broker_partitions::limits::HOLDS_TIMEOUT_MS;
 use andiron_broker_partitions::partition::{Partition, PartitionId, ReplicaListener};
 use andiron_broker_partitions::replication::start_repair;
+use andiron_broker_quorum::status::NodeStatus;
+use andiron_jobs::api::{Request, Response};
 
 use crate::node::Node;
 
@@ -28,6 +32,20 @@ impl ReplicaListener for Node {
     fn start_writeback(&self, id: PartitionId) {
         self.replicas.spawn_disk_job(move |replicas, now| {
             replicas.snapshot().partition(id).into_iter().for_each(|partition| partition.write_back(now));
+        });
+    }
+
+    fn request_holds(&self, now: i64, done: HoldsCallback) {
+        // The metadata of a starting node may be older than the first job.
+        if self.status() != NodeStatus::Ready {
+            return done(Holds::Unknown);
+        }
+        self.call_jobs(now, Request::Holds, HOLDS_TIMEOUT_MS, |answer| match answer {
+            Ok(Response::Holds(holds)) => done(Holds::new(holds)),
+            other => {
+                tracing::debug!(answer = ?other, "cannot get the positions of jobs; all records count as unread");
+                done(Holds::Unknown);
+            }
         });
     }
 

@@ -11,7 +11,8 @@ use andiron_broker_context::Component as _;
 use andiron_metadata::config::Effective;
 use andiron_storage::{CleanError, CleanStats, CleanerSettings};
 
-use crate::limits::{CLEANER_MAP_BYTES_MAX, CLEANER_MAP_BYTES_MIN, THROTTLE_CHECK_MS};
+use crate::holds::{Holds, HoldsRequest, Readers};
+use crate::limits::{CLEANER_MAP_BYTES_MAX, CLEANER_MAP_BYTES_MIN, HOLDS_POLL_MS, THROTTLE_CHECK_MS};
 use crate::partition::Partition;
 use crate::replicas::ReplicaManager;
 use crate::sync::SyncedLog as _;
@@ -20,6 +21,7 @@ use crate::sync::SyncedLog as _;
 pub struct LogCleaner {
     replicas: Arc<ReplicaManager>,
     throttle: Mutex<Throttle>,
+    holds_request: HoldsRequest,
 }
 
 /// Limits the I/O rate by sleeping periodically, like Kafka's Throttler.
@@ -48,7 +50,7 @@ impl Throttle {
 
 impl LogCleaner {
     pub fn new(replicas: Arc<ReplicaManager>) -> LogCleaner {
-        LogCleaner { replicas, throttle: Mutex::default() }
+        LogCleaner { replicas, throttle: Mutex::default(), holds_request: HoldsRequest::default() }
     }
 
     /// Compacts logs until the node stops. Call this on a dedicated thread.
@@ -57,7 +59,11 @@ impl LogCleaner {
             if self.clean_dirtiest(now) {
                 continue;
             }
-            let backoff = self.cleaner_setting("log.cleaner.backoff.ms");
+            let backoff = if self.holds_request.is_pending() {
+                HOLDS_POLL_MS as f64
+            } else {
+                self.cleaner_setting("log.cleaner.backoff.ms")
+            };
             // Sleep at least 1 ms, so that a backoff of 0 does not spin.
             self.replicas.scheduler().sleep_until_stopped(Duration::from_millis((backoff.max(1.0) as u64).max(1)));
         }
@@ -72,6 +78,7 @@ impl LogCleaner {
     /// Compacts the eligible log with the highest dirty ratio, then applies retention to compacted logs. Returns whether a log
     /// was compacted.
     pub fn clean_dirtiest(&self, now: &dyn Fn() -> i64) -> bool {
+        let Some(holds) = self.poll_holds(now()) else { return false };
         let mut due: Vec<(f64, Arc<Partition>)> = Vec::new();
         for partition in self.replicas.snapshot().partitions() {
             if !partition.is_compacted() || partition.is_uncleanable() {
@@ -81,29 +88,37 @@ impl LogCleaner {
                 // Only durable data is compacted, and no sync round covers these logs.
                 partition.sync(now);
             }
-            match partition.cleanable(self.replicas.cleaned_to(partition), now()) {
-                Ok(Some((cleanable, true))) => due.push((cleanable.ratio(), Arc::clone(partition))),
-                Ok(_) => {}
+            match partition.due_for_compaction(self.replicas.cleaned_to(partition), &holds.readers(partition), now()) {
+                Ok(Some((cleanable, _))) => due.push((cleanable.ratio(), Arc::clone(partition))),
+                Ok(None) => {}
                 Err(error) => self.mark_uncleanable(partition, &error.into()),
             }
         }
         due.sort_by(|(a, _), (b, _)| b.total_cmp(a));
-        let cleaned = due.iter().any(|(_, partition)| self.clean(partition, now));
-        let mut moved = false;
-        for partition in self.replicas.snapshot().partitions().filter(|partition| partition.is_compacted()) {
-            moved |= self.replicas.apply_retention_to(partition, now());
-        }
-        if moved {
-            self.replicas.write_log_starts();
-        }
+        let cleaned = due.iter().any(|(_, partition)| self.clean(partition, &holds.readers(partition), now));
+        // The holds are too old after a compaction, so the check of retention takes the topics that wait for jobs.
+        let snapshot = self.replicas.snapshot();
+        let compacted = snapshot.partitions().filter(|it| it.is_compacted() && !it.waits_for_jobs());
+        self.replicas.apply_retention_to(compacted, &Holds::Unknown, now());
         cleaned
     }
 
+    /// The holds for one pass; `None` until they have arrived.
+    fn poll_holds(&self, now: i64) -> Option<Holds> {
+        if !self.holds_request.is_pending() {
+            if !self.replicas.snapshot().partitions().any(|it| it.is_compacted() && it.waits_for_jobs()) {
+                return Some(Holds::Unknown);
+            }
+            self.holds_request.send(&self.replicas, now);
+        }
+        self.holds_request.take_answer(now)
+    }
+
     /// Compacts one log, unless another thread holds its maintenance lock.
-    fn clean(&self, partition: &Arc<Partition>, now: &dyn Fn() -> i64) -> bool {
+    fn clean(&self, partition: &Arc<Partition>, readers: &Readers<'_>, now: &dyn Fn() -> i64) -> bool {
         let Some(_maintenance) = partition.try_lock_maintenance() else { return false };
         let from = self.replicas.cleaned_to(partition);
-        match self.compact(partition, from, now) {
+        match self.compact(partition, from, readers, now) {
             Ok(Some((end, stats))) => {
                 self.replicas.note_cleaned(partition, Some(end));
                 tracing::info!(
@@ -136,11 +151,12 @@ impl LogCleaner {
         &self,
         partition: &Arc<Partition>,
         from: Option<i64>,
+        readers: &Readers<'_>,
         now: &dyn Fn() -> i64,
     ) -> Result<Option<(i64, CleanStats)>, CleanError> {
         let began = now();
         // Recheck: another thread may have compacted the log in the meantime.
-        let Some((cleanable, true)) = partition.cleanable(from, began)? else { return Ok(None) };
+        let Some((cleanable, held)) = partition.due_for_compaction(from, readers, began)? else { return Ok(None) };
         if cleanable.checkpoint_was_invalid {
             self.replicas.note_cleaned(partition, Some(cleanable.first_dirty));
         }
@@ -159,6 +175,9 @@ impl LogCleaner {
             self.replicas.remove_files_later(deleted);
         }
         job.sync_names()?;
+        if held.exceeded_to.is_some() {
+            partition.report_overrun("compaction", job.end_offset(), readers);
+        }
         Ok(Some((job.end_offset(), job.stats())))
     }
 

@@ -4,6 +4,7 @@
 pub mod cleaner;
 pub mod errors;
 pub mod fetch_session;
+pub mod holds;
 mod journal;
 pub mod lag;
 pub mod limits;

@@ -115,3 +115,7 @@ pub(crate) const TIMESTAMP_BATCHES_MAX: usize = 64;
 
 /// The timestamps that a partition keeps for the next scrape.
 pub(crate) const TIMESTAMPS_CACHED_MAX: usize = 32;
+
+/// How long retention and compaction wait for the holds of jobs, and how often they look for the answer meanwhile.
+pub const HOLDS_TIMEOUT_MS: i64 = 5_000;
+pub(crate) const HOLDS_POLL_MS: i64 = 20;

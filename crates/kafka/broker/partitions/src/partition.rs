@@ -4,6 +4,7 @@
 mod flush;
 mod follower;
 mod gauges;
+mod held;
 mod leader;
 mod maintenance;
 mod read;
@@ -24,6 +25,7 @@ use andiron_protocol::{ErrorCode, Uuid};
 use andiron_replication::partition::{Effect, Event, Refusal, ReplicaState};
 use andiron_storage::{AppendOrigin, Log, LogError, Tail, Unsynced};
 
+use crate::holds::HoldsCallback;
 use crate::journal::{DirJournal, JournalMark, JournaledLog};
 use crate::sync::{SyncMark, SyncQueue, SyncedLog};
 use crate::traffic::TopicCounters;
@@ -33,6 +35,7 @@ pub use follower::Following;
 pub(crate) use follower::Truncation;
 pub(crate) use gauges::ReadBudget;
 pub use gauges::{Backlog, LeaderGauges, ReplicaGauges};
+pub use held::RetentionHold;
 pub(crate) use leader::FollowerRead;
 pub use read::ReadLimits;
 
@@ -64,6 +67,8 @@ pub trait ReplicaListener: Send + Sync {
     fn flush_after(&self, id: PartitionId, delay_ms: i64);
     /// Calls [`Partition::write_back`] on a sync thread.
     fn start_writeback(&self, id: PartitionId);
+    /// Asks the coordinator of jobs what they have yet to read. This is called without locks.
+    fn request_holds(&self, now: i64, done: HoldsCallback);
     /// What the node counts.
     fn metrics(&self) -> &Metrics;
 }
@@ -215,6 +220,7 @@ struct State {
     journal: Option<Arc<DirJournal<Partition>>>,
     /// Whether a clean shutdown has anything to write.
     needs_close: bool,
+    held: held::HeldState,
 }
 
 /// Callbacks collected under the lock, to run after it is released.
@@ -379,6 +385,7 @@ impl Partition {
                 listener: None,
                 journal,
                 needs_close,
+                held: held::HeldState::default(),
             }),
         })
     }

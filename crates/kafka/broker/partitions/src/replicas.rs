@@ -23,6 +23,7 @@ use andiron_metadata::image::{Broker, Image};
 use andiron_storage::{Disk, LogDir, LogError, TopicPartition};
 
 use self::maintenance::Maintenance;
+use crate::holds::{HoldsCallback, HoldsRequest};
 use crate::journal::Journals;
 use crate::partition::{Partition, ReplicaListener};
 use crate::sync::{Job, SyncQueue};
@@ -49,6 +50,8 @@ pub struct ReplicaManager {
     journals: Journals<Partition>,
     traffic: Traffic,
     maintenance: Mutex<Maintenance>,
+    /// That of the check of retention.
+    holds_request: HoldsRequest,
     /// Why a log could not be opened, if a later attempt may find space.
     pub unopened: Mutex<Option<LogError>>,
     /// By log directory.
@@ -108,6 +111,7 @@ impl ReplicaManager {
             journals,
             traffic: Traffic::default(),
             maintenance: Mutex::new(maintenance),
+            holds_request: HoldsRequest::default(),
             unopened: Mutex::new(None),
             cleaner_offsets: Mutex::new(cleaned),
         })
@@ -179,6 +183,12 @@ impl ReplicaManager {
         for broker in before.brokers().filter(|old| old.is_active() && !is_same_run(old)) {
             let followed = snapshot.partitions().filter(|partition| partition.follower(broker.id).is_some());
             followed.for_each(|partition| partition.follower_ineligible(broker.id, now));
+        }
+    }
+
+    pub(crate) fn request_holds(&self, now: i64, done: HoldsCallback) {
+        if let Some(node) = self.listener.upgrade() {
+            node.request_holds(now, done);
         }
     }
 

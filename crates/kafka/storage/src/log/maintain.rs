@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use uuid::Uuid;
 
-use super::Log;
+use super::{Held, Log};
 use crate::disk::is_no_space;
 use crate::producer_state::snapshot;
 use crate::segment::{Segment, remove_files};
@@ -198,7 +198,32 @@ impl Log {
     /// Applies retention by log start offset, size and time to segments entirely below `high_watermark`. Files are renamed to
     /// `.deleted`, and the caller removes them after the deletion delay ([`super::remove_deleted`]).
     pub fn delete_old_segments(&mut self, high_watermark: i64, now: i64) -> Result<Option<DeletedFiles>, LogError> {
+        Ok(self.delete_unheld_segments(high_watermark, i64::MAX, now)?.0)
+    }
+
+    /// As [`Log::delete_old_segments`], but holds the records from `unread` on.
+    pub fn delete_unheld_segments(
+        &mut self,
+        high_watermark: i64,
+        unread: i64,
+        now: i64,
+    ) -> Result<(Option<DeletedFiles>, Held), LogError> {
         self.online()?;
+        let expired = self.count_expired(high_watermark, now)?;
+        let (mut count, held) = self.hold(0..expired, unread);
+        // Also if the active segment is held: new records would postpone its expiry, beyond the limit.
+        if expired == self.segments.len() {
+            match self.roll(now) {
+                // Keep the active segment; deleting the others frees space for a later roll.
+                Err(LogError::NoSpace(_)) if expired > 1 => count = count.min(expired - 1),
+                rolled => _ = rolled?,
+            }
+        }
+        Ok(((count > 0).then(|| self.delete_oldest(count, now)).transpose()?, held))
+    }
+
+    /// The number of oldest segments that retention does not keep.
+    fn count_expired(&self, high_watermark: i64, now: i64) -> Result<usize, LogError> {
         let mut count = 0;
         let total = self.size();
         let mut over = match self.config.retention_bytes {
@@ -206,7 +231,7 @@ impl Log {
             _ => 0,
         };
         for (at, segment) in self.segments.iter().enumerate() {
-            let next = self.segments.get(at + 1).map_or(self.end, |s| s.base);
+            let next = self.segment_end(at);
             let last_and_empty = at + 1 == self.segments.len() && segment.size == 0;
             if high_watermark < next || last_and_empty {
                 break;
@@ -226,16 +251,10 @@ impl Log {
             over = over.saturating_sub(u64::from(segment.size));
             count = at + 1;
         }
-        if count == 0 {
-            return Ok(None);
-        }
-        if count == self.segments.len() {
-            match self.roll(now) {
-                // Keep the active segment; deleting the others frees space for a later roll.
-                Err(LogError::NoSpace(_)) if count > 1 => count -= 1,
-                rolled => _ = rolled?,
-            }
-        }
+        Ok(count)
+    }
+
+    fn delete_oldest(&mut self, count: usize, now: i64) -> Result<DeletedFiles, LogError> {
         let mut paths = Vec::new();
         let mut bases = Vec::with_capacity(count);
         for segment in self.segments.drain(..count).collect::<Vec<_>>() {
@@ -250,7 +269,7 @@ impl Log {
         self.marks.retain(|(_, segment, _)| *segment >= first);
         self.move_start(first)?;
         self.pending.dir(&self.dir.clone());
-        Ok(Some(DeletedFiles { paths, remove_at: now.saturating_add(self.config.file_delete_delay_ms) }))
+        Ok(DeletedFiles { paths, remove_at: now.saturating_add(self.config.file_delete_delay_ms) })
     }
 
     /// Writes a producer snapshot, trims the indexes and syncs all files, so that the next startup needs no recovery. Further

@@ -176,7 +176,7 @@ impl Log {
         let (header, mut len) = (first.header, first.bytes.len());
         self.roll_for(len, header.max_timestamp, header.last_offset(), now)?;
         let active = &self.segments[self.segments.len() - 1];
-        let room = self.config.segment_bytes.saturating_sub(active.size) as usize;
+        let room = self.config.roll_bytes().saturating_sub(active.size) as usize;
         for Batch { header: next, bytes } in Batches::new(&batches[len..]).flatten() {
             let fits = len + bytes.len() <= room && next.last_offset() - active.base <= i64::from(i32::MAX);
             if !fits || next.attributes.is_control() || next.partition_leader_epoch != header.partition_leader_epoch {

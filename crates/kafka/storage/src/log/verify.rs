@@ -181,7 +181,7 @@ impl Log {
         Ok(following.is_none_or(|following| following >= header.next_offset() || following <= cursor.offset))
     }
 
-    fn segment_end(&self, at: usize) -> i64 {
+    pub(super) fn segment_end(&self, at: usize) -> i64 {
         self.segments.get(at + 1).map_or(self.end, |next| next.base)
     }
 

@@ -6,17 +6,21 @@ use std::sync::atomic::Ordering;
 use parking_lot::MutexGuard;
 
 use andiron_storage::{
-    CleanError, CleanJob, Cleanable, CleanedGroup, DeletedFiles, Log, LogConfig, LogError, TopicPartition,
+    CleanError, CleanJob, Cleanable, CleanedGroup, DeletedFiles, Held, Log, LogConfig, LogError, TopicPartition,
 };
 
+use super::held::{HeldBytes, first_unread};
 use super::{Partition, State};
+use crate::holds::Readers;
 use crate::journal::DirJournal;
 use crate::limits::RETIREMENT_WAKE_INTERVAL;
 
 impl Partition {
     /// Applies new settings at once.
     pub(crate) fn set_config(&self, config: LogConfig) {
-        if let Some(log) = self.core.lock().log.as_mut()
+        let mut core = self.core.lock();
+        core.held.reconfigure(&config);
+        if let Some(log) = core.log.as_mut()
             && *log.config() != config
         {
             log.set_config(config);
@@ -24,21 +28,28 @@ impl Partition {
     }
 
     /// Applies retention and expires idle producers. A log that is being compacted is skipped.
-    pub(crate) fn apply_retention(&self, now: i64) -> Result<Option<DeletedFiles>, LogError> {
+    pub(crate) fn apply_retention(&self, readers: &Readers<'_>, now: i64) -> Result<Option<DeletedFiles>, LogError> {
         let Some(_maintenance) = self.try_lock_maintenance() else { return Ok(None) };
         let mut core = self.core.lock();
         let committed = core.replica.committed();
         let Some(log) = core.log.as_mut() else { return Ok(None) };
         log.expire_producers(self.wall_clock.at(now));
         let size = log.size();
-        let deleted = log.delete_old_segments(committed, self.wall_clock.at(now));
-        if matches!(deleted, Ok(Some(_))) {
-            let (topic, partition) = (&*self.topic, self.index);
-            let (bytes, log_start_offset) = (size.saturating_sub(log.size()), log.log_start_offset());
+        let outcome = log.delete_unheld_segments(committed, first_unread(readers), self.wall_clock.at(now));
+        let log_start_offset = log.log_start_offset();
+        if matches!(outcome, Ok((Some(_), _))) {
+            let (topic, partition, bytes) = (&*self.topic, self.index, size.saturating_sub(log.size()));
             tracing::info!(topic, partition, bytes, log_start_offset, "retention deleted segments");
         }
-        core.needs_close |= !matches!(deleted, Ok(None));
-        deleted
+        // A held segment may have been rolled.
+        core.needs_close |= !matches!(outcome, Ok((None, Held { bytes: 0, .. })));
+        let (deleted, held) = outcome?;
+        core.held.from_retention = HeldBytes::new(held, readers);
+        drop(core);
+        if deleted.is_some() && held.exceeded_to.is_some() {
+            self.report_overrun("retention", log_start_offset, readers);
+        }
+        Ok(deleted)
     }
 
     /// Takes the lock for removing or replacing segments; `None` if it is already held.
@@ -56,14 +67,21 @@ impl Partition {
         self.core.lock().log.as_ref().is_some_and(|log| log.config().compact && !log.config().delete)
     }
 
-    /// Returns the dirty range after `checkpoint` and whether compaction is due; `None` if the log is deleted or
-    /// offline.
-    pub(crate) fn cleanable(&self, checkpoint: Option<i64>, now: i64) -> Result<Option<(Cleanable, bool)>, LogError> {
+    /// Returns the dirty range after `checkpoint` and what is held of it; `None` unless compaction is due.
+    pub(crate) fn due_for_compaction(
+        &self,
+        checkpoint: Option<i64>,
+        readers: &Readers<'_>,
+        now: i64,
+    ) -> Result<Option<(Cleanable, Held)>, LogError> {
         let mut core = self.core.lock();
         let committed = core.replica.committed();
         let Some(log) = core.log.as_mut().filter(|log| !log.is_offline()) else { return Ok(None) };
-        let cleanable = log.cleanable(checkpoint, log.last_stable_offset(committed), self.wall_clock.at(now))?;
-        Ok(Some((cleanable, cleanable.is_due(log.config()))))
+        let mut cleanable = log.cleanable(checkpoint, log.last_stable_offset(committed), self.wall_clock.at(now))?;
+        let held = log.hold_cleanable(&mut cleanable, first_unread(readers));
+        let is_due = cleanable.is_due(log.config());
+        core.held.from_compaction = HeldBytes::new(held, readers);
+        Ok(is_due.then_some((cleanable, held)))
     }
 
     /// Starts a compaction. The caller must hold [`Partition::try_lock_maintenance`].

@@ -14,7 +14,8 @@ use andiron_storage::{DeletedFiles, LogDir, LogDirError, TopicPartition};
 use super::ReplicaManager;
 use super::logs::Checkpoints;
 use super::strays::FoundLog;
-use crate::limits::{DELETIONS_PER_ROUND_MAX, MOVE_RETRY_MS, OPEN_RETRY_MS};
+use crate::holds::Holds;
+use crate::limits::{DELETIONS_PER_ROUND_MAX, HOLDS_POLL_MS, MOVE_RETRY_MS, OPEN_RETRY_MS};
 use crate::partition::Partition;
 use crate::sync::SyncedLog as _;
 
@@ -88,6 +89,9 @@ impl ReplicaManager {
         if retention {
             self.apply_retention(now);
         }
+        if let Some(holds) = self.holds_request.take_answer(now) {
+            self.apply_retention_to(self.snapshot().partitions().filter(|it| it.waits_for_jobs()), &holds, now);
+        }
         if recovery_points {
             for partition in self.snapshot().partitions().take_while(|_| self.scheduler().is_running()) {
                 if partition.needs_background_sync() {
@@ -114,6 +118,9 @@ impl ReplicaManager {
         if !maintenance.moves.is_empty() {
             next = next.min(now + MOVE_RETRY_MS);
         }
+        if self.holds_request.is_pending() {
+            next = next.min(now + HOLDS_POLL_MS);
+        }
         if self.unopened.lock().is_some() {
             next = next.min(now + OPEN_RETRY_MS);
         }
@@ -121,24 +128,32 @@ impl ReplicaManager {
         maintenance.deleted_files.iter().map(|files| files.remove_at).min().map_or(next, |at| next.min(at))
     }
 
+    /// Topics that wait for jobs follow when the holds have arrived.
     fn apply_retention(&self, now: i64) {
-        let mut moved = false;
-        let has_cleaner = self.config().cleaner_threads() > 0;
-        for partition in self.snapshot().partitions() {
-            // The cleaner applies retention to compacted logs, between compactions.
-            if !(has_cleaner && partition.is_compacted()) {
-                moved |= self.apply_retention_to(partition, now);
-            }
+        let (snapshot, has_cleaner) = (self.snapshot(), self.config().cleaner_threads() > 0);
+        // The cleaner applies retention to compacted logs, between compactions.
+        let is_due = |it: &&Arc<Partition>| !(it.waits_for_jobs() || (has_cleaner && it.is_compacted()));
+        self.apply_retention_to(snapshot.partitions().filter(is_due), &Holds::Unknown, now);
+        if snapshot.partitions().any(|partition| partition.waits_for_jobs()) {
+            self.holds_request.send(self, now);
         }
-        if moved {
+    }
+
+    pub(crate) fn apply_retention_to<'a>(
+        &self,
+        partitions: impl Iterator<Item = &'a Arc<Partition>>,
+        holds: &Holds,
+        now: i64,
+    ) {
+        if partitions.filter(|partition| self.delete_expired(partition, holds, now)).count() > 0 {
             // The new log start offsets must be durable before the files are removed.
             self.write_log_starts();
         }
     }
 
     /// Applies retention to one log. Returns whether it deleted segments.
-    pub(crate) fn apply_retention_to(&self, partition: &Partition, now: i64) -> bool {
-        match partition.apply_retention(now) {
+    fn delete_expired(&self, partition: &Partition, holds: &Holds, now: i64) -> bool {
+        match partition.apply_retention(&holds.readers(partition), now) {
             Ok(None) => false,
             Ok(Some(files)) => {
                 self.remove_files_later(files);
