@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::heartbeat::{Assignment, Ending, Heartbeat, Member, Report, RunId, Task};
-use crate::job::{Line, Position, Query};
-use crate::limits::{LINE_BYTES_MAX, LOG_BYTES_MAX, POSITIONS_INTERVAL_MS, REPORT_BYTES_MAX, RUN_REPORT_BYTES_MAX};
+use crate::job::{Line, Position, Query, shortened};
+use crate::limits::{LOG_BYTES_MAX, POSITIONS_INTERVAL_MS, REPORT_BYTES_MAX, RUN_REPORT_BYTES_MAX};
 
 pub struct Agent {
     member: Member,
@@ -76,7 +76,11 @@ impl Agent {
     pub fn heartbeat(&mut self, now: i64) -> Heartbeat {
         self.sent_at = now;
         let mut budget = REPORT_BYTES_MAX;
-        let reports = self.runs.iter_mut().filter_map(|(id, run)| run.report(id, now, &mut budget)).collect();
+        // The end of a run waits for its lines, which those of other runs must not hold up.
+        let mut runs: Vec<_> = self.runs.iter_mut().collect();
+        runs.sort_by_key(|(_, run)| run.ending.is_none());
+        let reports =
+            runs.into_iter().filter_map(|(id, run)| run.report(id, now, self.is_leaving, &mut budget)).collect();
         let held = self.runs.keys().cloned().collect();
         Heartbeat { member: self.member.clone(), held, reports, is_leaving: self.is_leaving }
     }
@@ -150,6 +154,7 @@ impl Agent {
     pub fn ended(&mut self, id: &RunId, ending: Ending) {
         let ending = match ending {
             Ending::Failed(reason) => Ending::Failed(shortened(reason)),
+            Ending::Refused(reason) => Ending::Refused(shortened(reason)),
             other => other,
         };
         self.change(id, |run| run.ending = Some(ending));
@@ -180,7 +185,7 @@ impl HeldRun {
         !std::mem::replace(&mut self.is_stopping, true) && self.ending.is_none()
     }
 
-    fn report(&mut self, id: &RunId, now: i64, budget: &mut usize) -> Option<Report> {
+    fn report(&mut self, id: &RunId, now: i64, is_last: bool, budget: &mut usize) -> Option<Report> {
         if self.has_new_positions && now >= self.positions_due {
             (self.has_new_positions, self.positions_due) = (false, now.saturating_add(POSITIONS_INTERVAL_MS));
             self.changes += 1;
@@ -192,7 +197,7 @@ impl HeldRun {
         self.log.sent = self.log.first + lines.len() as u64;
 
         // The coordinator takes no lines after the end.
-        let is_held_back = self.ending.is_some() && lines.len() < self.log.lines.len();
+        let is_held_back = !is_last && self.ending.is_some() && lines.len() < self.log.lines.len();
         self.sent = if is_held_back { self.confirmed } else { self.changes };
         let has_changed = self.sent > self.confirmed;
         (has_changed || !lines.is_empty()).then(|| Report {
@@ -218,12 +223,4 @@ impl UnconfirmedLog {
         self.bytes -= self.lines.pop_front().map_or(0, |line| line.bytes());
         self.first += 1;
     }
-}
-
-fn shortened(mut text: String) -> String {
-    if text.len() > LINE_BYTES_MAX {
-        text.truncate(text.floor_char_boundary(LINE_BYTES_MAX));
-        text.push_str(" ...");
-    }
-    text
 }

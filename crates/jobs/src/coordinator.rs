@@ -2,10 +2,12 @@
 //!
 //! It has no timers. A job can only start on a node that sends heartbeats, so every request first places what is due.
 
+mod changes;
 mod commands;
 mod logs;
 mod members;
 mod placement;
+mod queries;
 mod reports;
 mod status;
 mod suspects;
@@ -17,11 +19,11 @@ use andiron_replication::machine::{Decision, StateMachine, Ticket};
 
 use self::logs::Log;
 use self::members::Members;
-use self::suspects::Search;
+use self::suspects::Searches;
 use crate::api::{Answer, JobError, JobStatus, Request, Response};
 use crate::definition::Definition;
 use crate::job::Job;
-use crate::limits::REFUSALS_MAX;
+use crate::limits::{REFUSALS_MAX, RETIRED_IDS_MAX};
 use crate::record::Record;
 
 /// A request, and whether the coordinator's partition has other replicas, one of which might lead it by now.
@@ -51,12 +53,16 @@ pub enum JobEventKind {
     Removed,
 }
 
+/// By job and id, each with its size.
+type Definitions = BTreeMap<(String, String), (Arc<Definition>, usize)>;
+
 #[derive(Default)]
 pub struct JobCoordinator {
     jobs: BTreeMap<String, Arc<Job>>,
-    /// By job and id.
-    definitions: BTreeMap<(String, String), Arc<Definition>>,
+    definitions: Definitions,
     logs: BTreeMap<String, Log>,
+    /// The jobs and ids of the latest submissions and rewinds that are over, as far as the log shows them.
+    retired: VecDeque<(String, String)>,
     /// The offset of the next record, which is the epoch of the runs that it assigns.
     end: i64,
     wall_clock_offset_ms: i64,
@@ -69,8 +75,7 @@ struct Soft {
     members: Members,
     /// When failed jobs start again.
     restarts_at: BTreeMap<String, i64>,
-    /// By node.
-    searches: BTreeMap<i32, Search>,
+    searches: Searches,
     /// The ids of submissions and rewinds that failed, with the reason.
     refusals: VecDeque<(String, String)>,
 }
@@ -81,11 +86,14 @@ struct Draft<'a> {
     wall_ms: i64,
     epoch: i64,
     jobs: BTreeMap<String, Arc<Job>>,
-    definitions: &'a BTreeMap<(String, String), Arc<Definition>>,
+    definitions: &'a Definitions,
+    retired: &'a VecDeque<(String, String)>,
     logs: &'a BTreeMap<String, Log>,
     soft: &'a mut Soft,
-    /// Those that are not jobs or tombstones of a job's parts.
-    records: Vec<Record>,
+    /// The records of each job's definition and log.
+    parts: BTreeMap<String, Vec<Record>>,
+    /// The node of a [`Record::Lease`], if the answer is wrong unless this coordinator still leads.
+    lease: Option<i32>,
     events: Vec<JobEvent>,
 }
 
@@ -93,12 +101,19 @@ impl JobCoordinator {
     /// Begins to lead after the log was replayed up to `end`. The earlier leader may have renewed every lease just now.
     pub fn start(&mut self, now: i64, end: i64) {
         self.end = end;
-        self.soft.members = Members::inherited(self.jobs.values().map(Arc::as_ref), now);
+        self.soft.members = Members::inherited(&self.jobs.values().map(Arc::as_ref).collect::<Vec<_>>(), now);
     }
 
     /// The latest state of a job.
     pub fn job(&self, name: &str) -> Option<&Job> {
         self.jobs.get(name).map(Arc::as_ref)
+    }
+
+    fn retire(&mut self, job: &str, id: &str) {
+        if self.retired.len() >= RETIRED_IDS_MAX {
+            self.retired.pop_front();
+        }
+        self.retired.push_back((job.to_owned(), id.to_owned()));
     }
 
     /// The latest state of all jobs, which may not be committed yet. This changes nothing.
@@ -114,9 +129,11 @@ impl JobCoordinator {
             epoch: self.end,
             jobs: self.jobs.clone(),
             definitions: &self.definitions,
+            retired: &self.retired,
             logs: &self.logs,
             soft: &mut self.soft,
-            records: Vec::new(),
+            parts: BTreeMap::new(),
+            lease: None,
             events: Vec::new(),
         };
         (draft, &self.jobs)
@@ -133,8 +150,7 @@ impl StateMachine for JobCoordinator {
     fn handle(&mut self, now: i64, ticket: Ticket, call: Call) -> Decision<Record, Answer, JobEvent> {
         let (mut draft, before) = self.draft(now);
         let answer = draft.answer(call);
-        let events = std::mem::take(&mut draft.events);
-        Decision { events, ..Decision::change(ticket, draft.into_records(before), answer) }
+        draft.decide(before, ticket, answer)
     }
 
     fn set_wall_clock_offset(&mut self, offset_ms: i64) {
@@ -144,8 +160,19 @@ impl StateMachine for JobCoordinator {
     fn replay(&mut self, offset: i64, record: &Record) {
         self.end = offset + 1;
         match record.clone() {
-            Record::Definition { job, id, value } => set(&mut self.definitions, (job, id), value),
-            Record::Job { job, value } => set(&mut self.jobs, job, value),
+            Record::Definition { job, id, value } => {
+                if value.is_none() {
+                    self.retire(&job, &id);
+                }
+                set(&mut self.definitions, (job, id), value.map(|value| (Arc::clone(&value), value.bytes())));
+            }
+            Record::Job { job, value } => {
+                let rewind = self.job(&job).and_then(|old| old.rewind.clone());
+                if let Some(rewind) = rewind.filter(|_| value.as_ref().is_none_or(|new| new.rewind.is_none())) {
+                    self.retire(&job, &rewind.id);
+                }
+                set(&mut self.jobs, job, value);
+            }
             Record::Log { job, first, value } => {
                 let mut log = self.logs.remove(&job).unwrap_or_default();
                 set(&mut log.records, first, value);
@@ -168,6 +195,7 @@ fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
 impl Draft<'_> {
     fn answer(&mut self, Call { request, is_replicated }: Call) -> Answer {
         if !matches!(request, Request::Heartbeat(_)) {
+            self.set_culprits_aside();
             self.release_silent_runs();
         }
         let changed = match request {
@@ -184,6 +212,8 @@ impl Draft<'_> {
             Request::Holds => return Ok(Response::Holds(self.holds(is_replicated))),
             Request::Heartbeat(heartbeat) => return Ok(self.heartbeat(*heartbeat, is_replicated)),
         };
+        // A deposed leader may find nothing to change.
+        self.lease = is_replicated.then_some(-1);
         changed.map(|()| Response::Accepted)
     }
 
@@ -196,9 +226,13 @@ impl Draft<'_> {
     }
 
     fn definition(&self, name: &str) -> Result<&Definition, JobError> {
+        self.sized_definition(name).map(|(definition, _)| definition.as_ref())
+    }
+
+    fn sized_definition(&self, name: &str) -> Result<&(Arc<Definition>, usize), JobError> {
         let key = (name.to_owned(), self.job(name)?.version.id.clone());
         let lost = || JobError::Failed(format!("the definition of {name} is lost; remove the job and submit it again"));
-        self.definitions.get(&key).map(Arc::as_ref).ok_or_else(lost)
+        self.definitions.get(&key).ok_or_else(lost)
     }
 
     fn event(&mut self, name: &str, kind: JobEventKind) {
@@ -210,25 +244,5 @@ impl Draft<'_> {
             self.soft.refusals.pop_front();
         }
         self.soft.refusals.push_back((id, reason));
-    }
-
-    fn into_records(self, before: &BTreeMap<String, Arc<Job>>) -> Vec<Record> {
-        let Draft { jobs, logs, mut records, .. } = self;
-        records.retain(|record| !matches!(record, Record::Log { job, .. } if !jobs.contains_key(job)));
-        let added = jobs.keys().filter(|name| !before.contains_key(*name));
-        for name in before.keys().chain(added) {
-            let (old, new) = (before.get(name), jobs.get(name));
-            if old == new {
-                continue;
-            }
-            records.push(Record::Job { job: name.clone(), value: new.cloned() });
-            let is_unused = |id: &&String| new.is_none_or(|new| new.definitions().all(|used| used != *id));
-            let unused = old.into_iter().flat_map(|old| old.definitions()).filter(is_unused);
-            records.extend(unused.map(|id| Record::Definition { job: name.clone(), id: id.clone(), value: None }));
-            if let (None, Some(log)) = (new, logs.get(name)) {
-                records.extend(log.records.keys().map(|&first| Record::Log { job: name.clone(), first, value: None }));
-            }
-        }
-        records
     }
 }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::JobError;
 use crate::limits::{DEFINITION_BYTES_MAX, NAME_CHARS_MAX};
+use crate::record::json_bytes;
 
 /// A program with its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -123,7 +124,7 @@ impl Definition {
 
     /// The size of its record.
     pub fn bytes(&self) -> usize {
-        serde_json::to_vec(self).map_or(usize::MAX, |json| json.len())
+        json_bytes(self)
     }
 
     /// Checks the size and the names of the files.

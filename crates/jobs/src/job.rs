@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::limits::LINE_BYTES_MAX;
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Job {
@@ -131,9 +133,12 @@ pub struct Line {
 }
 
 impl Job {
-    /// Whether another node could continue it. Without a query that is unknown.
+    /// Whether another node could continue it. Without a query that is unknown. A version on trial may not have started all
+    /// its queries, and may give way to the earlier one, so that must be movable too.
     pub fn is_movable(&self) -> bool {
-        !self.queries.is_empty() && self.queries.values().all(|query| query.is_shared)
+        !self.queries.is_empty()
+            && self.queries.values().all(|query| query.is_shared)
+            && self.trial.as_ref().is_none_or(|trial| trial.earlier.as_deref().is_some_and(Job::is_movable))
     }
 
     pub(crate) fn needs_run(&self) -> bool {
@@ -146,9 +151,10 @@ impl Job {
         positions.flat_map(|position| &mut position.offsets).for_each(|(_, offset)| *offset = 0);
     }
 
+    /// How the run ends no longer counts: the job may have another version or goal by then.
     pub(crate) fn stop_run(&mut self) {
         if let Some(run) = &mut self.run {
-            run.is_stopping = true;
+            (run.is_stopping, run.failure) = (true, None);
         }
     }
 
@@ -164,4 +170,12 @@ impl Line {
     pub(crate) fn bytes(&self) -> usize {
         self.text.len() + 32
     }
+}
+
+pub(crate) fn shortened(mut text: String) -> String {
+    if text.len() > LINE_BYTES_MAX {
+        text.truncate(text.floor_char_boundary(LINE_BYTES_MAX));
+        text.push_str(" ...");
+    }
+    text
 }

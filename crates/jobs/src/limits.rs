@@ -5,14 +5,23 @@ use andiron_backoff::Backoff;
 /// The jobs of a cluster.
 pub const JOBS_MAX: usize = 1_000;
 
-/// The characters of a job's name.
+/// The characters of a job's name, and of the id of a request.
 pub const NAME_CHARS_MAX: usize = 100;
 
 /// A definition as it is stored, with all its files.
 pub const DEFINITION_BYTES_MAX: usize = 4 << 20;
 
-/// The definitions in the response to one heartbeat; further runs start after the next one.
-pub(crate) const ASSIGNED_BYTES_MAX: usize = 2 * DEFINITION_BYTES_MAX;
+/// All definitions together. The coordinator has them in the broker's memory.
+pub(crate) const DEFINITIONS_BYTES_MAX: usize = 256 << 20;
+
+/// The stored queries of a job.
+pub(crate) const QUERIES_BYTES_MAX: usize = 1 << 20;
+
+/// The records of several jobs in one batch. These, and those of any one job, fit into the 8 MiB that the topic allows.
+pub(crate) const DECISION_BYTES_MAX: usize = 6 << 20;
+
+/// The response to a heartbeat takes no further definition at this size, since it must arrive well within the lease.
+pub(crate) const ASSIGNED_BYTES_MAX: usize = 1 << 20;
 
 /// The log lines in one heartbeat, of one run and of all.
 pub(crate) const RUN_REPORT_BYTES_MAX: usize = 64 << 10;
@@ -42,12 +51,21 @@ pub const LINE_BYTES_MAX: usize = 8 << 10;
 /// The failed submissions and rewinds whose reasons the coordinator remembers.
 pub(crate) const REFUSALS_MAX: usize = 64;
 
+/// The past submissions and rewinds that the coordinator recognises if their request comes again.
+pub(crate) const RETIRED_IDS_MAX: usize = 1_000;
+
+/// How long the coordinator remembers an engine process that is silent or has ended.
+pub(crate) const SESSION_MEMORY_MS: i64 = 10 * 60_000;
+
 /// When a node's engine has ended this often within this time, the coordinator looks for the job that ends it.
 pub(crate) const ENGINE_EXITS_MAX: usize = 3;
 pub(crate) const ENGINE_EXITS_WINDOW_MS: i64 = 30 * 60_000;
 
 /// How often the engine must then end with one job under test before that job is set aside.
 pub(crate) const SOLE_SUSPECT_EXITS_MAX: u32 = 2;
+
+/// The pause of a rewind that ends the engine. It cannot be set aside, since it may be half done.
+pub(crate) const CULPRIT_REWIND_PAUSE_MS: i64 = 10 * 60_000;
 
 /// Jobs under test must run for twice the time after which the engine ended, and this much longer.
 pub(crate) const PROBATION_MARGIN_MS: i64 = 5_000;

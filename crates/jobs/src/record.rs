@@ -25,7 +25,7 @@ pub enum Record {
         first: u64,
         value: Option<Lines>,
     },
-    /// Has no state. Its commit shows that the coordinator which renews a node's lease, or lists holds (node -1), still leads.
+    /// Has no state. Its commit shows that the coordinator still leads which answers a heartbeat, or with -1 another request.
     Lease {
         node: i32,
     },
@@ -75,6 +75,11 @@ impl Record {
         Ok((serde_json::to_vec(&key)?, value))
     }
 
+    /// Its size in a batch, or a little more.
+    pub(crate) fn bytes(&self) -> usize {
+        self.encode().map_or(0, |(key, value)| key.len() + value.map_or(0, |value| value.len())) + 32
+    }
+
     /// None for a type of record that this release does not know.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> serde_json::Result<Option<Record>> {
         Ok(Some(match serde_json::from_slice(key)? {
@@ -85,6 +90,10 @@ impl Record {
             Key::Unknown => return Ok(None),
         }))
     }
+}
+
+pub(crate) fn json_bytes(value: &impl Serialize) -> usize {
+    serde_json::to_vec(value).map_or(usize::MAX, |json| json.len())
 }
 
 fn encode(value: Option<&impl Serialize>) -> serde_json::Result<Option<Vec<u8>>> {

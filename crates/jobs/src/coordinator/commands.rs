@@ -7,7 +7,7 @@ use super::{Draft, JobEventKind};
 use crate::api::JobError;
 use crate::definition::{Definition, check_name};
 use crate::job::{Goal, Job, Rewind, Trial, Version};
-use crate::limits::JOBS_MAX;
+use crate::limits::{DEFINITIONS_BYTES_MAX, JOBS_MAX, NAME_CHARS_MAX};
 use crate::record::Record;
 
 impl Draft<'_> {
@@ -15,7 +15,7 @@ impl Draft<'_> {
         check_name(name)?;
         definition.check()?;
         let earlier = self.job(name).ok().cloned();
-        if earlier.as_ref().is_some_and(|earlier| earlier.version.id == id) || self.refusal(&id).is_some() {
+        if self.is_repeated(name, &id)? {
             return Ok(());
         }
         match &earlier {
@@ -24,6 +24,13 @@ impl Draft<'_> {
                 return Err(JobError::Conflict(format!("a cluster has at most {JOBS_MAX} jobs; remove one first")));
             }
             None => {}
+        }
+        if self.definitions.values().map(|(_, bytes)| bytes).sum::<usize>() + definition.bytes() > DEFINITIONS_BYTES_MAX
+        {
+            return Err(JobError::Conflict(format!(
+                "the jobs of a cluster with their files may have at most {} MiB together; remove one first",
+                DEFINITIONS_BYTES_MAX >> 20
+            )));
         }
 
         let number = earlier.as_ref().map_or(1, |earlier| earlier.version.number.saturating_add(1));
@@ -41,16 +48,29 @@ impl Draft<'_> {
             queries: BTreeMap::new(),
         };
         if let Some(mut earlier) = earlier {
-            (job.node, job.run, job.queries) = (earlier.node, earlier.run.take(), std::mem::take(&mut earlier.queries));
+            (job.node, job.run, job.queries) = (earlier.node, earlier.run.take(), earlier.queries.clone());
             job.rewound.clone_from(&earlier.rewound);
             job.trial = Some(Trial { earlier: Some(Box::new(earlier)) });
             job.stop_run();
         }
         self.jobs.insert(name.to_owned(), Arc::new(job));
         self.soft.restarts_at.remove(name);
-        self.records.push(Record::Definition { job: name.to_owned(), id, value: Some(Arc::new(definition)) });
+        self.soft.searches.release(name);
+        let record = Record::Definition { job: name.to_owned(), id, value: Some(Arc::new(definition)) };
+        self.parts.insert(name.to_owned(), vec![record]);
         self.event(name, JobEventKind::Submitted { version: number });
         Ok(())
+    }
+
+    /// Whether a submission or rewind with this id is under way or over.
+    fn is_repeated(&self, name: &str, id: &str) -> Result<bool, JobError> {
+        if id.len() > NAME_CHARS_MAX {
+            return Err(JobError::Invalid(format!("the id of a request may have at most {NAME_CHARS_MAX} bytes")));
+        }
+        let has_id = |job: &Job| {
+            job.definitions().chain(&job.rewound).chain(job.rewind.iter().map(|it| &it.id)).any(|known| known == id)
+        };
+        Ok(self.job(name).is_ok_and(has_id) || self.retired.iter().any(|(job, known)| job == name && known == id))
     }
 
     fn check_replaceable(&self, name: &str, definition: &Definition) -> Result<(), JobError> {
@@ -109,9 +129,7 @@ impl Draft<'_> {
     }
 
     pub(super) fn rewind(&mut self, name: &str, rewind: Rewind) -> Result<(), JobError> {
-        let job = self.job(name)?;
-        let is_known = job.rewind.as_ref() == Some(&rewind) || job.rewound.as_ref() == Some(&rewind.id);
-        if is_known || self.refusal(&rewind.id).is_some() {
+        if self.is_repeated(name, &rewind.id)? {
             return Ok(());
         }
         self.check_settled(name)?;
@@ -129,9 +147,12 @@ impl Draft<'_> {
         let id = job.version.id.clone();
         job.stop_run();
         match earlier {
-            Some(earlier) => {
-                *job =
-                    Job { node: job.node, run: job.run.take(), queries: std::mem::take(&mut job.queries), ..*earlier };
+            Some(mut earlier) => {
+                // The rejected version may have read on from the same checkpoints.
+                for (checkpoint, query) in &mut earlier.queries {
+                    job.queries.get(checkpoint).into_iter().for_each(|it| query.positions.clone_from(&it.positions));
+                }
+                *job = Job { node: job.node, run: job.run.take(), ..*earlier };
             }
             None => job.goal = Goal::Remove,
         }

@@ -1,57 +1,101 @@
 //! The engine processes that the coordinator has heard from, and until when their leases may last.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::suspects::Ages;
 use crate::heartbeat::Member;
 use crate::job::Job;
+use crate::limits::SESSION_MEMORY_MS;
 
 #[derive(Default)]
 pub(super) struct Members {
     /// By incarnation.
     sessions: BTreeMap<String, Session>,
+    /// When this leader began, if there were jobs by then.
+    inherited_at: Option<i64>,
 }
 
 struct Session {
-    node: i32,
-    timeout_ms: i64,
+    state: SessionState,
     expires_at: i64,
-    /// Whether it has sent a heartbeat to this leader and has not left since.
-    takes_runs: bool,
+    /// The runs that it has lost by its silence, which may prove to be its end.
+    lost: Ages,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SessionState {
+    /// It has not sent a heartbeat to this leader.
+    Inherited,
+    Heard {
+        node: i32,
+    },
+    /// It has ended or left. A late heartbeat does not change that.
+    Gone,
+}
+
+impl Session {
+    fn new(state: SessionState, expires_at: i64) -> Session {
+        Session { state, expires_at, lost: Ages::new() }
+    }
+
+    /// Its node, if it takes runs.
+    fn live_node(&self, now: i64) -> Option<i32> {
+        match self.state {
+            SessionState::Heard { node } if now < self.expires_at => Some(node),
+            _ => None,
+        }
+    }
 }
 
 impl Members {
     /// The owners of the runs that an earlier leader has assigned.
-    pub(super) fn inherited<'a>(jobs: impl Iterator<Item = &'a Job>, now: i64) -> Members {
-        let session = |job: &Job| {
-            let run = job.run.as_ref()?;
-            let (timeout_ms, expires_at) = (run.timeout_ms, now.saturating_add(run.timeout_ms));
-            Some((run.incarnation.clone(), Session { node: job.node, timeout_ms, expires_at, takes_runs: false }))
-        };
-        Members { sessions: jobs.filter_map(session).collect() }
+    pub(super) fn inherited(jobs: &[&Job], now: i64) -> Members {
+        let sessions = jobs.iter().flat_map(|job| &job.run).map(|run| {
+            (run.incarnation.clone(), Session::new(SessionState::Inherited, now.saturating_add(run.timeout_ms)))
+        });
+        Members { sessions: sessions.collect(), inherited_at: (!jobs.is_empty()).then_some(now) }
     }
 
     pub(super) fn renew(&mut self, member: &Member, now: i64) {
-        self.sessions.retain(|_, session| now < session.expires_at);
-        let Member { node, timeout_ms, .. } = *member;
-        let earlier = self.sessions.get(&member.incarnation).map_or(i64::MIN, |session| session.expires_at);
-        // The threads that call the coordinator may overtake each other.
-        let expires_at = now.saturating_add(timeout_ms).max(earlier);
-        self.sessions.insert(member.incarnation.clone(), Session { node, timeout_ms, expires_at, takes_runs: true });
+        self.sessions.retain(|_, session| now < session.expires_at.saturating_add(SESSION_MEMORY_MS));
+        let earlier = self.sessions.get(&member.incarnation);
+        if earlier.is_none_or(|earlier| earlier.state != SessionState::Gone) {
+            // The threads that call the coordinator may overtake each other.
+            let expires_at = now.saturating_add(member.timeout_ms).max(earlier.map_or(now, |it| it.expires_at));
+            let session = Session::new(SessionState::Heard { node: member.node }, expires_at);
+            self.sessions.insert(member.incarnation.clone(), session);
+        }
     }
 
-    /// The process has ended or has given up its lease. Returns whether that is news.
-    pub(super) fn remove(&mut self, incarnation: &str) -> bool {
-        self.sessions.remove(incarnation).is_some()
+    /// The process has ended or has given up its lease. If that is news, returns the runs that it had lost before.
+    pub(super) fn end(&mut self, incarnation: &str, now: i64) -> Option<Ages> {
+        match self.sessions.insert(incarnation.to_owned(), Session::new(SessionState::Gone, now)) {
+            Some(Session { state: SessionState::Gone, .. }) => None,
+            earlier => Some(earlier.map(|earlier| earlier.lost).unwrap_or_default()),
+        }
+    }
+
+    pub(super) fn note_lost(&mut self, incarnation: &str, job: &str, age_ms: i64) {
+        if let Some(session) = self.sessions.get_mut(incarnation) {
+            session.lost.insert(job.to_owned(), age_ms);
+        }
     }
 
     pub(super) fn may_hold_lease(&self, incarnation: &str, now: i64) -> bool {
-        self.sessions.get(incarnation).is_some_and(|session| now < session.expires_at)
+        self.sessions.get(incarnation).is_some_and(|it| it.state != SessionState::Gone && now < it.expires_at)
     }
 
-    /// The nodes that take runs, each with the incarnation that was heard last and its timeout.
-    pub(super) fn live(&self, now: i64) -> BTreeMap<i32, (String, i64)> {
-        let mut live: Vec<_> = self.sessions.iter().filter(|(_, it)| it.takes_runs && now < it.expires_at).collect();
-        live.sort_by_key(|(_, session)| session.expires_at);
-        live.into_iter().map(|(incarnation, it)| (it.node, (incarnation.clone(), it.timeout_ms))).collect()
+    pub(super) fn takes_runs(&self, incarnation: &str, now: i64) -> bool {
+        self.sessions.get(incarnation).is_some_and(|session| session.live_node(now).is_some())
+    }
+
+    /// The nodes that take runs.
+    pub(super) fn live(&self, now: i64) -> BTreeSet<i32> {
+        self.sessions.values().filter_map(|session| session.live_node(now)).collect()
+    }
+
+    /// Whether nodes like this one have had the time for two heartbeats to this leader.
+    pub(super) fn has_heard_all(&self, member: &Member, now: i64) -> bool {
+        self.inherited_at.is_none_or(|at| now.saturating_sub(at) >= member.timeout_ms / 3)
     }
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::{Draft, JobEventKind};
+use crate::heartbeat::Member;
 use crate::job::{Job, Line, Run};
 use crate::limits::FAILURES_ON_NODE_MAX;
 
-/// The nodes that take runs, with incarnation and timeout.
-type Live = BTreeMap<i32, (String, i64)>;
+/// The nodes that take runs, with the number of their runs.
+type Loads = BTreeMap<i32, usize>;
 
 impl Draft<'_> {
     /// Ends the runs of silent processes, if they are to stop or could start elsewhere. Other runs go on when their node is back.
@@ -15,11 +16,12 @@ impl Draft<'_> {
         let live = self.soft.members.live(self.now);
         let is_released = |job: &Job| {
             let is_silent = |run: &&Run| !self.soft.members.may_hold_lease(&run.incarnation, self.now);
-            let can_start = live.contains_key(&job.node) || (job.is_movable() && !live.is_empty());
+            let can_start = live.contains(&job.node) || (job.is_movable() && !live.is_empty());
             job.run.as_ref().filter(is_silent).is_some_and(|run| run.is_stopping || can_start)
         };
         for name in self.names(is_released) {
-            let Ok(node) = self.job(&name).map(|job| job.node) else { continue };
+            let Some(Job { node, run: Some(run), .. }) = self.jobs.get(&name).map(AsRef::as_ref) else { continue };
+            self.soft.members.note_lost(&run.incarnation, &name, self.wall_ms.saturating_sub(run.started_ms));
             self.lose_run(&name, format!("node {node} stopped answering"));
         }
     }
@@ -37,18 +39,28 @@ impl Draft<'_> {
     }
 
     /// Assigns the jobs that are due and belong on this node. A node that has just been heard is not about to be lost.
-    pub(super) fn place_on(&mut self, node: i32) {
-        let live = self.soft.members.live(self.now);
-        let Some((incarnation, timeout_ms)) = live.get(&node).cloned() else { return };
+    pub(super) fn place_on(&mut self, member: &Member) {
+        if !self.soft.members.takes_runs(&member.incarnation, self.now) {
+            return;
+        }
+        let mut loads: Loads = self.soft.members.live(self.now).into_iter().map(|node| (node, 0)).collect();
+        for job in self.jobs.values().filter(|job| job.run.is_some()) {
+            loads.entry(job.node).and_modify(|runs| *runs += 1);
+        }
+        let may_move = self.soft.members.has_heard_all(member, self.now);
         for name in self.names(|job| job.run.is_none() && job.needs_run()) {
             let is_paused = self.soft.restarts_at.get(&name).is_some_and(|at| self.now < *at);
-            if is_paused || self.is_held_back(&name) || self.choose(&name, &live) != Some(node) {
+            let due = self.job(&name).ok().filter(|_| !is_paused && !self.soft.searches.holds_back(&name));
+            let Some(node) = due.and_then(|job| choose(job, &loads, may_move)) else { continue };
+            // Also the share of other nodes counts, so that each takes all of its own with one heartbeat.
+            loads.entry(node).and_modify(|runs| *runs += 1);
+            if node != member.node {
                 continue;
             }
             let run = Run {
                 epoch: self.epoch,
-                incarnation: incarnation.clone(),
-                timeout_ms,
+                incarnation: member.incarnation.clone(),
+                timeout_ms: member.timeout_ms,
                 started_ms: self.wall_ms,
                 is_ready: false,
                 is_stopping: false,
@@ -61,23 +73,17 @@ impl Draft<'_> {
         }
     }
 
-    /// Its last node, unless that is gone or the job keeps failing there. Then the one with the fewest runs.
-    fn choose(&self, name: &str, live: &Live) -> Option<i32> {
-        let job = self.job(name).ok()?;
-        let own = live.contains_key(&job.node).then_some(job.node);
-        let keeps_failing = job.failures > 0 && job.failures % FAILURES_ON_NODE_MAX == 0;
-        if !job.is_movable() || (own.is_some() && !keeps_failing) {
-            return own;
-        }
-        let runs = |node: &i32| self.jobs.values().filter(|job| job.node == *node && job.run.is_some()).count();
-        live.keys().copied().filter(|node| *node != job.node).min_by_key(runs).or(own)
-    }
-
-    pub(super) fn is_held_back(&self, name: &str) -> bool {
-        self.soft.searches.values().any(|search| search.holds_back(name))
-    }
-
     pub(super) fn names(&self, is_wanted: impl Fn(&Job) -> bool) -> Vec<String> {
         self.jobs.iter().filter(|(_, job)| is_wanted(job)).map(|(name, _)| name.clone()).collect()
     }
+}
+
+/// Its last node, unless that is gone or the job keeps failing there. Then the one with the fewest runs.
+fn choose(job: &Job, loads: &Loads, may_move: bool) -> Option<i32> {
+    let own = loads.contains_key(&job.node).then_some(job.node);
+    let keeps_failing = job.failures > 0 && job.failures.is_multiple_of(FAILURES_ON_NODE_MAX);
+    if !may_move || !job.is_movable() || (own.is_some() && !keeps_failing) {
+        return own;
+    }
+    loads.iter().filter(|(node, _)| **node != job.node).min_by_key(|(_, runs)| **runs).map(|(node, _)| *node).or(own)
 }

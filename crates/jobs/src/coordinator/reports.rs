@@ -4,9 +4,8 @@ use super::logs::Log;
 use super::{Draft, JobEventKind};
 use crate::api::Response;
 use crate::heartbeat::{Assignment, Ending, Exit, Heartbeat, Member, Report, RunId, Task};
-use crate::job::{Goal, Job, Line, Query, Run};
-use crate::limits::{ASSIGNED_BYTES_MAX, RESTART, STABLE_RUN_MS};
-use crate::record::Record;
+use crate::job::{Goal, Job, Line, Run, Trial, shortened};
+use crate::limits::{ASSIGNED_BYTES_MAX, CULPRIT_REWIND_PAUSE_MS, RESTART, STABLE_RUN_MS};
 
 impl Draft<'_> {
     pub(super) fn heartbeat(&mut self, heartbeat: Heartbeat, is_replicated: bool) -> Response {
@@ -15,17 +14,18 @@ impl Draft<'_> {
         self.soft.members.renew(&member, self.now);
         reports.into_iter().for_each(|report| self.report(&member, report));
         if is_leaving {
-            self.soft.members.remove(&member.incarnation);
+            self.soft.members.end(&member.incarnation, self.now);
             self.runs_of(&member.incarnation).iter().for_each(|name| self.end_run(name, Ending::Stopped));
         }
-        self.soft.searches.values_mut().for_each(|search| search.advance(self.now));
+        self.soft.searches.advance(self.now);
+        self.set_culprits_aside();
         self.release_silent_runs();
-        self.place_on(member.node);
+        self.place_on(&member);
 
         let assignments = self.assignments(&member, &held);
-        if is_replicated && !assignments.is_empty() {
-            self.records.push(Record::Lease { node: member.node });
-        }
+        // The agent also acts on what a response lacks: it stops those runs, and forgets the exits.
+        let is_idle = assignments.is_empty() && held.is_empty() && member.exits.is_empty();
+        self.lease = (is_replicated && !is_idle).then_some(member.node);
         Response::Assignments(assignments)
     }
 
@@ -40,10 +40,10 @@ impl Draft<'_> {
             let Run { epoch, is_stopping, .. } = *job.run.as_ref()?;
             let run = RunId { job: name, epoch };
             let is_new = !is_stopping && held.binary_search(&run).is_err() && bytes < ASSIGNED_BYTES_MAX;
-            let task = is_new.then(|| self.definition(&run.job).ok()).flatten().map(|definition| {
-                bytes += definition.bytes();
+            let task = is_new.then(|| self.sized_definition(&run.job).ok()).flatten().map(|(definition, size)| {
+                bytes += size;
                 let (rewind, queries) = (job.rewind.clone(), job.queries.values().cloned().collect());
-                Box::new(Task { definition: definition.clone(), version: job.version.number, rewind, queries })
+                Box::new(Task { definition: definition.as_ref().clone(), version: job.version.number, rewind, queries })
             });
             Some(Assignment { run, is_stopping, task })
         };
@@ -52,24 +52,36 @@ impl Draft<'_> {
 
     fn engine_ended(&mut self, node: i32, Exit { incarnation, reason }: &Exit) {
         let names = self.runs_of(incarnation);
-        if self.soft.members.remove(incarnation) && !names.is_empty() {
-            let age =
-                |name: &String| Some((name.clone(), self.wall_ms - self.job(name).ok()?.run.as_ref()?.started_ms));
-            let ages: Vec<_> = names.iter().filter_map(age).collect();
-            self.soft.searches.entry(node).or_default().engine_ended(self.now, incarnation, &ages);
+        if let Some(mut ages) = self.soft.members.end(incarnation, self.now) {
+            let runs = names.iter().filter_map(|name| Some((name, self.job(name).ok()?.run.as_ref()?)));
+            ages.extend(runs.map(|(name, run)| (name.clone(), self.wall_ms.saturating_sub(run.started_ms))));
+            self.soft.searches.engine_ended(self.now, node, &ages);
         }
 
-        let reason = format!("the engine process {reason}");
+        let reason = shortened(format!("the engine process {reason}"));
         for name in names {
             let is_starting = self.job(&name).is_ok_and(|job| job.run.as_ref().is_some_and(|run| !run.is_stopping));
             self.lose_run(&name, reason.clone());
             if is_starting {
                 self.reject(&name, &reason);
             }
-            let is_culprit = self.soft.searches.get(&node).is_some_and(|search| search.has_found(incarnation, &name));
-            if let Some(job) = self.job_mut(&name).ok().filter(|job| is_culprit && job.goal == Goal::Run) {
-                job.goal = Goal::SetAside;
-                self.event(&name, JobEventKind::SetAside);
+        }
+    }
+
+    /// A culprit is forgotten only by a later request that finds it set aside, because the append may fail.
+    pub(super) fn set_culprits_aside(&mut self) {
+        for name in std::mem::take(&mut self.soft.searches.culprits) {
+            match self.job_mut(&name) {
+                Ok(Job { rewind: Some(_), .. }) => {
+                    self.soft.restarts_at.insert(name, self.now.saturating_add(CULPRIT_REWIND_PAUSE_MS));
+                }
+                Ok(job) if job.goal == Goal::Run && job.trial.is_none() => {
+                    job.goal = Goal::SetAside;
+                    job.stop_run();
+                    self.event(&name, JobEventKind::SetAside);
+                    self.soft.searches.culprits.insert(name);
+                }
+                _ => {}
             }
         }
     }
@@ -80,8 +92,8 @@ impl Draft<'_> {
         if !self.job(&name).is_ok_and(|job| job.run.as_ref().is_some_and(is_current)) {
             return;
         }
-        self.records.extend(Log::append(self.logs.get(&name), &name, epoch, first_line, lines));
-        queries.into_iter().for_each(|query| self.store_query(&name, query));
+        self.parts.insert(name.clone(), Log::append(self.logs.get(&name), &name, epoch, first_line, lines));
+        self.store_queries(&name, queries);
         if is_ready || ending == Some(Ending::Done) {
             self.mark_ready(&name);
         }
@@ -90,37 +102,13 @@ impl Draft<'_> {
         }
     }
 
-    /// Fails the run if the checkpoint is that of another job.
-    fn store_query(&mut self, name: &str, mut query: Query) {
-        let Ok(node) = self.job(name).map(|job| job.node) else { return };
-        let shares = |other: &Job| other.queries.get(&query.checkpoint).is_some_and(|other| other.id == query.id);
-        let owner = self.names(|other| shares(other) && (query.is_shared || other.node == node));
-        let Ok(Job { run: Some(run), queries, .. }) = self.job_mut(name) else { return };
-        if let Some(owner) = owner.into_iter().find(|owner| owner != name) {
-            let failure = format!("the checkpoint {} belongs to the job {owner}", query.checkpoint);
-            if !run.is_stopping {
-                (run.is_stopping, run.failure) = (true, Some(failure));
-            }
-            return;
-        }
-
-        if !run.checkpoints.contains(&query.checkpoint) {
-            run.checkpoints.push(query.checkpoint.clone());
-        }
-        // A query is registered before it has read its checkpoint.
-        if let Some(earlier) = queries.get(&query.checkpoint).filter(|_| query.positions.is_empty()) {
-            query.positions.clone_from(&earlier.positions);
-        }
-        queries.insert(query.checkpoint.clone(), query);
-    }
-
     /// A new version that runs replaces the earlier one, whose other queries are forgotten.
     fn mark_ready(&mut self, name: &str) {
         let Ok(Job { run: Some(run), trial, queries, .. }) = self.job_mut(name) else { return };
         if !run.is_stopping {
             run.is_ready = true;
-            if trial.take().is_some() {
-                queries.retain(|checkpoint, _| run.checkpoints.contains(checkpoint));
+            if let Some(Trial { earlier: Some(earlier) }) = trial.take() {
+                queries.retain(|path, _| run.checkpoints.contains(path) || !earlier.queries.contains_key(path));
             }
         }
     }
@@ -155,7 +143,7 @@ impl Draft<'_> {
     fn fail(&mut self, name: &str, run: &Run, reason: String) {
         let time_ms = self.wall_ms;
         let Ok(job) = self.job_mut(name) else { return };
-        let was_stable = run.is_ready && time_ms - run.started_ms >= STABLE_RUN_MS;
+        let was_stable = run.is_ready && time_ms.saturating_sub(run.started_ms) >= STABLE_RUN_MS;
         job.failures = if was_stable { 1 } else { job.failures.saturating_add(1) };
         job.restarts = job.restarts.saturating_add(1);
         job.error = Some(Line { time_ms, text: reason.clone() });

@@ -3,7 +3,6 @@
 use super::Draft;
 use crate::api::{Answer, Hold, JobError, JobStatus, Response, State};
 use crate::job::{Goal, Job};
-use crate::record::Record;
 
 impl Draft<'_> {
     pub(super) fn status(&self, name: &str) -> Result<JobStatus, JobError> {
@@ -33,7 +32,7 @@ impl Draft<'_> {
             Some(run) => !members.may_hold_lease(&run.incarnation, self.now),
             None => {
                 let live = members.live(self.now);
-                job.needs_run() && !live.contains_key(&node) && (!job.is_movable() || live.is_empty())
+                job.needs_run() && !live.contains(&node) && (!job.is_movable() || live.is_empty())
             }
         };
         if is_node_missing {
@@ -50,7 +49,7 @@ impl Draft<'_> {
         let pause_ms = self.soft.restarts_at.get(name).map(|at| at - self.now).filter(|pause_ms| *pause_ms > 0);
         let pause = pause_ms.map(|ms| format!("starts again in {} s", ms.unsigned_abs().div_ceil(1000)));
         match (&job.run, job.goal) {
-            (None, _) if job.needs_run() && self.is_held_back(name) => {
+            (None, _) if job.needs_run() && self.soft.searches.holds_back(name) => {
                 (State::Waiting, Some(format!("waits until the job is found that ends the engine of node {node}")))
             }
             _ if job.rewind.is_some() => (State::Rewinding, pause),
@@ -103,9 +102,7 @@ impl Draft<'_> {
             holds.extend(positions.map(|position| Hold { job: name.clone(), position }));
         }
         // Records are deleted on this answer, so a coordinator that no longer leads must not give it.
-        if is_replicated {
-            self.records.push(Record::Lease { node: -1 });
-        }
+        self.lease = is_replicated.then_some(-1);
         holds
     }
 }
