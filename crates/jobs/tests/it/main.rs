@@ -1,0 +1,9 @@
+//! The coordinator and the agents together: scenarios as text, the limits, the stored form, and a model with faults.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod limits;
+mod model;
+mod records;
+mod scenarios;
+mod stage;
+mod suspects;
