@@ -3,6 +3,7 @@
 mod clients;
 mod faults;
 mod invariants;
+mod jobs;
 mod machine;
 mod network;
 mod plan;
@@ -20,9 +21,10 @@ use crate::Random;
 use clients::Clients;
 pub use faults::FaultKind;
 use invariants::Invariants;
+use jobs::Engines;
 use machine::{Machine, MachineEvent};
 use network::{NetworkEvent, SimNetwork};
-pub use plan::{ORDERS, Plan, Topology};
+pub use plan::{JOBS, ORDERS, Plan, Topology};
 pub use search::{Search, Summary, new_seed, run_seed};
 use trace::trace;
 
@@ -76,6 +78,7 @@ pub struct Cluster {
     machines: Vec<Machine>,
     network: SimNetwork,
     clients: Clients,
+    engines: Engines,
     invariants: Invariants,
     /// Deliveries, timeouts and background work so far.
     events: u64,
@@ -93,6 +96,7 @@ impl Cluster {
         let mut cluster = Cluster {
             machines: plan.topology.nodes().map(|id| Machine::new(id, &plan, &mut random)).collect::<Result<_>>()?,
             clients: Clients::new(&plan, network.outbox(), random.fork()),
+            engines: Engines::new(plan.seed),
             queue: EventQueue::default(),
             invariants: Invariants::default(),
             events: 0,
@@ -109,6 +113,7 @@ impl Cluster {
         cluster.clients.spawn_setup(&mut cluster.queue);
         cluster.run_until(STARTUP_MS_MAX, |cluster| cluster.clients.check_finished()).context("setup")?;
         cluster.clients.spawn_workload(&mut cluster.queue);
+        cluster.start_engines();
         Ok(cluster)
     }
 

@@ -123,6 +123,10 @@ impl Clients {
         self.tasks.push((host, Some(Box::pin(run(client)))));
     }
 
+    pub(super) fn phase(&self) -> Phase {
+        self.shared.phase.get()
+    }
+
     pub(super) fn begin(&self, phase: Phase) {
         self.shared.phase.set(phase);
     }

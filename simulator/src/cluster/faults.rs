@@ -78,6 +78,8 @@ pub enum FaultKind {
     ClockSetBack,
     /// Not a fault: two clients use the schema registry
     SchemaRegistry,
+    /// Not a fault: the brokers run jobs, which an operator changes
+    Jobs,
 }
 
 impl FaultKind {
@@ -170,7 +172,7 @@ impl Cluster {
             }
             FaultKind::CorruptMetadata => is_intact && may_stop && self.may_lose_metadata(id),
             FaultKind::ClockSetBack => machine.wall_clock_lag_ms() < CLOCK_LAG_MS_MAX,
-            FaultKind::SchemaRegistry => false,
+            FaultKind::SchemaRegistry | FaultKind::Jobs => false,
             _ => true,
         }
     }
@@ -251,7 +253,7 @@ impl Cluster {
             FaultKind::MessageLoss => self.network.faults.loss_until = until,
             FaultKind::MessageDelay => self.network.faults.delay_until = until,
             FaultKind::Duplication => self.network.faults.duplication_until = until,
-            FaultKind::SchemaRegistry => {}
+            FaultKind::SchemaRegistry | FaultKind::Jobs => {}
         }
         Ok(())
     }
@@ -283,6 +285,7 @@ impl Cluster {
     fn restart(&mut self, id: i32, downtime_ms: i64) -> Result<()> {
         self.machine(id).pending_stop = Some((Loss::Process, downtime_ms));
         self.machine(id).unrecovered.get_or_insert(Loss::Process);
+        self.stop_engine(id)?;
         self.run_on(id, |node, now| node.begin_shutdown(now)).map(drop)
     }
 

@@ -9,6 +9,7 @@ mod history;
 mod no_duplicates;
 mod recovery;
 mod registered_schemas;
+mod single_job_owner;
 mod single_leader;
 mod single_metadata_log;
 mod single_owner;
@@ -17,6 +18,7 @@ mod stable_reads;
 use std::collections::BTreeMap;
 
 use andiron_broker::{Node, ReplicaStatus};
+use andiron_jobs::heartbeat::RunId;
 use andiron_metadata::Image;
 use andiron_protocol::Uuid;
 use anyhow::{Context as _, Result};
@@ -31,6 +33,7 @@ pub(super) use history::RecordId;
 use no_duplicates::NoDuplicates;
 use registered_schemas::RegisteredSchemas;
 pub(super) use registered_schemas::Registration;
+use single_job_owner::SingleJobOwner;
 use single_leader::SingleLeader;
 use single_metadata_log::SingleMetadataLog;
 pub(super) use single_owner::Ownership;
@@ -86,6 +89,8 @@ pub(super) enum Observation {
         broker: i32,
         sent_at: i64,
     },
+    /// All runs of jobs that may write, with their nodes.
+    JobWriters(Vec<(i32, RunId)>),
     /// An administrative change, which is only counted.
     Operation(&'static str),
 }
@@ -111,6 +116,7 @@ pub(super) struct Invariants {
     duplicates: NoDuplicates,
     transactions: AtomicTransactions,
     owners: SingleOwner,
+    job_owners: SingleJobOwner,
     offsets: CommittedOffsets,
     schemas: RegisteredSchemas,
     checked: Counts,
@@ -251,6 +257,9 @@ impl Invariants {
             }
             Observation::SchemaMissing { id, broker, sent_at } => {
                 return self.schemas.check_missing(*id, *broker, *sent_at).context("registered_schemas");
+            }
+            Observation::JobWriters(writers) => {
+                ("runs of jobs", self.job_owners.check(writers).context("single_job_owner")?)
             }
             Observation::Operation(name) => (*name, 1),
         };

@@ -9,6 +9,7 @@ use andiron_broker::{Environment, ListenerType, Node, NodeStatus, Session};
 use anyhow::{Result, ensure};
 
 use super::faults::{Incident, Volumes};
+use super::jobs::EngineEvent;
 use super::network::{Host, NodeNetwork};
 use super::plan::CONTROLLER_PORT;
 use super::trace::{self, trace};
@@ -34,6 +35,7 @@ pub(super) enum MachineEvent {
     PeerClosed(i32),
     /// The operator attends to the machine's incident.
     Repair,
+    Engine(EngineEvent),
 }
 
 struct Process {
@@ -181,6 +183,7 @@ impl Cluster {
                 self.run_on(id, |node, _| closed.iter().for_each(|(_, session)| node.disconnected(session))).map(drop)
             }
             (MachineEvent::Repair, _) => self.stop_for_repair(id),
+            (MachineEvent::Engine(event), Some(_)) => self.on_engine_event(id, event),
             _ => Ok(()),
         }
     }
@@ -205,6 +208,7 @@ impl Cluster {
                 let is_misplaced = matches!(machine.incident, Some(Incident::Misplaced(_)));
                 ensure!(!is_misplaced, "node{id} starts with a directory that is empty or another node's");
                 THREADS.into_iter().for_each(|thread| self.wake(id, thread, 0));
+                self.start_engine(id, Vec::new());
                 self.after_event(id)
             }
             Err(error) => self.on_failure(id, &error.to_string()),
@@ -318,6 +322,7 @@ impl Cluster {
         if machine.unrecovered != Some(Loss::Power) {
             machine.unrecovered = Some(loss);
         }
+        self.engines.end(id);
         self.invariants.forget_node(id);
         self.network.process_ended(id, &mut self.queue);
         if loss == Loss::Process {

@@ -10,11 +10,15 @@ use andiron_protocol::messages::{ApiKey, WriteTxnMarkersRequest};
 use anyhow::{Result, bail};
 use bytes::{Buf as _, Bytes};
 
+use super::jobs::EngineEvent;
+use super::machine::MachineEvent;
 use super::plan::REGISTRY_PORT;
 use super::registry::Step;
 use super::trace::{self, trace};
 use super::{Cluster, Event, EventQueue, Plan};
 use crate::{Random, SimDisk, wire};
+
+const JOBS_API_KEY: i16 = 32_002;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Host {
@@ -36,6 +40,7 @@ pub(super) enum Outgoing {
     Request { from: Host, to: Endpoint, frame: Bytes, timeout_ms: i64, done: ResponseCallback },
     Response { call: u64, frame: ResponseFrame },
     Registry { call: u64, step: Step },
+    Engine { id: i32, event: EngineEvent },
 }
 
 /// The network as one process of a node sees it.
@@ -138,6 +143,9 @@ impl SimNetwork {
             Outgoing::Registry { call, step } => {
                 return queue.schedule(queue.now, Event::Network(NetworkEvent::Registry(call, step)));
             }
+            Outgoing::Engine { id, event } => {
+                return queue.schedule(queue.now, Event::Machine(id, MachineEvent::Engine(event)));
+            }
             Outgoing::Request { from, to, frame, timeout_ms, done } => (from, to, frame, timeout_ms, done),
         };
         self.last_call += 1;
@@ -210,6 +218,12 @@ impl SimNetwork {
 }
 
 impl Request {
+    /// The text of a request that is forwarded to the coordinator of jobs, or of its response.
+    fn describe_if_for_jobs(&self, frame: &[u8], header_bytes: usize) -> Option<String> {
+        let json = frame.get(header_bytes..).filter(|_| self.frame.starts_with(&JOBS_API_KEY.to_be_bytes()))?;
+        Some(format!("Jobs {}", String::from_utf8_lossy(json)))
+    }
+
     /// Whether a request may arrive after its sender has moved on. The others carry nothing by which a broker could tell
     /// them from new ones, so Kafka's protocol makes no promise about them.
     fn may_arrive_late(&self) -> bool {
@@ -280,7 +294,10 @@ impl Cluster {
         }
         let Some(session) = session else { return Ok(()) };
         let late = if is_late { " late" } else { "" };
-        trace!("{from} -> node{to} #{call}{late} {}", trace::describe_request(api, &request.frame));
+        let describe = |frame| {
+            request.describe_if_for_jobs(frame, 12).unwrap_or_else(|| trace::describe_request(api, &request.frame))
+        };
+        trace!("{from} -> node{to} #{call}{late} {}", describe(&request.frame));
         let (outbox, disk) = (self.network.outbox(), machine.disk.clone());
         let reply = Reply::new(move |frame| {
             if !is_late && !disk.crashed() {
@@ -300,7 +317,10 @@ impl Cluster {
             Ok(frame) if port == REGISTRY_PORT => {
                 trace!("{from} <- node{to} #{call} {}", String::from_utf8_lossy(frame))
             }
-            Ok(frame) => trace!("{from} <- node{to} #{call} {}", trace::describe_response(api, version, frame)),
+            Ok(frame) => trace!(
+                "{from} <- node{to} #{call} {}",
+                request.describe_if_for_jobs(frame, 8).unwrap_or_else(|| trace::describe_response(api, version, frame))
+            ),
             Err(error) => trace!("{from} <- node{to} #{call} {api:?} failed: {error}"),
         }
         match from {

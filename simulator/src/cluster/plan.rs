@@ -18,6 +18,8 @@ pub(super) const BALANCES: &str = "balances";
 pub(super) const SCRATCH: &str = "scratch";
 pub(super) const OFFSETS: &str = "__consumer_offsets";
 pub(super) const SCHEMAS: &str = andiron_registry::TOPIC;
+/// The topic whose leader coordinates jobs.
+pub const JOBS: &str = andiron_protocol::topic::JOBS_TOPIC;
 pub(super) const ORDERS_PARTITIONS: i32 = 2;
 /// The partitions that producers and consumers share.
 pub(super) const PARTITIONS: [(&str, i32); 3] = [(ORDERS, 0), (ORDERS, 1), (BALANCES, 0)];
@@ -157,8 +159,8 @@ impl Plan {
     pub fn random(seed: u64, enabled: &BTreeSet<FaultKind>) -> Plan {
         use Topology::{Combined, Dynamic, Separate};
         let mut random = Random::new(seed);
-        let kinds = FaultKind::value_variants().iter().copied();
-        Plan {
+        let kinds = FaultKind::value_variants().iter().copied().filter(|kind| *kind != FaultKind::Jobs);
+        let mut plan = Plan {
             seed,
             topology: random.pick(&[Combined(3), Combined(3), Combined(5), Separate(1), Separate(3), Dynamic]),
             min_isr: random.pick(&[1, 2, 2]),
@@ -172,7 +174,9 @@ impl Plan {
             fetchers: random.pick(&[1, 1, 3]),
             two_log_dirs: random.one_in(3),
             auto_join: false,
-        }
+        };
+        plan.faults.extend((random.one_in(2) && enabled.contains(&FaultKind::Jobs)).then_some(FaultKind::Jobs));
+        plan
     }
 
     /// A node's settings. With `formats`, it formats empty directories itself, as the nodes of `serve --brokers` do.

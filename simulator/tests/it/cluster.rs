@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use andiron_simulator::Loss;
-use andiron_simulator::cluster::{Cluster, FaultKind, ORDERS, Plan, Search, Topology, new_seed, trace};
+use andiron_simulator::cluster::{Cluster, FaultKind, JOBS, ORDERS, Plan, Search, Topology, new_seed, trace};
 use anyhow::{Result, ensure};
 
 #[test]
@@ -22,7 +22,8 @@ fn a_minute_of_new_seeds_violates_no_invariant() {
 #[test]
 fn the_same_seed_gives_the_same_trace() -> Result<()> {
     for (seed, topology) in [(1, Topology::Separate(3)), (2, Topology::Dynamic)] {
-        let plan = Plan { topology, operator: true, ..Plan::random(seed, &FaultKind::all()) };
+        let mut plan = Plan { topology, operator: true, ..Plan::random(seed, &FaultKind::all()) };
+        plan.faults.push(FaultKind::Jobs);
         let run = || {
             let mut cluster = Cluster::start(plan.clone())?;
             cluster.inject_faults(4_000)?;
@@ -260,6 +261,37 @@ fn records_survive_a_blackout_with_fsync_always() -> Result<()> {
     let mut cluster = start(Plan { fsync_always: true, ..Plan::scripted(Topology::Combined(3)) })?;
     cluster.inject(FaultKind::Blackout, 0, 500)?;
     cluster.finish().map(drop)
+}
+
+/// Waits until the job that always runs may write on another node than `former`. Returns that node.
+fn await_job_owner(cluster: &mut Cluster, former: i32, timeout_ms: i64) -> Result<i32> {
+    cluster.run_until(timeout_ms, |cluster| {
+        ensure!(cluster.steady_job_owner().is_some_and(|owner| owner != former), "the job has no new owner");
+        Ok(())
+    })?;
+    Ok(cluster.steady_job_owner().unwrap_or(-1))
+}
+
+#[test]
+fn a_job_moves_when_its_node_is_killed_paused_or_cut_off() -> Result<()> {
+    let (faults, topology) = (vec![FaultKind::Jobs], Topology::Combined(3));
+    let mut cluster = start(Plan { short_timeouts: true, faults, ..Plan::scripted(topology) })?;
+    for kind in [FaultKind::Kill, FaultKind::Pause, FaultKind::Partition] {
+        let owner = await_job_owner(&mut cluster, -1, 20_000)?;
+        let (began, is_coordinator) = (cluster.now(), owner == cluster.leader(JOBS, 0));
+        match kind {
+            FaultKind::Kill => cluster.crash(owner, Loss::Process),
+            FaultKind::Partition => cluster.isolate(&[owner], 15_000),
+            _ => cluster.inject(kind, owner, 15_000)?,
+        }
+        await_job_owner(&mut cluster, owner, 15_000)?;
+        println!("{kind:?}: moved after {} ms; was with its coordinator: {is_coordinator}", cluster.now() - began);
+        cluster.start_after(owner, 0);
+        cluster.run_for(began + 15_000 - cluster.now())?;
+        cluster.run_until(30_000, Cluster::check_healthy)?;
+    }
+    assert!(cluster.finish()?.checked["runs of jobs"] >= 4);
+    Ok(())
 }
 
 #[test]

@@ -19,7 +19,8 @@ use super::connection::{Client, Route, TIMEOUT_MS, check_error};
 use super::producer::Producer;
 use crate::cluster::invariants::Observation;
 use crate::cluster::plan::{
-    BALANCES, CLUSTER_ID, CONTROLLER_PORT, OFFSETS, ORDERS, ORDERS_PARTITIONS, PARTITIONS, SCHEMAS, SCRATCH, host_name,
+    BALANCES, CLUSTER_ID, CONTROLLER_PORT, JOBS, OFFSETS, ORDERS, ORDERS_PARTITIONS, PARTITIONS, SCHEMAS, SCRATCH,
+    host_name,
 };
 use crate::cluster::{FaultKind, Topology};
 use crate::wire;
@@ -106,6 +107,9 @@ pub(super) async fn move_partitions(mut client: Client) -> Result<()> {
     let mut partitions = [&PARTITIONS[..], &PARTITIONS, &internal].concat();
     if client.plan().faults.contains(&FaultKind::SchemaRegistry) {
         partitions.push((SCHEMAS, 0));
+    }
+    if client.plan().faults.contains(&FaultKind::Jobs) {
+        partitions.extend([(JOBS, 0); 2]);
     }
     while client.phase() == Phase::Faults {
         let partition = client.random.pick(&partitions);

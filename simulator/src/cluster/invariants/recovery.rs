@@ -1,5 +1,6 @@
 //! Liveness. Within a bounded time after the faults stop, every node is ready and every partition has a leader and a full
-//! ISR. Then every client completes an operation, all replicas have the same end, and no transaction stays open.
+//! ISR. Then every client completes an operation, every job that should run does, all replicas have the same end, and no
+//! transaction stays open.
 
 use andiron_broker::NodeStatus;
 use andiron_metadata::image::{DATA_LOSS_DIRECTORY, NO_LEADER};
@@ -32,6 +33,9 @@ impl Cluster {
         let recovery_ms_max = self.now() - healed_at;
         self.clients.begin(Phase::Finish);
         self.run_until(RECOVERY_MS_MAX, |cluster| cluster.clients.check_finished()).context("recovery")?;
+        self.run_until(RECOVERY_MS_MAX, Cluster::check_jobs_run).context("recovery")?;
+        // Heartbeats append records, so replicas would seldom have the same end.
+        self.engines.end_all();
         self.run_until(RECOVERY_MS_MAX, Cluster::check_converged).context("recovery")?;
         for id in self.plan.topology.nodes() {
             self.invariants.forget_node(id);
