@@ -1,11 +1,14 @@
 //! What a stranger sends to a port, on the whole way until a handler sees it: the size in front, the header, the walk that
 //! bounds every length, and the decoder, of every API that is offered and in every version of it.
 
+use andiron_jobs::coordinator::{Call, JobCoordinator};
+use andiron_jobs::record::Record;
 use andiron_protocol::api;
 use andiron_protocol::frame;
 use andiron_protocol::guard;
 use andiron_protocol::limits::REQUEST_BYTES_MIN;
 use andiron_protocol::messages::{ApiKey, RequestKind};
+use andiron_replication::machine::{StateMachine as _, Ticket};
 use bytes::Bytes;
 
 use crate::memory::{Allowance, within};
@@ -22,6 +25,10 @@ const TOTAL_FACTOR: usize = 160;
 /// What is said of a frame that is refused.
 const SAID_BYTES: usize = 2 << 10;
 
+/// The API key of a request that a broker forwards to the coordinator of jobs, and the bytes before its JSON.
+const JOBS_KEY: [u8; 2] = 32_002_i16.to_be_bytes();
+const JOBS_HEADER_BYTES: usize = 12;
+
 fn allowance(frame: usize) -> Allowance {
     Allowance { single: SINGLE_FACTOR * frame + SAID_BYTES, total: TOTAL_FACTOR * frame + SAID_BYTES }
 }
@@ -33,6 +40,9 @@ pub fn frame(data: &[u8]) {
     assert!((REQUEST_BYTES_MIN..=REQUEST_BYTES_MAX).contains(&announced));
     // The listener would wait for the rest of the frame; here it is truncated.
     let frame = Bytes::copy_from_slice(&rest[..announced.min(rest.len())]);
+    if frame.starts_with(&JOBS_KEY) {
+        return jobs(frame.get(JOBS_HEADER_BYTES..).unwrap_or_default());
+    }
     let allowed = allowance(frame.len());
     let Ok((header, body)) = within(allowed, || frame::read(frame)) else { return };
     assert!(body.len() <= rest.len());
@@ -41,6 +51,20 @@ pub fn frame(data: &[u8]) {
     };
     for version in offered.min..=offered.max {
         within(allowed, || decode(offered.key, version, body.clone()));
+    }
+}
+
+/// Gives each line to a coordinator as a request. Whatever it stores must be read back unchanged.
+fn jobs(lines: &[u8]) {
+    let (mut coordinator, mut offset) = (JobCoordinator::default(), 0);
+    for (second, line) in (0..).zip(lines.split(|byte| *byte == b'\n')) {
+        let Ok(request) = serde_json::from_slice(line) else { continue };
+        for record in coordinator.handle(1_000 * second, Ticket(1), Call { request, is_replicated: true }).records {
+            let read = record.encode().and_then(|(key, value)| Record::decode(&key, value.as_deref()));
+            assert_eq!(read.ok().flatten().as_ref(), Some(&record));
+            coordinator.replay(offset, &record);
+            offset += 1;
+        }
     }
 }
 

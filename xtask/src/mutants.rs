@@ -3,6 +3,7 @@
 
 mod authorization;
 mod cluster;
+mod jobs;
 mod state;
 
 use std::collections::BTreeSet;
@@ -36,6 +37,8 @@ enum Check {
     Tests(&'static str),
     /// The crash tests of stateful queries whose names begin with this.
     State(&'static str),
+    /// The model of the coordinator and the agents of jobs.
+    Jobs,
     /// The cluster simulation with this seed. A change of the broker changes what a seed does, so later ones are tried too.
     Seed(u64),
     /// This suite of the comparison with Apache Kafka's authorizer.
@@ -47,6 +50,7 @@ impl Check {
         match self {
             Check::Tests(name) => name,
             Check::State(_) => "stateful",
+            Check::Jobs => "jobs",
             Check::Seed(_) => "cluster",
             Check::Acls(_) => "acls",
         }
@@ -280,13 +284,13 @@ const MUTANTS: [Mutant; 31] = [
 ];
 
 fn all() -> impl Iterator<Item = &'static Mutant> {
-    MUTANTS.iter().chain(cluster::MUTANTS).chain(state::MUTANTS).chain(authorization::MUTANTS)
+    MUTANTS.iter().chain(cluster::MUTANTS).chain(jobs::MUTANTS).chain(state::MUTANTS).chain(authorization::MUTANTS)
 }
 
 /// Which mutants to try.
 #[derive(Args)]
 pub struct Mutants {
-    /// Those whose names contain this, `cluster` for those of the cluster simulation, `stateful` or `acls` (default: all)
+    /// Those whose names contain this, `cluster` for those of the cluster simulation, `jobs`, `stateful` or `acls` (default: all)
     only: Option<String>,
 }
 
@@ -372,6 +376,9 @@ fn test(tree: &Path, folder: &Path, check: Check, minutes: u32) -> anyhow::Resul
                 crate::verify::command(&["test", "--quiet", "--package", "andiron-engine", "--test", "it"])?;
             cargo.args(["--", "--nocapture", &format!("state::crashes::{name}")]);
             cargo
+        }
+        Check::Jobs => {
+            crate::verify::command(&["test", "--quiet", "--package", "andiron-jobs", "--test", "it", "model::"])?
         }
         Check::Acls(_) => {
             crate::verify::command(&["build", "--quiet", "--package", "andiron", "--no-default-features"])?
