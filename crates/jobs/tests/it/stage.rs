@@ -21,7 +21,7 @@ pub type Encoded = (Vec<u8>, Option<Vec<u8>>);
 
 pub fn definition(text: &str) -> Box<Definition> {
     let program = Program::Sql { file: "p.sql".to_owned(), text: text.to_owned() };
-    Box::new(Definition { program, settings: BTreeMap::new() })
+    Box::new(Definition { program, settings: BTreeMap::new(), signatures: Vec::new() })
 }
 
 /// Shared if it is on an object store.
