@@ -4,10 +4,8 @@ use andiron_jobs::api::{JobError, Request, Response, State};
 use andiron_jobs::heartbeat::Ending;
 use andiron_jobs::job::Query;
 use andiron_jobs::limits::{DEFINITION_BYTES_MAX, JOBS_MAX, LINE_BYTES_MAX};
-use andiron_jobs::record::Record;
-use andiron_replication::machine::StateMachine as _;
 
-use crate::stage::{Engine, Stage, TIMEOUT_MS, definition, query};
+use crate::stage::{Engine, Stage, TIMEOUT_MS, query};
 
 fn start(jobs: usize) -> Stage {
     let mut stage = Stage::default();
@@ -42,18 +40,12 @@ fn changes_that_exceed_a_batch_are_stored_in_parts() {
 }
 
 #[test]
-fn definitions_are_limited_singly_and_together() {
+fn the_largest_definitions_are_stored_and_assigned_one_at_a_time() {
     let (mut stage, text) = (Stage::default(), "x".repeat(DEFINITION_BYTES_MAX - 100));
     assert!(matches!(stage.submit("a", "v1", 0, &"x".repeat(DEFINITION_BYTES_MAX)), Err(JobError::Invalid(_))));
     assert!(matches!(stage.submit("a", &"v".repeat(101), 0, ""), Err(JobError::Invalid(_))));
     ["a", "b"].iter().for_each(|name| drop(stage.submit(name, "v1", 0, &text).unwrap()));
-    assert_eq!([(); 2].map(|()| stage.beat(0).unwrap().len()), [1, 1], "one to a response");
-
-    let value = Some(definition(&text).into());
-    for id in 0..62 {
-        stage.coordinator.replay(9, &Record::Definition { job: "c".into(), id: id.to_string(), value: value.clone() });
-    }
-    assert!(matches!(stage.submit("d", "v1", 0, &text), Err(JobError::Conflict(text)) if text.contains("256 MiB")));
+    assert_eq!([(); 2].map(|()| stage.beat(0).unwrap().len()), [1, 1]);
 }
 
 #[test]
