@@ -114,13 +114,16 @@ pub struct Position {
     pub topic_id: Option<String>,
     /// Partitions with their offsets. A partition that is missing is read from its beginning.
     pub offsets: Vec<(i32, i64)>,
+    /// Whether missing partitions are not read at all, as with the option `assign`.
+    #[serde(default)]
+    pub is_assigned: bool,
 }
 
 impl Position {
     /// The first offset of a partition that is yet to be read; `None` if the query does not read that partition.
     pub fn unread(&self, partition: i32) -> Option<i64> {
         let stored = self.offsets.iter().find(|(index, _)| *index == partition);
-        stored.map(|(_, offset)| *offset).or(Some(0))
+        stored.map(|(_, offset)| *offset).or((!self.is_assigned).then_some(0))
     }
 }
 

@@ -63,6 +63,6 @@ pub(crate) async fn register(
     job.check().await
 }
 
-pub(crate) fn position(TopicPosition { topic, topic_id, offsets }: TopicPosition) -> Position {
-    Position { topic, topic_id, offsets }
+pub(crate) fn position(TopicPosition { topic, topic_id, offsets, is_assigned }: TopicPosition) -> Position {
+    Position { topic, topic_id, offsets, is_assigned }
 }

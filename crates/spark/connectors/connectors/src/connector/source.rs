@@ -90,6 +90,8 @@ pub struct TopicPosition {
     pub topic_id: Option<String>,
     /// By partition.
     pub offsets: Vec<(i32, i64)>,
+    /// Whether it reads only these partitions.
+    pub is_assigned: bool,
 }
 
 /// A streaming source of one query.

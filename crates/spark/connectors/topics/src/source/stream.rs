@@ -1,14 +1,16 @@
 //! The Kafka source of a streaming query.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use andiron_client::OffsetSpec;
 use andiron_connectors::checkpoint::CheckpointStore;
-use andiron_connectors::connector::{BoundedRows, ConnectorSession, MicroBatchSource, linger};
+use andiron_connectors::connector::{BoundedRows, ConnectorSession, MicroBatchSource, TopicPosition, linger};
+use andiron_protocol::KafkaUuid as _;
 use andiron_streaming::checkpoint::encode_initial_offset;
 use andiron_streaming::kafka::planning::{self, Admission};
-use andiron_streaming::kafka::{DataLoss, Offsets, Position, TopicIds, offsets_to_json};
+use andiron_streaming::kafka::{DataLoss, Offsets, Position, Subscription, TopicIds, offsets_to_json};
 use andiron_streaming::limits::POLLING_DELAY_MS;
 use andiron_streaming::machine::OffsetText;
 use andiron_values::{Exception, SparkError};
@@ -248,6 +250,19 @@ impl MicroBatchSource for KafkaSource {
         let given = options.client.get("group.id").cloned();
         let group = given.unwrap_or_else(|| format!("{}-{query}", options.group_id_prefix));
         self.committer = Some(GroupCommitter::start(&network.client, group, offsets));
+    }
+
+    fn positions(&self, end: Option<&str>) -> Vec<TopicPosition> {
+        let Ok(Position { offsets, topic_ids }) = self.position(end) else { return Vec::new() };
+        let mut by_topic = BTreeMap::<_, Vec<_>>::new();
+        offsets.into_iter().for_each(|(at, offset)| by_topic.entry(at.topic).or_default().push((at.partition, offset)));
+        let positions = by_topic.into_iter().map(|(topic, offsets)| TopicPosition {
+            topic_id: topic_ids.get(&topic).map(|id| id.to_kafka()),
+            topic: topic.to_string(),
+            offsets,
+            is_assigned: matches!(self.cluster.options.subscription, Subscription::Assign(_)),
+        });
+        positions.collect()
     }
 
     async fn close(&mut self) {
