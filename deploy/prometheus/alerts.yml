@@ -96,3 +96,36 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Streaming query {{ $labels.query_name }} ({{ $labels.query_id }}) has failed; `andiron queries` has its error"
+
+      - alert: AndironJobFailing
+        expr: sum by (cluster, job_name) (increase(andiron_job_restarts_total[15m])) >= 3
+        labels: {severity: warning}
+        annotations:
+          summary: "Job {{ $labels.job_name }} keeps failing; `andiron jobs describe {{ $labels.job_name }}` has its error"
+
+      - alert: AndironJobSetAside
+        expr: max by (cluster, job_name) (andiron_job_state{state="set-aside"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Job {{ $labels.job_name }} has ended the engine again and again, and does not run until `andiron jobs start`"
+
+      - alert: AndironJobWaiting
+        expr: max by (cluster, job_name) (andiron_job_state{state="waiting"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Job {{ $labels.job_name }} does not run; `andiron jobs` says what it waits for"
+
+      - alert: AndironRetentionLimitNear
+        expr: max by (cluster, topic, job_name) (andiron_retention_held_bytes / ignoring (job_name) andiron_retention_limit_bytes) > 0.8
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.topic }} keeps {{ $value | humanizePercentage }} of andiron.retention.jobs.bytes
+            {{ with $labels.job_name }}for job {{ . }}{{ else }}while the coordinator of jobs does not answer{{ end }}
+
+      - alert: AndironRetentionPassedJob
+        expr: max by (cluster, topic) (increase(andiron_retention_overruns_total[15m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.topic }} has exceeded andiron.retention.jobs.bytes and given up unread records; the broker's log names the job"

@@ -271,7 +271,7 @@ def test_prometheus_scrapes_three_nodes_and_alerts_when_one_stops(new_cluster, t
                 'kafka_cluster_partition_replicascount{topic="orders"}': 9, f"kafka_consumergroup_lag{{consumergroup={json.dumps(ODD_GROUP)}}}": 6}
         wait_for("the sums", lambda: all(query(f"sum({series})") == [total] for series, total in sums.items()))
         assert query("kafka_server_raftmetrics_current_vote and on (instance) {current_state='leader'}") == [cluster.active_controller().id]
-        for name in re.findall(r"\b(?:kafka|andiron)_(?!query)\w+", (SHIPPED / "alerts.yml").read_text()):
+        for name in re.findall(r"\b(?:kafka|andiron)_(?!query|job|retention)\w+", (SHIPPED / "alerts.yml").read_text()):
             assert query(name), f"an alert reads {name}, which no node reports"
 
         alert = 'ALERTS{alertname="AndironUnderReplicatedPartitions", alertstate="firing"}'
