@@ -11,6 +11,7 @@ import { useGet } from "./hooks";
 import { DeadLettersPage, DeadLetterTopicPage } from "./pages/dead-letters";
 import { GraphPage } from "./pages/graph";
 import { GroupPage, GroupsPage } from "./pages/groups";
+import { JobPage, JobsPage } from "./pages/jobs";
 import { BrokerPage, OverviewPage } from "./pages/overview";
 import { QueriesPage, QueryPage } from "./pages/queries";
 import { SchemasPage, SubjectPage } from "./pages/schemas";
@@ -34,6 +35,7 @@ const SECTIONS: Section[] = [
   { page: "topics", title: "Topics", icon: "topic", Main: TopicsPage, Detail: TopicPage },
   { page: "groups", title: "Groups", icon: "group", Main: GroupsPage, Detail: GroupPage },
   { page: "schemas", title: "Schemas", icon: "schema", Main: SchemasPage, Detail: SubjectPage },
+  { page: "jobs", title: "Jobs", icon: "job", Main: JobsPage, Detail: JobPage },
   { page: "queries", title: "Queries", icon: "query", Main: QueriesPage, Detail: QueryPage },
   { page: "dead-letters", title: "Dead letters", icon: "letter", Main: DeadLettersPage, Detail: DeadLetterTopicPage },
   { page: "sql", title: "SQL", icon: "sql", Main: SqlPage },

@@ -3,12 +3,15 @@
 /** A 64-bit integer in decimal. A JavaScript number would round it. */
 export type Int64 = string;
 
+type SparkAccess = "allowed" | "token_required" | "forbidden" | "absent";
+
 export interface Session {
   version: string;
   loginRequired: boolean;
   user: string | null;
   readOnly: boolean;
-  spark: "allowed" | "token_required" | "forbidden" | "absent";
+  spark: SparkAccess;
+  jobs: SparkAccess | "off";
 }
 
 export interface Broker {
@@ -25,6 +28,15 @@ export interface Health {
   offline: number;
 }
 
+export interface RetentionWarning {
+  topic: string;
+  partition: number;
+  partitions: number;
+  job: string | null;
+  heldBytes: Int64;
+  limitBytes: Int64;
+}
+
 export interface Overview extends Health {
   clusterId: string;
   nodeId: number;
@@ -36,6 +48,7 @@ export interface Overview extends Health {
   recordsPerSecond: number | null;
   bytesInPerSecond: number | null;
   bytesOutPerSecond: number | null;
+  retention: RetentionWarning[];
 }
 
 export interface Topic extends Health {
@@ -190,6 +203,7 @@ export interface Query {
   runId: string;
   name: string | null;
   user: string;
+  job: string | null;
   state: "running" | "failed" | "stopped";
   message: string;
   error: string | null;
@@ -198,6 +212,72 @@ export interface Query {
   sinks: Dataset[];
   deadLetterTopics: string[];
   last: Batch | null;
+}
+
+export interface Line {
+  time: number;
+  text: string;
+}
+
+export type JobState =
+  "starting" | "running" | "restarting" | "waiting" | "stopping" | "stopped" | "done" | "rewinding" | "set-aside";
+
+export interface Job {
+  name: string;
+  kind: "python" | "sql" | "mirror";
+  program: string;
+  state: JobState;
+  detail: string | null;
+  node: number;
+  movable: boolean;
+  version: number;
+  restarts: number;
+  submitted: number;
+  started: number | null;
+  error: Line | null;
+}
+
+export interface JobQuery extends Pick<Query, "id" | "name" | "sources" | "sinks"> {
+  checkpoint: string | null;
+  runId: string | null;
+}
+
+export interface JobFile {
+  name: string;
+  text: string | null;
+}
+
+export interface Mirror {
+  topic: string;
+  path: string;
+  interval: string | null;
+  upsert: boolean | null;
+  schema: string | null;
+  partitionBy: string[];
+  deadLetterTopic: string | null;
+  options: [string, string][];
+}
+
+export interface QueryRewind {
+  query: string;
+  checkpoint: string;
+  batch: Int64 | null;
+  time: number | null;
+  changes: string[];
+  warnings: string[];
+}
+
+export interface UnsendableLetter extends Pick<DeadLetter, "topic" | "partition" | "offset" | "reason"> {
+  remedy: "force" | "to" | null;
+}
+
+export interface Replay {
+  executed: boolean;
+  sent: { topic: string; records: Int64 }[];
+  kept: Int64;
+  unsendable: UnsendableLetter[];
+  otherRecords: Int64;
+  partial: boolean;
 }
 
 export interface DeadLetterTopic {
@@ -221,10 +301,11 @@ export interface SqlResult {
 
 export interface GraphNode {
   id: string;
-  kind: Dataset["kind"] | "query" | "group";
+  kind: Dataset["kind"] | "query" | "job" | "group";
   name: string;
   state: string | null;
   runId: string | null;
+  job: string | null;
   recordsPerSecond: number | null;
 }
 
@@ -252,6 +333,7 @@ export interface GetRoutes {
     settings: Setting[] | null;
     groups: Group[];
     groupsError: string | null;
+    retention: RetentionWarning[];
   };
   records: Scan;
   groups: { groups: Group[] };
@@ -261,23 +343,40 @@ export interface GetRoutes {
   "subject/diff": { lines: { change: "same" | "removed" | "added"; text: string }[] };
   queries: { queries: Query[] };
   query: { query: Query; plan: string | null; lastProgress: string | null; batches: Batch[] };
+  jobs: { jobs: Job[] };
+  job: { job: Job; queries: JobQuery[]; retention: RetentionWarning[] };
+  "job/definition": {
+    version: number;
+    files: JobFile[];
+    arguments: string[];
+    mirror: Mirror | null;
+    settings: Record<string, string>;
+  };
+  "job/log": { lines: Line[]; next: Int64 };
+  "job/rewind": { complete: boolean; job: Job };
   "dead-letters": { topics: DeadLetterTopic[] };
   "dead-letters/reasons": {
     reasons: ReasonCount[];
     scanned: Int64;
     remaining: Int64;
   };
-  graph: Graph;
+  graph: Graph & { jobsError: string | null };
 }
 
 export interface PostRoutes {
   login: Session;
   "login/spark": Session;
   logout: Session;
+  topics: object;
   records: { partition: number; offset: Int64 };
   "group/reset": { executed: boolean; offsets: OffsetChange[] };
   "group/delete": object;
   "subject/check": { compatible: boolean; messages: string[] };
   "query/stop": object;
+  "job/stop": object;
+  "job/start": object;
+  "job/remove": object;
+  "job/rewind": { id: string | null; queries: QueryRewind[] };
+  "dead-letters/replay": Replay;
   sql: SqlResult;
 }

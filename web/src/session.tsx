@@ -14,6 +14,7 @@ export const SessionContext = createContext<Session>({
   user: null,
   readOnly: true,
   spark: "absent",
+  jobs: "absent",
 });
 
 export const useSession = () => useContext(SessionContext);
@@ -51,11 +52,11 @@ export function Login() {
   );
 }
 
-function SparkLogin() {
+function SparkLogin({ subject }: { subject: string }) {
   const [token, setToken] = useState("");
   const login = useSessionChange("login/spark", { token });
   return (
-    <Empty title="Queries and SQL need the token of Spark Connect">
+    <Empty title={`${subject} need the token of Spark Connect`}>
       <Form class="toolbar" onSubmit={login.run}>
         <Input label="Token" type="password" value={token} onValue={setToken} required />
         <Submit busy={login.busy}>Use token</Submit>
@@ -66,20 +67,29 @@ function SparkLogin() {
 }
 
 /** Shows its content to a user with the rights of Spark Connect, and tells others what is missing. */
-export function NeedsSpark({ children }: { children: ComponentChildren }) {
-  switch (useSession().spark) {
+export function NeedsSpark({
+  for: access = "spark",
+  children,
+}: {
+  for?: "spark" | "jobs";
+  children: ComponentChildren;
+}) {
+  const subject = access === "jobs" ? "Jobs" : "Queries and SQL";
+  switch (useSession()[access]) {
     case "allowed":
       return <>{children}</>;
     case "token_required":
-      return <SparkLogin />;
+      return <SparkLogin subject={subject} />;
     case "forbidden":
       return (
-        <Empty title="Queries and SQL need the rights of Spark Connect">
+        <Empty title={`${subject} need the rights of Spark Connect`}>
           An administrator can give Spark Connect a token, which you then enter here.
         </Empty>
       );
     case "absent":
       return <Empty title="This node does not run Spark Connect">Open the console of a node that does.</Empty>;
+    case "off":
+      return <Empty title="Jobs are off on this node">The setting andiron.jobs.enable turns them on.</Empty>;
   }
 }
 

@@ -4,10 +4,13 @@ mod cluster;
 mod dead_letters;
 mod graph;
 mod groups;
+mod jobs;
 mod login;
 mod produce;
 mod queries;
 mod records;
+mod replay;
+mod retention;
 mod schemas;
 
 use std::net::SocketAddr;
@@ -40,9 +43,9 @@ pub(crate) async fn route(console: &Console, request: &Request, peer: SocketAddr
     let session = console.sessions.find(headers);
 
     match route {
-        ("GET", "session") => return login::describe(console, &session),
+        ("GET", "session") => return login::describe(console, &session, peer),
         ("POST", "login") => return login::log_in(console, headers, peer, parse(request)?).await,
-        ("POST", "logout") => return login::replace(console, headers, None),
+        ("POST", "logout") => return login::replace(console, headers, peer, None),
         _ => {}
     }
 
@@ -67,14 +70,25 @@ pub(crate) async fn route(console: &Console, request: &Request, peer: SocketAddr
         ("GET", "subject/diff") => schemas::diff(call, parse(request)?).await,
         ("GET", "queries") => queries::list(call, parse(request)?).await,
         ("GET", "query") => queries::describe(call, parse(request)?).await,
+        ("GET", "jobs") => jobs::list(call, parse(request)?).await,
+        ("GET", "job") => jobs::describe(call, parse(request)?).await,
+        ("GET", "job/definition") => jobs::definition(call, parse(request)?).await,
+        ("GET", "job/log") => jobs::log(call, parse(request)?).await,
+        ("GET", "job/rewind") => jobs::rewind_outcome(call, parse(request)?).await,
         ("GET", "dead-letters") => dead_letters::topics(call, parse(request)?).await,
         ("GET", "dead-letters/reasons") => dead_letters::reasons(call, parse(request)?).await,
         ("GET", "graph") => graph::draw(call, parse(request)?).await,
 
         ("POST", "login/spark") => login::present_token(call, headers, parse(request)?),
         ("POST", "subject/check") => schemas::check(call, parse(request)?).await,
-        // A read-only console still has the dry run.
+        // A read-only console still has the dry runs.
         ("POST", "group/reset") => groups::reset(call, parse(request)?).await,
+        ("POST", "job/rewind") => jobs::rewind(call, parse(request)?).await,
+        ("POST", "dead-letters/replay") => replay::run(call, parse(request)?).await,
+        ("POST", "topics") => cluster::create_topic(call.require_writable()?, parse(request)?).await,
+        ("POST", "job/stop") => jobs::stop(call.require_writable()?, parse(request)?).await,
+        ("POST", "job/start") => jobs::start(call.require_writable()?, parse(request)?).await,
+        ("POST", "job/remove") => jobs::remove(call.require_writable()?, parse(request)?).await,
         ("POST", "group/delete") => groups::delete(call.require_writable()?, parse(request)?).await,
         ("POST", "records") => produce::send(call.require_writable()?, parse(request)?).await,
         ("POST", "query/stop") => queries::stop(call.require_writable()?, parse(request)?).await,

@@ -2,14 +2,17 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use andiron_client::cluster::BrokerInfo;
-use andiron_client::{Client, MetadataError, TopicInfo};
+use andiron_client::{Client, MetadataError, TopicInfo, Transport};
+use andiron_jobs::api::{JobStatus, Request, Response};
 use andiron_metadata::acl::{Operation, Resource};
 use andiron_metadata::limits::TOPIC_NAME_BYTES_MAX;
 use serde::Serialize;
 
-use crate::host::{Dataset, Engine, Kind, Query, Rights};
+use crate::host::{Access, Dataset, Engine, Kind, Query, Rights};
+use crate::limits::JOBS_READ_TIME_MAX;
 use crate::sessions::Session;
 use crate::{ApiError, Code, Console};
 
@@ -20,6 +23,8 @@ pub(crate) enum SparkAccess {
     TokenRequired,
     Forbidden,
     Absent,
+    /// Only of jobs.
+    Off,
 }
 
 impl SparkAccess {
@@ -32,15 +37,32 @@ impl SparkAccess {
             Some(_) => SparkAccess::Allowed,
         }
     }
+
+    /// A job runs any code, and its program and log can quote any data, so ACLs give no access to it.
+    pub(crate) fn to_jobs(console: &Console, session: &Session, is_unrestricted: impl Fn() -> bool) -> SparkAccess {
+        match SparkAccess::of(console, session) {
+            _ if console.engine.as_ref().is_some_and(|engine| !engine.runs_jobs()) => SparkAccess::Off,
+            SparkAccess::Allowed if !session.has_spark_token && !is_unrestricted() => SparkAccess::Forbidden,
+            access => access,
+        }
+    }
+}
+
+pub(crate) fn check_topic_name(name: &str) -> Result<(), ApiError> {
+    match (1..=TOPIC_NAME_BYTES_MAX).contains(&name.len()) {
+        true => Ok(()),
+        false => Err(ApiError::invalid(format!("a topic's name has 1 to {TOPIC_NAME_BYTES_MAX} characters"))),
+    }
 }
 
 pub(crate) struct Call<'a> {
     pub(crate) console: &'a Console,
     pub(crate) session: Session,
     pub(crate) client: Client,
+    pub(crate) transport: Arc<dyn Transport>,
     pub(crate) brokers: Vec<BrokerInfo>,
     pub(crate) rights: Rights,
-    peer: SocketAddr,
+    pub(crate) peer: SocketAddr,
 }
 
 impl Call<'_> {
@@ -53,10 +75,11 @@ impl Call<'_> {
         if console.options.needs_login && session.credentials.is_none() {
             return Err(Code::LoginRequired.with("log in as a user of the broker"));
         }
-        let (client, rights) = console.broker.connect(session.credentials.as_ref(), peer)?;
+        let Access { config, transport, rights } = console.broker.connect(session.credentials.as_ref(), peer)?;
+        let client = Client::with_transport(config, Arc::clone(&transport));
         match client.brokers().await {
             Err(MetadataError::Authentication(_)) => Err(Code::LoginFailed.with("invalid user or password")),
-            brokers => Ok(Call { console, session, client, brokers: brokers?, rights, peer }),
+            brokers => Ok(Call { console, session, client, transport, brokers: brokers?, rights, peer }),
         }
     }
 
@@ -96,9 +119,7 @@ impl Call<'_> {
 
     /// A topic on which the user has this permission.
     pub(crate) async fn topic(&self, operation: Operation, name: &str) -> Result<Arc<TopicInfo>, ApiError> {
-        if !(1..=TOPIC_NAME_BYTES_MAX).contains(&name.len()) {
-            return Err(ApiError::invalid(format!("a topic's name has 1 to {TOPIC_NAME_BYTES_MAX} characters")));
-        }
+        check_topic_name(name)?;
         self.require(operation, Resource::Topic(name))?;
         Ok(self.client.topic(name).await?)
     }
@@ -110,6 +131,30 @@ impl Call<'_> {
             (SparkAccess::Forbidden, _) => "beyond loopback, queries and SQL need spark.connect.authenticate.token",
             _ => "this node serves no Spark Connect",
         }))
+    }
+
+    pub(crate) fn require_jobs(&self) -> Result<(), ApiError> {
+        let access = SparkAccess::to_jobs(self.console, &self.session, || self.rights.is_unrestricted);
+        Err(Code::SparkForbidden.with(match access {
+            SparkAccess::Allowed => return Ok(()),
+            SparkAccess::TokenRequired => "jobs need the token of Spark Connect",
+            SparkAccess::Forbidden => "jobs need spark.connect.authenticate.token, or a super user on loopback",
+            SparkAccess::Absent => "this node serves no Spark Connect",
+            SparkAccess::Off => "jobs are off on this node (andiron.jobs.enable)",
+        }))
+    }
+
+    /// Asks the coordinator of jobs.
+    pub(crate) async fn call_jobs(&self, request: Request, timeout: Duration) -> Result<Response, ApiError> {
+        self.require_jobs()?;
+        self.console.broker.call_jobs(request, timeout).await
+    }
+
+    pub(crate) async fn jobs(&self) -> Result<Vec<JobStatus>, ApiError> {
+        match self.call_jobs(Request::List, JOBS_READ_TIME_MAX).await? {
+            Response::Jobs(jobs) => Ok(jobs),
+            _ => Err(ApiError::unexpected_response()),
+        }
     }
 
     /// Whether the user has only its ACLs, and not the rights of Spark Connect. Loopback does not give those, because a

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use andiron_client::admin::Refusal;
 use andiron_client::schema_registry::RegistryError;
 use andiron_client::{AdminError, FetchError, ListOffsetsError, MetadataError, ProduceError, SendError};
+use andiron_jobs::api::JobError;
 use andiron_protocol::ErrorCode;
 use hyper::StatusCode;
 use serde::Serialize;
@@ -56,13 +57,13 @@ impl Code {
         }
     }
 
-    fn of_kafka(code: ErrorCode) -> Code {
+    pub(crate) fn of_kafka(code: ErrorCode) -> Code {
         match code {
             ErrorCode::TopicAuthorizationFailed
             | ErrorCode::GroupAuthorizationFailed
             | ErrorCode::ClusterAuthorizationFailed => Code::Forbidden,
             ErrorCode::UnknownTopicOrPartition | ErrorCode::GroupIdNotFound => Code::NotFound,
-            ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => Code::Conflict,
+            ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId | ErrorCode::TopicAlreadyExists => Code::Conflict,
             ErrorCode::MessageTooLarge => Code::TooLarge,
             code if code.is_retriable() => Code::Unavailable,
             _ => Code::Invalid,
@@ -77,6 +78,10 @@ impl ApiError {
 
     pub fn unavailable(message: impl Display) -> ApiError {
         Code::Unavailable.with(message)
+    }
+
+    pub fn unexpected_response() -> ApiError {
+        ApiError::unavailable("the coordinator of jobs sent an unexpected response")
     }
 
     pub fn into_reply(self) -> Reply {
@@ -134,6 +139,18 @@ impl From<ProduceError> for ApiError {
             ProduceError::Refused { code, .. } => Code::of_kafka(code).with(error),
             _ => ApiError::unavailable(format!("the record may not have been written: {error}")),
         }
+    }
+}
+
+impl From<JobError> for ApiError {
+    fn from(error: JobError) -> ApiError {
+        let code = match error {
+            JobError::NotFound(_) => Code::NotFound,
+            JobError::Invalid(_) => Code::Invalid,
+            JobError::Conflict(_) | JobError::Failed(_) => Code::Conflict,
+            JobError::Unavailable(_) => Code::Unavailable,
+        };
+        code.with(error)
     }
 }
 

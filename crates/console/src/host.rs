@@ -2,8 +2,10 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use andiron_client::{Client, Secret, TopicPartition};
+use andiron_client::{ClientConfig, Secret, TopicPartition, Transport};
+use andiron_jobs::api::{Request, Response, RewindPlan};
 use andiron_metadata::acl::{Operation, Resource};
 use andiron_registry::State;
 use async_trait::async_trait;
@@ -19,7 +21,7 @@ pub struct Credentials {
 }
 
 /// Asks the broker's authorizer about one user.
-pub type Permissions = Box<dyn Fn(Operation, Resource<'_>) -> bool + Send + Sync>;
+pub type Permissions = Arc<dyn Fn(Operation, Resource<'_>) -> bool + Send + Sync>;
 
 /// What the other ports of the node would permit a user.
 pub struct Rights {
@@ -28,6 +30,13 @@ pub struct Rights {
     pub is_unrestricted: bool,
     /// Whether the schema registry is open, or accepts the same name and password.
     pub is_admitted_by_registry: bool,
+}
+
+/// How a user reaches the cluster, and with which rights.
+pub struct Access {
+    pub config: ClientConfig,
+    pub transport: Arc<dyn Transport>,
+    pub rights: Rights,
 }
 
 /// The bounds of a statement whose user is subject to ACLs.
@@ -41,14 +50,29 @@ pub struct Restriction {
 /// The Kafka half of the node.
 #[async_trait]
 pub trait Broker: Send + Sync {
-    /// A client that logs in with the credentials, and the rights of their user at `peer`. The password is not
-    /// checked before the client's first request.
-    fn connect(&self, credentials: Option<&Credentials>, peer: SocketAddr) -> Result<(Client, Rights), ApiError>;
+    /// The access of the credentials' user at `peer`. The password is not checked before a client's first request.
+    fn connect(&self, credentials: Option<&Credentials>, peer: SocketAddr) -> Result<Access, ApiError>;
 
     fn status(&self) -> Result<BrokerStatus, ApiError>;
 
     /// The registry's state, with all changes that were committed before the call if its leader can be reached.
     async fn schemas(&self) -> Result<Arc<State>, ApiError>;
+
+    /// Asks the coordinator of jobs, and starts no engine process. The caller checks the user's rights.
+    async fn call_jobs(&self, request: Request, timeout: Duration) -> Result<Response, ApiError>;
+
+    /// Those of this node's replicas.
+    fn retention_holds(&self) -> Result<Vec<RetentionHold>, ApiError>;
+}
+
+/// Records that a partition keeps for a job although its retention has ended.
+pub struct RetentionHold {
+    pub topic: String,
+    pub partition: i32,
+    /// The one that is furthest behind.
+    pub job: Option<String>,
+    pub held_bytes: u64,
+    pub limit_bytes: u64,
 }
 
 pub struct BrokerStatus {
@@ -63,6 +87,10 @@ pub struct BrokerStatus {
 #[async_trait]
 pub trait Engine: Send + Sync {
     fn token(&self) -> Option<&Secret>;
+
+    fn runs_jobs(&self) -> bool;
+
+    async fn plan_rewind(&self, job: &str, to_ms: i64) -> Result<RewindPlan, ApiError>;
 
     /// Starts no engine process.
     async fn queries(&self) -> Vec<Query>;
@@ -89,6 +117,8 @@ pub struct Query {
     pub run_id: String,
     pub name: Option<String>,
     pub user: String,
+    /// The job that has started it.
+    pub job: Option<String>,
     pub state: &'static str,
     pub message: String,
     pub error: Option<String>,
@@ -102,7 +132,7 @@ pub struct Query {
 }
 
 /// What a query reads or writes.
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 pub struct Dataset {
     pub kind: Kind,
     pub name: String,
@@ -121,6 +151,7 @@ pub enum Kind {
     Table,
     Other,
     Query,
+    Job,
     Group,
 }
 

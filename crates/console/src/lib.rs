@@ -7,6 +7,7 @@
 mod api;
 mod assets;
 mod call;
+mod datasets;
 mod error;
 pub mod host;
 mod inventory;
@@ -52,12 +53,12 @@ pub struct Console {
     sessions: sessions::Sessions,
     rates: rates::Rates,
     cursors: records::Cursors,
-    scans: Semaphore,
+    scans: Arc<Semaphore>,
 }
 
 impl Console {
     pub fn new(options: Options, broker: Box<dyn Broker>, engine: Option<Arc<dyn Engine>>) -> Console {
-        let (sessions, scans) = (sessions::Sessions::new(&options), Semaphore::new(SCANS_MAX));
+        let (sessions, scans) = (sessions::Sessions::new(&options), Arc::new(Semaphore::new(SCANS_MAX)));
         Console { options, broker, engine, sessions, scans, rates: Default::default(), cursors: Default::default() }
     }
 

@@ -50,6 +50,19 @@ pub(crate) const PAGE: Budget =
 pub(crate) const EXPORT: Budget =
     Budget { records_default: 10_000, records_max: 100_000, bytes_max: 32 * MIB, time_max: Duration::from_secs(30) };
 
+/// How long a request tries to reach the coordinator of jobs. Pages repeat their reads, and a change outlasts a failover.
+pub(crate) const JOBS_READ_TIME_MAX: Duration = Duration::from_secs(4);
+pub(crate) const JOBS_CHANGE_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// The share of `andiron.retention.jobs.bytes` from which pages warn.
+pub(crate) const RETENTION_WARNING_PERCENT: i128 = 80;
+
+/// How long a replay reads dead letters, and how much. The rest of a request's time is for its last transaction.
+pub(crate) const REPLAY_TIME_MAX: Duration = Duration::from_secs(30);
+pub(crate) const REPLAY_BYTES_MAX: usize = 256 * MIB;
+/// The first transaction of a cluster waits for the coordinator's topic.
+pub(crate) const REPLAY_BLOCK_MS_MAX: i64 = 20_000;
+
 pub(crate) const SQL_ROWS_DEFAULT: usize = 1_000;
 pub(crate) const SQL_ROWS_MAX: usize = 100_000;
 /// Of the cells of a result.

@@ -148,7 +148,8 @@ impl EngineProcess {
             settings: options.settings.clone(),
             ..Default::default()
         };
-        let local = LocalEngine { url: Secret::new(&start.connect_url), token, metrics: metrics.clone() };
+        let runs_jobs = cluster.jobs.is_some();
+        let local = LocalEngine { url: Secret::new(&start.connect_url), token, metrics: metrics.clone(), runs_jobs };
         let local = (!start.connect_url.is_empty()).then(|| Arc::new(local));
         let (stop, stopped) = oneshot::channel();
         let (workers, jobs) = (cluster.workers, cluster.jobs);

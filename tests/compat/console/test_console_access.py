@@ -18,10 +18,13 @@ OPEN = {"GET session": {}, "POST login": {}, "POST logout": {}}
 LISTS = {f"GET {name}": {} for name in ("overview", "topics", "groups", "subjects", "dead-letters", "graph")}
 READS = {"GET broker": {"id": 1}, "GET topic": TOPIC, "GET records": TOPIC, "GET records/export": TOPIC, "GET dead-letters/reasons": TOPIC,
          "GET group": GROUP, "GET subject": SUBJECT, "GET subject/diff": {**SUBJECT, "from": 1, "to": 1},
-         "POST subject/check": {**SUBJECT, "schema": '"int"'}}
-WRITES = {"POST records": TOPIC, "POST group/reset": {**GROUP, "to": "latest", "execute": True}, "POST group/delete": GROUP}
-SPARK_WRITES = {"POST query/stop": RUN, "POST sql": {"sql": "SELECT 1"}}
-SPARK = {"GET queries": {}, "GET query": RUN, **SPARK_WRITES}
+         "POST subject/check": {**SUBJECT, "schema": '"int"'}, "POST dead-letters/replay": TOPIC}
+WRITES = {"POST records": TOPIC, "POST group/reset": {**GROUP, "to": "latest", "execute": True}, "POST group/delete": GROUP, "POST topics": {"topic": "new"}}
+JOB = {"job": "none"}
+JOB_WRITES = {"POST job/stop": JOB, "POST job/start": JOB, "POST job/remove": JOB, "POST job/rewind": {**JOB, "to": 0, "execute": True}}
+JOBS = {"GET jobs": {}, "GET job": JOB, "GET job/definition": JOB, "GET job/log": JOB, "GET job/rewind": {**JOB, "id": "none"}, **JOB_WRITES}
+SPARK_WRITES = {"POST query/stop": RUN, "POST sql": {"sql": "SELECT 1"}, **JOB_WRITES}
+SPARK = {"GET queries": {}, "GET query": RUN, **SPARK_WRITES, **JOBS}
 GUARDED = {**LISTS, **READS, **WRITES, **SPARK, "POST login/spark": {"token": "the token"}}
 
 
@@ -122,12 +125,26 @@ def test_queries_need_the_token_or_else_loopback(broker, start):
     assert api.post("login/spark", token="the token")["spark"] == "allowed" and api.post("sql", sql="SELECT 1")["rows"] == [["1"]]
 
 
+@pytest.mark.spark
+def test_jobs_need_a_super_user_on_loopback_and_a_node_that_runs_them(broker, start, tmp_path):
+    def access(api):
+        return api.get("session")["jobs"], outcomes(api, JOBS)
+
+    assert access(logged_in(broker.local, "alice")) == ("allowed", {"ok", "not_found", "conflict"})
+    assert access(logged_in(broker.url, "alice")) == access(logged_in(broker.local, "bob")) == ("forbidden", {"spark_forbidden"})
+    for setting, state in ("andiron.jobs.enable=false", "off"), ("spark.connect.grpc.binding.port=", "absent"):
+        api = Api(new_url())
+        start(overrides=[f"{LISTENERS}={api.url}", setting], folder=tmp_path / state)
+        assert access(api) == (state, {"spark_forbidden"}) and api.get("graph")["jobsError"] is None
+
+
 def test_a_read_only_console_changes_nothing(start):
     api = Api(new_url())
     server = start(overrides=[f"{LISTENERS}={api.url}", "andiron.console.read.only=true", "offsets.topic.num.partitions=1"])
     add_secrets(server.bootstrap, server.registry)
     assert (outcomes(api, {**WRITES, **SPARK_WRITES}), outcomes(api, {**LISTS, **READS})) == ({"read_only"}, {"ok"})
     assert column(api.post("group/reset", **GROUP, to="latest")["offsets"], "committed", "target") == [("0", "1")]
+    assert api.post("dead-letters/replay", **TOPIC, execute=True) == "read_only"
 
 
 def test_without_users_only_loopback_and_own_pages_are_served(start):

@@ -102,7 +102,7 @@ def test_the_start_prints_the_address_and_pages_start_no_engine(start):
         assert page.headers["content-type"].startswith("text/html") and page.headers["x-content-type-options"] == "nosniff"
         assert {"default-src 'none'", "script-src 'self'", "frame-ancestors 'none'"} <= set(page.headers["content-security-policy"].split("; "))
 
-    assert api.get("graph") == {"nodes": [], "edges": []} and engine_pid(server.process.pid) is None
+    assert api.get("graph") == {"nodes": [], "edges": [], "jobsError": None} and engine_pid(server.process.pid) is None
     assert [api.get("subjects"), api.get("group", group="g"), api.get("records", topic="t")] == [{"subjects": []}, "not_found", "not_found"]
     assert api.get("topics") == {"topics": []}
     server.stop()

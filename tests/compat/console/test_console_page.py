@@ -12,8 +12,10 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.serialization import SerializationContext
+from job_commands import Jobs
 from nodes import wait_for
 from server import Andiron, free_port
+from test_console_jobs import add_letters
 from test_registry_security import sasl_listener
 
 pytestmark = pytest.mark.kafka
@@ -358,6 +360,79 @@ def test_a_query_is_stopped(page, spark, andiron):
     assert not query.isActive
 
 
+def test_a_failing_job_leads_from_the_overview_to_its_log_and_is_removed(binary, page, andiron, tmp_path):
+    jobs, broken = Jobs(binary, andiron.remote, tmp_path), tmp_path / "broken"
+    script = f"import os\nprint({MARKUP!r}, *range(200), sep='\\n')\nif os.path.exists({str(broken)!r}): raise ValueError({MARKUP!r})"
+    jobs.submit("flaky", "a.py", script, "--conf", f"spark.note={MARKUP}")
+    visit(page, "jobs", id="flaky")
+    log = page.get_by_role("log")
+    expect(log.get_by_text("Done")).to_be_in_viewport()
+    broken.touch()
+    click(page, "Start job")
+    expect(log).to_contain_text(f"ValueError: {MARKUP}")
+    for tab, text in ("Program", "import os"), ("Settings", "spark.note"), ("Queries", "no query"):
+        click(page.get_by_label("Tabs"), tab, "link")
+        shows(page, text, MARKUP)
+
+    visit(page, "overview")
+    shows(page, f"flaky has failed, and keeps trying: a.py has failed: ValueError: {MARKUP}")
+    click(page.get_by_role("alert"), "flaky", "link")
+    click(page, "Remove job")
+    click(page.get_by_role("dialog"), "Remove job")
+    shows(page, "No jobs yet")
+
+
+def test_the_query_of_a_job_leads_to_the_job_which_is_rewound_after_a_dry_run(binary, page, andiron, tmp_path):
+    jobs = Jobs(binary, andiron.remote, tmp_path)
+    produce(andiron, "clicks", {"value": '{"id": 1}'})
+    jobs.ok("mirror", "--name", "lake", "clicks", "table", "--interval", "100ms", "--no-dead-letters")
+    visit(page, "graph")
+    click(page, "job lake", "link")
+    click(page.get_by_label("Tabs"), "Queries", "link")
+    column(page, "queries", 1).get_by_role("link").click()
+    click(page, "Stop it with its job", "link")
+    click(page, "Stop job")
+    click(page.get_by_role("dialog"), "Stop job")
+    expect(page.locator(".badge")).to_have_text("stopped")
+
+    click(page, "Rewind")
+    field(page, "Time").fill("2023-11-15T19:28")
+    click(page, "Dry run")
+    expect(page.get_by_role("dialog")).to_contain_text("goes back to")
+    field(page, "Rewind to").select_option("The start")
+    expect(page.get_by_role("button", name="Rewind the job")).to_have_count(0)
+    click(page, "Dry run")
+    click(page, "Rewind the job")
+    shows(page, "The job is rewound and stopped.")
+    assert jobs.rows(f"SELECT * FROM delta.`{tmp_path}/table`") == []
+    jobs.remove_all()
+
+
+def test_a_topic_is_created_and_gets_replayed_letters_after_a_preview(open_page, new_server):
+    server = new_server("transaction.state.log.num.partitions=1")
+    page = open_page(server)
+    visit(page, "topics")
+    click(page, "Create a topic")
+    field(page, "Name").fill("created")
+    field(page, "Partitions").fill("2")
+    for settings, error in (MARKUP.replace("=", ""), "has the form name=value"), ("retention.ms=long", "retention.ms"), ("retention.ms = -1\n", None):
+        page.get_by_label("Settings").fill(settings)
+        click(page, "Create")
+        if error:
+            expect(page.get_by_role("alert")).to_contain_text(error)
+    expect(page.get_by_role("heading", level=1)).to_have_text("created")
+
+    add_letters(server.bootstrap, "created.dlq", ("created", 1, 0, "malformed"), (MARKUP, 0, 1, "malformed"))
+    visit(page, "dead-letters", id="created.dlq")
+    click(page, "Replay")
+    click(page, "Preview")
+    shows(page, "Nothing has been sent yet.", f"there is no topic {MARKUP}")
+    click(page, "Replay 1 record")
+    shows(page, "Sent 1 record.")
+    visit(page, "topics", id="created")
+    expect(column(page, "records", 5)).to_have_text(["record 0"])
+
+
 def test_sql_from_a_link_runs_only_on_request(page):
     posts = []
     page.on("request", lambda request: request.method == "POST" and posts.append(request.url))
@@ -400,7 +475,8 @@ def test_an_empty_read_only_server_is_explained(open_page, new_server):
     page = open_page(server)
     page.goto("/")
     for name, text in {"Overview": server.bootstrap, "Graph": "Nothing to draw", "Topics": "No topics", "Groups": "No consumer groups",
-                       "Schemas": "No schemas", "Queries": "No streaming queries", "Dead letters": "No dead letters", "SQL": "SQL is off"}.items():
+                       "Schemas": "No schemas", "Jobs": "No jobs", "Queries": "No streaming queries", "Dead letters": "No dead letters",
+                       "SQL": "SQL is off"}.items():
         click(page, name, "link")
         shows(page, text)
         picture(page, f"empty-{name}")

@@ -29,12 +29,14 @@ HEADER, *ROWS = (re.split(r"\s{2,}", line) for line in pathlib.Path(__file__).wi
 SETUPS = HEADER[2:]
 USERS = None, "bob", "alice", "admin"
 TOKEN, SCHEMA = "the-token", json.dumps({"type": "record", "name": "Pay", "fields": [{"name": "salary", "type": "string"}]})
-TOPIC, GROUP, SUBJECT = {"topic": "payroll"}, {"group": "payroll"}, {"subject": "payroll-value"}
+TOPIC, GROUP, SUBJECT, JOB = {"topic": "payroll"}, {"group": "payroll"}, {"subject": "payroll-value"}, {"job": "none"}
 PARAMETERS = {
     "GET broker": {"id": 1}, "GET topic": TOPIC, "GET records": TOPIC, "GET records/export": TOPIC, "POST records": TOPIC,
     "GET dead-letters/reasons": TOPIC, "GET group": GROUP, "POST group/reset": {**GROUP, "to": "earliest", "execute": True},
     "POST group/delete": {"group": "payroll-old"}, "GET subject": SUBJECT, "GET subject/diff": {**SUBJECT, "from": 1, "to": 1},
-    "POST subject/check": {**SUBJECT, "schema": SCHEMA}, "POST query/stop": {"runId": "none"}}
+    "POST subject/check": {**SUBJECT, "schema": SCHEMA}, "POST query/stop": {"runId": "none"},
+    "POST topics": TOPIC, "POST dead-letters/replay": {"topic": "payroll.dlq"}, "POST job/rewind": {**JOB, "to": 0}, "GET job/rewind": {**JOB, "id": "none"},
+    **dict.fromkeys(["GET job", "GET job/definition", "GET job/log", "POST job/stop", "POST job/start", "POST job/remove"], JOB)}
 PACKAGES = {"SparkConnectService": "spark.connect", "StreamingQueries": "andiron.queries.v1"}
 
 

@@ -1,4 +1,4 @@
-// Draws topics, queries, tables and groups, with records flowing from left to right.
+// Draws topics, queries, jobs, tables and groups, with records flowing from left to right.
 
 import { graphlib, layout } from "@dagrejs/dagre";
 import { useMemo } from "preact/hooks";
@@ -18,7 +18,7 @@ interface Point {
   y: number;
 }
 
-export function nodeHref({ kind, name, runId }: GraphNode): string | undefined {
+export function nodeHref({ kind, name, runId, job }: GraphNode): string | undefined {
   switch (kind) {
     case "topic":
       return href("topics", { id: name });
@@ -26,6 +26,8 @@ export function nodeHref({ kind, name, runId }: GraphNode): string | undefined {
       return href("groups", { id: name });
     case "query":
       return href("queries", { id: runId });
+    case "job":
+      return href("jobs", { id: job });
     default:
       return undefined;
   }

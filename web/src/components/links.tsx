@@ -2,13 +2,18 @@
 
 import type { ComponentChild } from "preact";
 import { UNKNOWN } from "../format";
-import type { DeadLetter, Int64, Query } from "../model";
+import type { Dataset, DeadLetter, Int64, Query } from "../model";
 import { href } from "../route";
 import { type Column, textColumn } from "./table";
 
 export const link = (page: string, id: string, text = id) => <a href={href(page, { id })}>{text}</a>;
 
 export const topicLink = (topic: string) => link("topics", topic);
+
+export const jobLink = (job: string) => link("jobs", job);
+
+export const datasetLinks = (datasets: Dataset[]) =>
+  datasets.map(({ kind, name }) => (kind === "topic" ? topicLink(name) : name));
 
 export const queryName = (query: Pick<Query, "name" | "runId">) => query.name ?? `Query ${query.runId.slice(0, 8)}`;
 

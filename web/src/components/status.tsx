@@ -11,9 +11,16 @@ export function Badge({ tone = "neutral", children }: { tone?: Tone; children: C
   return <span class={`badge ${tone}`}>{children}</span>;
 }
 
-const STATE_TONES: Record<string, Tone> = { running: "good", stable: "good", failed: "bad" };
+const STATE_TONES: Record<string, Tone> = {
+  running: "good",
+  stable: "good",
+  failed: "bad",
+  restarting: "bad",
+  "set-aside": "bad",
+  waiting: "warning",
+};
 
-/** The state of a query or a group. */
+/** The state of a query, a job or a group. */
 export function StateBadge({ state }: { state: string }) {
   return <Badge tone={STATE_TONES[state.toLowerCase()]}>{state}</Badge>;
 }

@@ -1,5 +1,5 @@
+import { useState } from "preact/hooks";
 import { Code } from "../components/code";
-import { Command } from "../components/command";
 import { Page, Section } from "../components/layout";
 import { linkColumn, listed, queryLink } from "../components/links";
 import { Empty, Loaded } from "../components/status";
@@ -9,6 +9,8 @@ import { useGet } from "../hooks";
 import type { DeadLetterTopic, ReasonCount } from "../model";
 import { RecordBrowser } from "../records/browser";
 import { hrefWith } from "../route";
+import { WriteButton } from "../session";
+import { ReplayDialog } from "./replay";
 
 const TOPIC_COLUMNS: Column<DeadLetterTopic>[] = [
   linkColumn("Topic", "dead-letters", (row) => row.name),
@@ -45,9 +47,18 @@ export function DeadLettersPage() {
 }
 
 export function DeadLetterTopicPage({ id }: { id: string }) {
+  const resource = useGet("dead-letters/reasons", { topic: id }, { once: true });
+  const [isReplaying, setReplaying] = useState(false);
+  const actions = resource.data && <WriteButton onClick={() => setReplaying(true)}>Replay</WriteButton>;
   return (
-    <Page title={id} parent={["dead-letters", "Dead letters"]}>
-      <Loaded from={useGet("dead-letters/reasons", { topic: id }, { once: true })}>
+    <Page
+      title={id}
+      parent={["dead-letters", "Dead letters"]}
+      hint="Letters stay in this topic after they are replayed."
+      actions={actions}
+    >
+      {isReplaying && <ReplayDialog topic={id} onClose={() => setReplaying(false)} />}
+      <Loaded from={resource}>
         {({ reasons, scanned, remaining }) => (
           <>
             <Section
@@ -68,10 +79,6 @@ export function DeadLetterTopicPage({ id }: { id: string }) {
                 empty={<Empty title="No dead letters in this topic" />}
                 columns={REASON_COLUMNS}
               />
-            </Section>
-            <Section title="Replay">
-              <p class="muted">Once the query can decode them, this sends them back to their topic:</p>
-              <Command words={`dead-letters replay ${id}`} />
             </Section>
             <Section title="Records">
               <RecordBrowser topic={id} />

@@ -73,7 +73,7 @@ function FilteredGraph({ whole }: { whole: Graph }) {
       <Input
         label="Show only what leads to or from"
         type="search"
-        placeholder="Topic, query, table or group"
+        placeholder="Topic, job, query, table, group"
         value={filter}
         onValue={(filter) => setParams({ filter })}
       />
@@ -95,23 +95,25 @@ function FilteredGraph({ whole }: { whole: Graph }) {
 
 export function GraphPage() {
   const { spark } = useSession();
+  const resource = useGet("graph");
   return (
     <Page
       title="Graph"
-      hint="How records flow between topics, queries, tables and consumer groups. Lag counts the records not yet read."
+      hint="How records flow between topics, jobs, queries, tables and consumer groups. Lag counts the records not yet read."
     >
       {(spark === "token_required" || spark === "forbidden") && (
         <Notice tone="neutral">
-          Queries are left out: they need <a href={href("queries")}>the rights of Spark Connect</a>.
+          Jobs and queries are left out: they need <a href={href("queries")}>the rights of Spark Connect</a>.
         </Notice>
       )}
-      <Loaded from={useGet("graph")}>
+      {resource.data?.jobsError && <Notice tone="warning">Jobs are left out: {resource.data.jobsError}</Notice>}
+      <Loaded from={resource}>
         {(graph) =>
           graph.nodes.length > 0 ? (
             <FilteredGraph whole={graph} />
           ) : (
             <Empty title="Nothing to draw yet">
-              A topic appears here once a streaming query or a consumer group uses it.
+              A topic appears here once a job, a streaming query or a consumer group uses it.
             </Empty>
           )
         }

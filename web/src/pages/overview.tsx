@@ -2,6 +2,7 @@ import { Chart } from "../components/chart";
 import { Diagram } from "../components/diagram";
 import { Facts, Page, Section } from "../components/layout";
 import { link, queryLink } from "../components/links";
+import { RetentionWarnings } from "../components/retention";
 import { Settings } from "../components/settings";
 import { Badge, HealthBadge, Loaded, Notice } from "../components/status";
 import { numberColumn, Table, textColumn } from "../components/table";
@@ -11,6 +12,7 @@ import type { Broker, Overview } from "../model";
 import { href } from "../route";
 import { useSession } from "../session";
 import { GROUP_COLUMNS } from "./groups";
+import { JobAlerts } from "./jobs";
 import { QUERY_COLUMNS } from "./queries";
 import { NoTopics } from "./topics";
 
@@ -45,7 +47,10 @@ function SmallGraph() {
 
 function Queries() {
   const { data, error } = useGet("queries");
-  const queries = data?.queries.filter(({ state }) => state !== "stopped") ?? [];
+  const seesJobs = useSession().jobs === "allowed";
+  // The failure of a job's query is reported with the job, for as long as it lasts.
+  const queries =
+    data?.queries.filter(({ state, job }) => (job && seesJobs ? state === "running" : state !== "stopped")) ?? [];
   if (queries.length === 0 && !error) return null;
   return (
     <Section title="Streaming queries" aside={<a href={href("queries")}>All queries</a>}>
@@ -103,7 +108,7 @@ function Brokers({ brokers, controller }: Overview) {
 
 export function OverviewPage() {
   const resource = useGet("overview");
-  const { spark } = useSession();
+  const { spark, jobs } = useSession();
   return (
     <Page title="Overview" hint={resource.data && `Cluster ${resource.data.clusterId}`}>
       <Loaded from={resource}>
@@ -125,6 +130,8 @@ export function OverviewPage() {
                 "Records written": rate(overview.recordsPerSecond),
               }}
             />
+            <RetentionWarnings warnings={overview.retention} />
+            {jobs === "allowed" && <JobAlerts />}
             {overview.topics === 0 && <NoTopics />}
             <SmallGraph />
             <Rates overview={overview} />

@@ -3,21 +3,24 @@ import { Chart } from "../components/chart";
 import { Code } from "../components/code";
 import { ConfirmButton } from "../components/confirm";
 import { Facts, Page, Tabs } from "../components/layout";
-import { link, listed, queryLink, queryName, topicLink } from "../components/links";
+import { datasetLinks, jobLink, link, listed, queryLink, queryName } from "../components/links";
 import { Empty, Loaded, Notice, StateBadge } from "../components/status";
 import { type Column, numberColumn, Table, textColumn } from "../components/table";
 import { bytes, count, duration, plain, rate, rounded, time } from "../format";
 import { useGet } from "../hooks";
-import type { Batch, Dataset, GetRoutes, Query } from "../model";
+import type { Batch, GetRoutes, Query } from "../model";
+import { href } from "../route";
 import { NeedsSpark } from "../session";
-
-const datasetLinks = (datasets: Dataset[]) =>
-  datasets.map(({ kind, name }) => (kind === "topic" ? topicLink(name) : name));
 
 const inputRate = ({ state, last }: Query) => (state === "running" ? last?.inputRowsPerSecond : null);
 
 export const QUERY_COLUMNS: Column<Query>[] = [
-  textColumn("Query", queryName, queryLink),
+  textColumn<Query>("Query", queryName, (row) => (
+    <>
+      {queryLink(row)}
+      {row.job && <span class="muted"> of the job {jobLink(row.job)}</span>}
+    </>
+  )),
   textColumn(
     "State",
     (row) => row.state,
@@ -144,13 +147,14 @@ function Detail({ query, plan, lastProgress, batches }: GetRoutes["query"]) {
       <Facts
         list
         values={{
+          Job: query.job != null && jobLink(query.job),
           Reads: listed(datasetLinks(query.sources), 50),
           Writes: listed(datasetLinks(query.sinks)),
           "Dead letters":
             deadLetterTopics.length > 0 && listed(deadLetterTopics.map((topic) => link("dead-letters", topic))),
           Status: !query.error && query.message,
           Watermark: Boolean(last?.watermark) && time(last?.watermark),
-          Started: `${time(query.started)}${query.user && ` by ${query.user}`}`,
+          Started: `${time(query.started)}${query.user && !query.job ? ` by ${query.user}` : ""}`,
           Id: query.id,
         }}
       />
@@ -169,12 +173,18 @@ function Detail({ query, plan, lastProgress, batches }: GetRoutes["query"]) {
 function QueryRun({ runId }: { runId: string }) {
   const resource = useGet("query", { runId });
   const query = resource.data?.query;
-  const actions = query?.state === "running" && (
-    <ConfirmButton title="Stop query" work={(signal) => post("query/stop", { runId }, signal).then(resource.reload)}>
-      The console cannot start <strong>{queryName(query)}</strong> again. If its program does, it continues from its
-      checkpoint.
-    </ConfirmButton>
-  );
+  const actions =
+    query?.state === "running" &&
+    (query.job ? (
+      <a class="button" href={href("jobs", { id: query.job })}>
+        Stop it with its job
+      </a>
+    ) : (
+      <ConfirmButton title="Stop query" work={(signal) => post("query/stop", { runId }, signal).then(resource.reload)}>
+        The console cannot start <strong>{queryName(query)}</strong> again. If its program does, it continues from its
+        checkpoint.
+      </ConfirmButton>
+    ));
   return (
     <Page title={query ? queryName(query) : "Query"} parent={["queries", "Streaming queries"]} actions={actions}>
       <Loaded from={resource}>{(detail) => <Detail {...detail} />}</Loaded>

@@ -1,7 +1,9 @@
+import { useState } from "preact/hooks";
 import { Command } from "../components/command";
 import { ParamCheckbox } from "../components/forms";
 import { Facts, Page, Tabs } from "../components/layout";
 import { linkColumn } from "../components/links";
+import { RetentionWarnings } from "../components/retention";
 import { Settings } from "../components/settings";
 import { Badge, Empty, HealthBadge, Loaded, Notice } from "../components/status";
 import { type Column, numberColumn, Table, textColumn } from "../components/table";
@@ -10,7 +12,8 @@ import { useGet } from "../hooks";
 import type { Partition, Topic } from "../model";
 import { RecordBrowser } from "../records/browser";
 import { href, hrefWith, useParams } from "../route";
-import { useSession } from "../session";
+import { useSession, WriteButton } from "../session";
+import { CreateTopicDialog } from "./create-topic";
 import { GROUP_COLUMNS } from "./groups";
 import { selectFromTopic } from "./sql";
 
@@ -58,8 +61,10 @@ export function NoTopics() {
 
 export function TopicsPage() {
   const showsInternal = "internal" in useParams();
+  const [isCreating, setCreating] = useState(false);
   return (
-    <Page title="Topics">
+    <Page title="Topics" actions={<WriteButton onClick={() => setCreating(true)}>Create a topic</WriteButton>}>
+      {isCreating && <CreateTopicDialog onClose={() => setCreating(false)} />}
       <Loaded from={useGet("topics")}>
         {({ topics }) => (
           <Table
@@ -88,8 +93,9 @@ export function TopicPage({ id }: { id: string }) {
   return (
     <Page title={id} parent={["topics", "Topics"]} actions={actions}>
       <Loaded from={resource}>
-        {({ topic, partitions, settings, groups, groupsError }) => (
+        {({ topic, partitions, settings, groups, groupsError, retention }) => (
           <>
+            <RetentionWarnings warnings={retention} />
             <Facts
               values={{
                 Health: <HealthBadge {...topic} />,

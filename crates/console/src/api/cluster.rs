@@ -1,8 +1,8 @@
 //! The overview, brokers and topics.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
-use andiron_client::admin::{ConfigEntry, config_source};
+use andiron_client::admin::{ConfigEntry, NewTopic, config_source};
 use andiron_client::cluster::BrokerInfo;
 use andiron_client::{OffsetSpec, TopicInfo};
 use andiron_metadata::acl::{Operation, Resource};
@@ -11,17 +11,27 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::groups::GroupRow;
-use super::{NoParameters, OfTopic};
-use crate::call::Call;
+use super::{NoParameters, OfTopic, retention};
+use crate::call::{Call, check_topic_name};
 use crate::inventory::{self, PerPartition};
 use crate::rates::Counter;
 use crate::reply::{Outcome, object};
-use crate::{Code, Exact};
+use crate::{ApiError, Code, Exact};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct OfBroker {
     id: i32,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub(super) struct Creation {
+    topic: String,
+    partitions: Option<i32>,
+    replication_factor: Option<i16>,
+    #[serde(default)]
+    settings: BTreeMap<String, String>,
 }
 
 #[derive(Serialize)]
@@ -123,6 +133,7 @@ pub(super) async fn overview(call: &Call<'_>, _: NoParameters) -> Outcome {
         "recordsPerSecond": of_users().filter_map(|row| row.records_per_second).reduce(|a, b| a + b),
         "bytesInPerSecond": rate(Counter::BytesIn, status.bytes_in),
         "bytesOutPerSecond": rate(Counter::BytesOut, status.bytes_out),
+        "retention": retention::warnings(call, |_| true)?,
     }
 }
 
@@ -169,7 +180,28 @@ pub(super) async fn topic(call: &Call<'_>, OfTopic { topic: name }: OfTopic) -> 
         "settings": entries.map(settings),
         "groups": groups.map(|group| GroupRow::new(group, &ends)).collect::<Vec<_>>(),
         "groupsError": groups_error,
+        "retention": retention::warnings(call, |hold| hold.topic == name)?,
     }
+}
+
+pub(super) async fn create_topic(call: &Call<'_>, creation: Creation) -> Outcome {
+    let Creation { topic: name, partitions, replication_factor, settings } = creation;
+    check_topic_name(&name)?;
+    if !call.may(Operation::Create, Resource::Cluster) {
+        call.require(Operation::Create, Resource::Topic(&name))?;
+    }
+
+    let topic = NewTopic {
+        name,
+        partitions,
+        replication_factor,
+        assignments: Vec::new(),
+        configs: settings.into_iter().collect(),
+    };
+    let created = call.client.admin().create_topics(std::slice::from_ref(&topic), false).await?.pop();
+    created.ok_or_else(|| ApiError::unavailable("the broker's response lacks the topic"))?.result?;
+    call.log_change("create topic", &topic.name);
+    crate::reply::json(json!({}))
 }
 
 /// The broker has left out the values of sensitive settings.

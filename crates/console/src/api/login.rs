@@ -26,13 +26,17 @@ pub(super) struct SparkLogin {
     token: String,
 }
 
-pub(super) fn describe(console: &Console, session: &Session) -> Outcome {
+pub(super) fn describe(console: &Console, session: &Session, peer: SocketAddr) -> Outcome {
     object! {
         "version": env!("CARGO_PKG_VERSION"),
         "loginRequired": console.options.needs_login,
         "user": session.credentials.as_ref().map(|credentials| &credentials.user),
         "readOnly": console.options.is_read_only,
         "spark": SparkAccess::of(console, session),
+        // A broker that is starting cannot tell. Each request is checked in any case.
+        "jobs": SparkAccess::to_jobs(console, session, || {
+            console.broker.connect(session.credentials.as_ref(), peer).ok().is_none_or(|access| access.rights.is_unrestricted)
+        }),
     }
 }
 
@@ -53,7 +57,7 @@ pub(super) async fn log_in(
     let credentials = Some(Credentials { user, password: Secret::new(&password) });
     let call = Call::authenticate(console, Session { credentials, has_spark_token: false }, peer).await?;
     tracing::info!(user = call.user(), %peer, "console login");
-    replace(console, headers, Some(call.session))
+    replace(console, headers, peer, Some(call.session))
 }
 
 pub(super) fn present_token(call: &Call<'_>, headers: &HeaderMap, SparkLogin { token }: SparkLogin) -> Outcome {
@@ -62,11 +66,11 @@ pub(super) fn present_token(call: &Call<'_>, headers: &HeaderMap, SparkLogin { t
         tracing::info!(user = call.user(), "console login failed: invalid token of Spark Connect");
         return Err(Code::LoginFailed.with("invalid token of Spark Connect"));
     }
-    replace(call.console, headers, Some(Session { has_spark_token: true, ..call.session.clone() }))
+    replace(call.console, headers, call.peer, Some(Session { has_spark_token: true, ..call.session.clone() }))
 }
 
-pub(super) fn replace(console: &Console, headers: &HeaderMap, next: Option<Session>) -> Outcome {
-    let mut reply = describe(console, &next.clone().unwrap_or_default())?;
+pub(super) fn replace(console: &Console, headers: &HeaderMap, peer: SocketAddr, next: Option<Session>) -> Outcome {
+    let mut reply = describe(console, &next.clone().unwrap_or_default(), peer)?;
     let cookie = console.sessions.replace(headers, next);
     reply.headers_mut().insert(SET_COOKIE, cookie.parse().map_err(ApiError::unavailable)?);
     Ok(reply)

@@ -51,7 +51,11 @@ pub(super) async fn stop(call: &Call<'_>, OfRun { run_id }: OfRun) -> Outcome {
     if call.is_confined() {
         return Err(Code::SparkForbidden.with("stopping a query needs the token of Spark Connect or a super user"));
     }
-    if find(call, &run_id).await?.state == "running" {
+    let query = find(call, &run_id).await?;
+    if let Some(job) = query.job {
+        return Err(Code::Conflict.with(format!("the query belongs to the job {job}; stop the job instead")));
+    }
+    if query.state == "running" {
         call.engine()?.stop(&run_id).await?;
         call.log_change("stop query", &run_id);
     }

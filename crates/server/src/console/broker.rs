@@ -2,21 +2,23 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use async_trait::async_trait;
 
 use andiron_broker::{ListenerType, Node, NodeStatus, Principal, Session};
 use andiron_client::transport::{TcpOptions, TcpTransport, over_stream};
-use andiron_client::{Address, Client, ClientConfig, Connection, Security, Transport, TransportError};
-use andiron_console::host::{Broker, BrokerStatus, Credentials, Rights};
+use andiron_client::{Address, ClientConfig, Connection, Security, Transport, TransportError};
+use andiron_console::host::{Access, Broker, BrokerStatus, Credentials, RetentionHold, Rights};
 use andiron_console::limits::CLIENT_PROPERTIES;
 use andiron_console::{ApiError, Code};
+use andiron_jobs::api::{Request, Response};
 use andiron_protocol::scram::Mechanism;
 use andiron_registry::State;
 use andiron_security::sasl::{Method, ScramUsers as _};
 
 use crate::registry::RegistryGate;
-use crate::{now_ms, registry};
+use crate::{jobs, now_ms, registry};
 use andiron_network::listener::{Context, LocalListener};
 use andiron_network::security::{ListenerSecurity, NodeSecurity};
 
@@ -68,7 +70,7 @@ impl LocalBroker {
 
 #[async_trait]
 impl Broker for LocalBroker {
-    fn connect(&self, credentials: Option<&Credentials>, peer: SocketAddr) -> Result<(Client, Rights), ApiError> {
+    fn connect(&self, credentials: Option<&Credentials>, peer: SocketAddr) -> Result<Access, ApiError> {
         let (node, listener) = (self.node()?, self.listener.clone());
         let bootstrap = listener.advertised.to_string();
         let properties = CLIENT_PROPERTIES.into_iter().chain([("bootstrap.servers", &*bootstrap)]);
@@ -86,11 +88,11 @@ impl Broker for LocalBroker {
         }
         let transport = Arc::new(UserTransport { listener, peer, tcp: config.tcp_options() });
         let rights = Rights {
-            acls: Box::new(node.permission_check(&session, now_ms())),
+            acls: Arc::new(node.permission_check(&session, now_ms())),
             is_unrestricted: node.is_unrestricted(&session, now_ms()),
             is_admitted_by_registry: self.registry.admits(credentials),
         };
-        Ok((Client::with_transport(config, transport), rights))
+        Ok(Access { config, transport, rights })
     }
 
     fn status(&self) -> Result<BrokerStatus, ApiError> {
@@ -109,6 +111,21 @@ impl Broker for LocalBroker {
         let node = self.node()?;
         registry::catch_up(&node).await;
         node.schemas().map_err(ApiError::unavailable)
+    }
+
+    async fn call_jobs(&self, request: Request, timeout: Duration) -> Result<Response, ApiError> {
+        Ok(jobs::call(&*self.node()?, request, timeout).await?)
+    }
+
+    fn retention_holds(&self) -> Result<Vec<RetentionHold>, ApiError> {
+        let hold = |andiron_broker::RetentionHold { topic, partition, job, held_bytes, limit_bytes }| RetentionHold {
+            topic,
+            partition,
+            job,
+            held_bytes,
+            limit_bytes,
+        };
+        Ok(self.node()?.retention_holds().into_iter().map(hold).collect())
     }
 }
 

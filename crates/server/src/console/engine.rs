@@ -7,6 +7,7 @@ use andiron_console::host::{Engine, History, Query, Restriction, Table};
 use andiron_console::limits::SQL_BYTES_MAX;
 use andiron_console::{ApiError, Code};
 use andiron_engine::restriction::{CONFINED, READABLE_TOPICS};
+use andiron_jobs::api::{Request, Response, RewindPlan};
 
 use super::progress;
 use crate::{QueryMetrics, Token};
@@ -17,6 +18,7 @@ pub(crate) struct LocalEngine {
     pub(crate) url: Secret,
     pub(crate) token: Option<Token>,
     pub(crate) metrics: QueryMetrics,
+    pub(crate) runs_jobs: bool,
 }
 
 fn api_error(error: QueriesError) -> ApiError {
@@ -34,6 +36,19 @@ fn api_error(error: QueriesError) -> ApiError {
 impl Engine for LocalEngine {
     fn token(&self) -> Option<&Secret> {
         self.token.as_ref().map(|token| &token.0)
+    }
+
+    fn runs_jobs(&self) -> bool {
+        self.runs_jobs
+    }
+
+    async fn plan_rewind(&self, job: &str, to_ms: i64) -> Result<RewindPlan, ApiError> {
+        let mut client = QueriesClient::connect(self.url.expose()).await.map_err(api_error)?;
+        let request = Request::PlanRewind { name: job.to_owned(), to_ms };
+        match client.jobs(&request).await.map_err(ApiError::unavailable)?? {
+            Response::Plan(plan) => Ok(plan),
+            _ => Err(ApiError::unexpected_response()),
+        }
     }
 
     async fn queries(&self) -> Vec<Query> {

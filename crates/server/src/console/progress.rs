@@ -1,12 +1,12 @@
-//! Reads what the console shows of a query from its progress reports, and from Spark's descriptions of sources and sinks.
+//! Reads what the console shows of a query from its progress reports.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use andiron_client::TopicPartition;
 use andiron_console::Exact;
-use andiron_console::host::{Batch, Dataset, Kind, Query};
+use andiron_console::host::{Batch, Dataset, Query};
+use andiron_jobs::api::job_of_user;
 
 use andiron_connect_client::{summary, v1};
 
@@ -15,7 +15,7 @@ pub(super) fn query(query: v1::Query) -> Query {
     let sources = || query.sources.iter().enumerate().map(|(index, text)| (text, &report["sources"][index]));
     let letters = sources().filter_map(|(_, source)| source["metrics"]["deadLetterTopics"].as_str());
     let letters: BTreeSet<&str> = letters.flat_map(|topics| topics.split(',')).collect();
-    let sink = query.sink_topic.as_ref().map_or_else(|| described(&query.sink), |topic| dataset(Kind::Topic, topic));
+    let sink = Dataset::of_sink(&query.sink, query.sink_topic.as_deref());
 
     Query {
         sources: sources().flat_map(|(description, source)| inputs(description, source)).collect(),
@@ -23,6 +23,7 @@ pub(super) fn query(query: v1::Query) -> Query {
         dead_letter_topics: letters.into_iter().map(str::to_owned).collect(),
         last: batch(&report),
         state,
+        job: job_of_user(&query.user).map(str::to_owned),
         id: query.id,
         run_id: query.run_id,
         name: query.name,
@@ -60,10 +61,9 @@ fn output_rate(report: &Value) -> Option<f64> {
 /// The topics of a Kafka source, or else the source itself.
 fn inputs(description: &str, source: &Value) -> Vec<Dataset> {
     let ends = source["endOffset"].as_object().filter(|_| description.starts_with("KafkaV2["));
-    let mut inputs = match (ends, description.strip_prefix("KafkaV2[Subscribe[")) {
-        (Some(ends), _) => ends.iter().map(|(name, offsets)| topic(name, offsets)).collect(),
-        (None, Some(names)) => names.trim_end_matches(']').split(", ").map(|name| dataset(Kind::Topic, name)).collect(),
-        (None, None) => vec![described(description)],
+    let mut inputs = match ends {
+        Some(ends) => ends.iter().map(|(name, offsets)| topic(name, offsets)).collect(),
+        None => Dataset::of_source(description),
     };
     if let [only] = &mut inputs[..] {
         only.rows_per_second = source["inputRowsPerSecond"].as_f64();
@@ -73,29 +73,5 @@ fn inputs(description: &str, source: &Value) -> Vec<Dataset> {
 
 fn topic(name: &str, offsets: &Value) -> Dataset {
     let offsets = offsets.as_object().into_iter().flatten();
-    let offsets = offsets
-        .filter_map(|(number, offset)| Some((TopicPartition::new(name, number.parse().ok()?), offset.as_i64()?)));
-    Dataset { offsets: offsets.collect(), ..dataset(Kind::Topic, name) }
-}
-
-/// A description is the name of a class, perhaps with a path, a name or options in brackets.
-fn described(description: &str) -> Dataset {
-    let (class, rest) = description.split_once(['[', '(']).unwrap_or((description, ""));
-    let argument = rest.strip_suffix([']', ')']).unwrap_or(rest);
-    match class.rsplit(['.', '$', '@']).find(|part| !part.is_empty()).unwrap_or(class) {
-        "DeltaSource" | "DeltaSink" | "FileStreamSource" | "FileSink" => dataset(Kind::Table, &location(argument)),
-        "CassandraTable" | "MongoTable" => dataset(Kind::Table, argument),
-        class => dataset(Kind::Other, class),
-    }
-}
-
-/// One spelling for the reader and the writer of a table. The engine process has this process' working directory.
-fn location(text: &str) -> String {
-    let path = text.trim_start_matches("file://").trim_start_matches("file:").trim_end_matches('/');
-    let absolute = std::path::absolute(path).ok().filter(|_| !path.contains("://"));
-    absolute.map_or_else(|| path.to_owned(), |absolute| absolute.display().to_string())
-}
-
-fn dataset(kind: Kind, name: &str) -> Dataset {
-    Dataset { kind, name: name.to_owned(), rows_per_second: None, offsets: Vec::new() }
+    Dataset::topic(name, offsets.filter_map(|(number, offset)| Some((number.parse().ok()?, offset.as_i64()?))))
 }

@@ -1,7 +1,5 @@
 //! `andiron dead-letters`: shows the records that queries could not decode, and sends them back.
 
-mod destination;
-mod pending;
 mod replay;
 
 use std::collections::BTreeMap;
@@ -9,13 +7,13 @@ use std::process::ExitCode;
 
 use andiron_client::dead_letter::{DeadLetter, Reason};
 use andiron_client::{Admin, Client, ConsumerRecord, MetadataError, TopicPartition};
+use andiron_dead_letters::Pending;
 use anyhow::bail;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use self::pending::Pending;
 use crate::print::table::{Cell, table};
 use crate::print::{print_json, print_line};
 
@@ -67,9 +65,16 @@ impl Command {
     }
 }
 
+impl Selection {
+    async fn resolve(&self, admin: &Admin) -> anyhow::Result<andiron_dead_letters::Selection> {
+        let partitions = partitions(admin.client(), &self.topic).await?;
+        Ok(andiron_dead_letters::Selection { topic: self.topic.clone(), partitions, reason: self.reason.clone() })
+    }
+}
+
 impl List {
     async fn run(&self, admin: &Admin) -> anyhow::Result<()> {
-        let mut pending = Pending::open(admin, &self.selection).await?;
+        let mut pending = Pending::open(admin, &self.selection.resolve(admin).await?).await?;
         let (titles, (cells, objects)): (&[&str], (Vec<_>, Vec<_>)) = if let Some(limit) = self.records {
             let mut rows = Vec::new();
             while rows.len() < limit
@@ -100,7 +105,7 @@ impl List {
         } else {
             table(titles, &cells);
         }
-        pending.warn_of_other_records(&self.selection);
+        warn_of_other_records(&self.selection.topic, pending.other_records());
         Ok(())
     }
 }
@@ -123,6 +128,15 @@ fn letter_row(record: &ConsumerRecord, letter: &DeadLetter) -> (Vec<Cell>, serde
     let object = json!({"origin": topic, "partition": partition, "offset": offset, "timestamp": timestamp,
         "reason": reason, "message": message, "queryId": query_id, "batchId": batch_id, "key": key, "value": value});
     (cells, object)
+}
+
+fn warn_of_other_records(topic: &str, count: u64) {
+    if count > 0 {
+        let records = counted(count, "record");
+        eprintln!(
+            "andiron: skipped {records} without the headers of a dead letter; a mirror of {topic} uses {topic}{DEFAULT_SUFFIX}"
+        );
+    }
 }
 
 pub fn counted(count: u64, noun: &str) -> String {

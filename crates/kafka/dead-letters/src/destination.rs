@@ -4,9 +4,31 @@
 use andiron_client::{Admin, Compression, MetadataError, ProducerRecord};
 use andiron_protocol::batch::{BatchBuilder, BatchOptions};
 use andiron_protocol::compression::Codec;
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 
-pub(super) struct Destination {
+/// Why a letter cannot be sent.
+#[derive(Clone)]
+pub struct Obstacle {
+    /// It can quote the headers of the letter.
+    pub reason: String,
+    pub remedy: Option<Remedy>,
+}
+
+#[derive(Clone, Copy)]
+pub enum Remedy {
+    /// `force`, or `to` with another topic.
+    Force,
+    /// `to` with the letter's own topic.
+    AnyPartition,
+}
+
+impl Obstacle {
+    pub(crate) fn new(reason: impl ToString) -> Self {
+        Self { reason: reason.to_string(), remedy: None }
+    }
+}
+
+pub(crate) struct Destination {
     partitions: usize,
     is_compacted: bool,
     /// `max.message.bytes`, if the user may read it.
@@ -16,6 +38,10 @@ pub(super) struct Destination {
 impl Destination {
     /// None if there is no such topic.
     pub async fn find(admin: &Admin, topic: &str, force: bool) -> anyhow::Result<Option<Self>> {
+        // The name comes from a header, and may appear in an error.
+        if topic.contains(char::is_control) {
+            return Ok(None);
+        }
         let partitions = match admin.client().topic(topic).await {
             Err(MetadataError::UnknownTopic { .. } | MetadataError::InvalidTopic { .. }) => return Ok(None),
             found => found?.partitions.len(),
@@ -33,18 +59,23 @@ impl Destination {
     }
 
     /// Returns a compression with which the record fits, preferably `current`, or why the record cannot be sent.
-    pub fn admit(&self, record: &ProducerRecord<'_>, current: Compression, force: bool) -> anyhow::Result<Compression> {
+    pub fn admit(
+        &self,
+        record: &ProducerRecord<'_>,
+        current: Compression,
+        force: bool,
+    ) -> Result<Compression, Obstacle> {
         let topic = record.topic;
         if self.is_compacted && !force {
-            bail!(
-                "{topic} is compacted, so a letter would replace any newer value of its key; use --force, or --to another topic"
-            );
+            let reason = format!("{topic} is compacted, so a letter would replace any newer value of its key");
+            return Err(Obstacle { reason, remedy: Some(Remedy::Force) });
         }
         if self.is_compacted && record.key.is_none() {
-            bail!("{topic} is compacted, and the record has no key");
+            return Err(Obstacle::new(format_args!("{topic} is compacted, and the record has no key")));
         }
         if let Some(partition) = record.partition.filter(|partition| *partition as usize >= self.partitions) {
-            bail!("{topic} has no partition {partition}; use --to {topic}");
+            let reason = format!("{topic} has no partition {partition}");
+            return Err(Obstacle { reason, remedy: Some(Remedy::AnyPartition) });
         }
         let Some(bytes_max) = self.bytes_max else { return Ok(current) };
 
@@ -62,10 +93,12 @@ impl Destination {
         // Not every consumer reads zstd.
         let others = [Codec::None, Codec::Gzip, Codec::Zstd].map(|codec| Compression { codec, level: None });
         for compression in [current].into_iter().chain(others) {
-            if batch(compression).build()?.len() <= bytes_max {
+            if batch(compression).build().map_err(Obstacle::new)?.len() <= bytes_max {
                 return Ok(compression);
             }
         }
-        bail!("even compressed, the record is larger than max.message.bytes of {topic} ({bytes_max})")
+        Err(Obstacle::new(format_args!(
+            "even compressed, the record is larger than max.message.bytes of {topic} ({bytes_max})"
+        )))
     }
 }
