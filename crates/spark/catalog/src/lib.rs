@@ -10,4 +10,4 @@ mod temporary;
 
 pub use metastore::{catalogs, databases, ddl, functions, namespaces, partitions, tables, views};
 pub use session::{BUILDER_WAREHOUSE_DIR, CatalogSession, SharedState};
-pub use temporary::{Catalog, DEFAULT_DATABASE, Definition, GLOBAL_DATABASE, TemporaryView};
+pub use temporary::{Catalog, DEFAULT_DATABASE, Definition, GLOBAL_DATABASE, PlannedTable, TemporaryView};

@@ -76,6 +76,14 @@ impl Definition {
     }
 }
 
+/// A table or view as a pipeline is going to store it. Queries of it can be analysed, but not run.
+#[derive(Debug, Clone)]
+pub struct PlannedTable {
+    pub provider: &'static str,
+    pub location: String,
+    pub columns: StructType,
+}
+
 /// Views and remembered relations of one session.
 #[derive(Debug, Default)]
 pub struct Catalog {
@@ -88,6 +96,8 @@ pub struct Catalog {
     /// By their names in lower case.
     pub functions: Temporary<Function>,
     pub variables: Temporary<Variable>,
+    /// By database and name. They hide the stored tables and views.
+    pub planned: RwLock<HashMap<(String, String), PlannedTable>>,
     /// Shared with the copies of the session.
     pub cache: Arc<Cache>,
 }
@@ -102,6 +112,7 @@ impl Clone for Catalog {
             missing_database: RwLock::new(self.missing_database.read().clone()),
             functions: self.functions.clone(),
             variables: self.variables.clone(),
+            planned: RwLock::new(self.planned.read().clone()),
             cache: Arc::clone(&self.cache),
         }
     }
@@ -132,7 +143,8 @@ impl Catalog {
         self.set_database(DEFAULT_DATABASE.to_owned());
     }
 
-    pub(crate) fn set_database(&self, name: String) {
+    /// `name` is in lower case. The database need not exist.
+    pub fn set_database(&self, name: String) {
         *self.database.write() = Some(name);
         *self.missing_database.write() = None;
     }

@@ -81,8 +81,13 @@ async fn execute(run: &Arc<Run>, process: &mut Option<ScriptProcess>) -> anyhow:
             Ok(())
         }
         Program::Sql { file, text } => {
-            pipeline::start(&run.session()?, &run.id.job, file, text).await?;
-            QueryWatch::new(run).until_all_end().await
+            let pipeline = pipeline::start(&run.session()?, &run.id.job, file, text).await?;
+            let mut watch = QueryWatch::new(run);
+            tokio::select! {
+                started = pipeline.start_rest() => started?,
+                error = watch.first_failure() => return Err(error),
+            }
+            watch.until_all_end().await
         }
         Program::Mirror(mirror) => execute_mirror(run, mirror).await,
     }

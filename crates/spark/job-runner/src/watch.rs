@@ -57,6 +57,18 @@ impl<'a> QueryWatch<'a> {
         outcome
     }
 
+    /// For a run that may start further queries, but need not in order to count as started.
+    pub(crate) async fn first_failure(&mut self) -> anyhow::Error {
+        loop {
+            self.pause().await;
+            let queries = self.run.queries();
+            self.check(&queries, true);
+            if let Some(error) = queries.iter().find_map(|query| failure(query)) {
+                return error;
+            }
+        }
+    }
+
     /// Returns the error of a query that the script has neither started again nor ended with.
     pub(crate) async fn of_script(mut self) -> anyhow::Error {
         let mut failed_since = None;

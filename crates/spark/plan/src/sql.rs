@@ -18,6 +18,7 @@ mod literals;
 mod names;
 mod operands;
 mod partitions;
+mod pipeline;
 mod pipes;
 mod pivot;
 mod query;
@@ -28,6 +29,7 @@ mod select;
 mod settings;
 mod show;
 mod statement;
+mod streams;
 mod table_operations;
 mod variables;
 mod views;
@@ -35,7 +37,7 @@ mod windows;
 
 use crate::{
     PlanError,
-    spec::{Expr, Statement},
+    spec::{Expr, Statement, TableRead},
     syntax::{self, Parsed},
 };
 
@@ -44,6 +46,7 @@ pub use crate::syntax::{Dialect, Leniency};
 pub use interval::{day_time_text, delay_ms, interval_format_error, interval_of_type};
 pub use keywords::keywords;
 pub use names::name_parts;
+pub use pipeline::{StatementText, pipeline_statement, split};
 
 static NO_PARAMETERS: Parameters = Parameters { named: Vec::new(), positional: Vec::new() };
 
@@ -118,6 +121,8 @@ struct State<'a> {
     is_in_default: bool,
     /// The unqualified names of the tables read so far.
     tables: Vec<String>,
+    /// The tables read so far, without the common table expressions.
+    reads: Vec<TableRead>,
     /// The WITH before a statement that changes a table.
     definitions: Option<query::Definitions>,
     windows: windows::Windows,
@@ -147,6 +152,7 @@ fn parse_tokens<'a, T>(
         is_insert: false,
         is_in_default: false,
         tables: Vec::new(),
+        reads: Vec::new(),
         definitions: None,
         windows: windows::Windows::default(),
     };

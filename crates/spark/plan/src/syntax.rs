@@ -28,6 +28,8 @@ pub struct Dialect {
     pub legacy_set_precedence: bool,
     /// JOIN binds tighter than the comma of FROM.
     pub join_precedes_comma: bool,
+    /// `FROM stream t` reads `t` as a stream, as from Spark 4.1 on, instead of giving the table `stream` an alias.
+    pub stream_is_keyword: bool,
 }
 
 /// A form that is accepted although Spark's parser refuses it. docs/queries/sql.md lists them.

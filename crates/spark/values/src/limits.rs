@@ -265,3 +265,10 @@ pub const SORT_BATCH_BYTES: usize = 4 << 20;
 
 /// The settings that a client may set in one session.
 pub const SETTINGS_MAX: usize = 10_000;
+
+/// The statements in the file of a pipeline.
+pub const PIPELINE_STATEMENTS_MAX: usize = 1_000;
+
+/// The pause before a pipeline looks again at a topic without records. It grows with the time that it has waited.
+pub const EMPTY_TOPIC_POLL_MS_MIN: u64 = 100;
+pub const EMPTY_TOPIC_POLL_MS_MAX: u64 = 5_000;

@@ -23,6 +23,8 @@ pub struct SparkVersion {
 impl SparkVersion {
     /// Spark 3.5, the oldest release whose clients support all of Spark Connect.
     pub const V3_5: Self = Self { major: 3, minor: 5 };
+    /// The first release with pipelines.
+    pub const V4_1: Self = Self { major: 4, minor: 1 };
 }
 
 /// The key of a setting that is read as `T`, which is an `Option` if it has no default.

@@ -4,6 +4,7 @@
 mod column;
 mod format;
 mod query;
+pub mod sampled;
 mod target;
 
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use target::Target;
 pub const TARGET_SCHEMA: &str = "targetSchema";
 
 /// The prefix of the settings that give an option to all tables.
-const SETTING_PREFIX: &str = "spark.andiron.kafka.table.";
+pub const SETTING_PREFIX: &str = "spark.andiron.kafka.table.";
 const BOOTSTRAP_SERVERS: &str = "kafka.bootstrap.servers";
 const SAMPLE_SIZE: u32 = 1_000;
 const SAMPLE_SIZE_MAX: u32 = 1_000_000;
@@ -75,6 +76,7 @@ async fn table_query(session: &dyn ConnectorSession, read: NamedRead<'_>) -> Res
 
     let topic = find_topic(&*connect(session, &options).await?, table).await?;
     let sample = sample(session, &topic, &options).await?;
+    sampled::apply(session.conf(), table, &mut options)?;
     let target = Target::of(&mut options)?;
     let decoded =
         |part| format::decoded(&Column::new(part, &topic, &sample, &options), target.as_ref(), session.conf());
@@ -103,6 +105,13 @@ async fn table_query(session: &dyn ConnectorSession, read: NamedRead<'_>) -> Res
 /// The properties of the client with which a table of these options reads.
 pub fn client_properties(session: &dyn ConnectorSession, of_server: &Options, of_read: &Options) -> Properties {
     properties(&table_options(session, of_server, of_read))
+}
+
+/// Whether the registry is known to have a subject for the values of a topic.
+pub fn has_value_subject(session: &dyn ConnectorSession, of_server: &Options, of_read: &Options, topic: &str) -> bool {
+    let options = table_options(session, of_server, of_read);
+    let column = Column::new(Part::Value, topic, &[], &options);
+    matches!(column.registry(), Ok(Some(registry)) if matches!(registry.latest_kind(&column.subject), Ok(Some(_))))
 }
 
 type Properties = indexmap::IndexMap<String, String>;

@@ -2,7 +2,7 @@
 
 use super::Parser;
 use super::literals::string;
-use crate::spec::{CastMode, Expr, Function, RelationNode, SubqueryKind, SubqueryRef, TablePartitioning};
+use crate::spec::{CastMode, Expr, Function, SubqueryKind, SubqueryRef, TablePartitioning, TableRead};
 use crate::syntax::{Leniency, Parsed};
 
 impl Parser<'_> {
@@ -53,7 +53,8 @@ impl Parser<'_> {
 
     fn table_argument(&mut self) -> Parsed<Expr> {
         let table = |parser: &mut Self| {
-            Ok(RelationNode::ReadTable { name: parser.dotted_name()?, options: Vec::new(), is_streaming: false }.into())
+            let name = parser.dotted_name()?;
+            Ok(parser.read(TableRead { name, options: Vec::new(), is_streaming: false }))
         };
         let query = match (self.is_subquery(), self.is("(")) {
             (true, _) => self.enclosed(Self::query)?,

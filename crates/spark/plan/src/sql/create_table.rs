@@ -18,12 +18,15 @@ impl Parser<'_> {
         Ok(Some(if let Some(opening) = self.eat_any(&CREATE) {
             Statement::CreateTable(Box::new(self.create_table(opening)?))
         } else if let Some(opening) = self.eat_any(&["CREATE STREAMING TABLE", "CREATE MATERIALIZED VIEW"]) {
-            self.refuse(opening);
+            match opening {
+                "CREATE STREAMING TABLE" => self.outside_pipeline(opening, "UNSUPPORTED_FEATURE.CREATE_PIPELINE_DATASET_QUERY_EXECUTION"),
+                _ => self.refuse(opening),
+            }
             self.create_table(opening)?;
             self.after("FLOW", |parser| Ok(parser.rest()))?;
             self.refused(opening)
         } else if self.after("CREATE FLOW", Self::dotted_name)?.is_some() {
-            self.refuse("CREATE FLOW");
+            self.outside_pipeline("CREATE FLOW", "UNSUPPORTED_FEATURE.CREATE_FLOW_QUERY_EXECUTION");
             self.after("COMMENT", Self::string)?;
             self.expect("AS")?;
             if self.is("INSERT") {
@@ -57,7 +60,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn create_table(&mut self, opening: &str) -> Parsed<CreateTable> {
+    pub(super) fn create_table(&mut self, opening: &str) -> Parsed<CreateTable> {
         let (replaces, if_not_exists) = (opening.contains("REPLACE"), self.eat("IF NOT EXISTS"));
         if replaces && (if_not_exists || opening.contains("EXTERNAL")) {
             self.lenient(Leniency::RedundantClause);

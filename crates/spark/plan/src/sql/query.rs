@@ -84,7 +84,7 @@ impl Parser<'_> {
 
     /// A query whose WITH is parsed already.
     pub(super) fn query_after(&mut self, definitions: Option<Definitions>) -> Parsed<Relation> {
-        let is_in_select_list = std::mem::take(&mut self.state.is_in_select_list);
+        let (is_in_select_list, reads) = (std::mem::take(&mut self.state.is_in_select_list), self.state.reads.len());
         let query = self.nested(|parser| {
             parser.window_scope(|parser| {
                 let body = parser.query_body()?;
@@ -94,6 +94,8 @@ impl Parser<'_> {
         self.state.is_in_select_list = is_in_select_list;
         Ok(match definitions {
             Some(Definitions { queries, .. }) => {
+                let names: HashSet<_> = queries.iter().map(|(name, _)| name.to_lowercase()).collect();
+                self.forget_reads(reads, |table| names.contains(&table.to_lowercase()));
                 RelationNode::With { definitions: queries, input: Box::new(query) }.into()
             }
             None => query,
@@ -115,7 +117,15 @@ impl Parser<'_> {
             return Ok(None);
         }
         let may_recur = self.eat("RECURSIVE");
-        let queries = self.list(|parser| parser.nested(|parser| parser.definition(may_recur)))?;
+        let mut visible = HashSet::new();
+        let queries = self.list(|parser| {
+            let reads = parser.state.reads.len();
+            let (name, query) = parser.nested(|parser| parser.definition(may_recur))?;
+            let is_own = |table: &str| may_recur && name.eq_ignore_ascii_case(table);
+            parser.forget_reads(reads, |table| is_own(table) || visible.contains(&table.to_lowercase()));
+            visible.insert(name.to_lowercase());
+            Ok((name, query))
+        })?;
 
         let mut names = HashSet::new();
         if let Some((name, _)) = queries.iter().find(|(name, _)| !names.insert(name.to_lowercase())) {
@@ -123,6 +133,13 @@ impl Parser<'_> {
             self.reject(start, "DUPLICATED_CTE_NAMES", "42602", &message);
         }
         Ok(Some(Definitions { queries, size: self.size() - size }))
+    }
+
+    /// Removes the reads of common table expressions, from the read with the index `first` on.
+    fn forget_reads(&mut self, first: usize, is_defined: impl Fn(&str) -> bool) {
+        let mut later = self.state.reads.split_off(first);
+        later.retain(|read| !matches!(&read.name[..], [table] if is_defined(table)));
+        self.state.reads.append(&mut later);
     }
 
     fn definition(&mut self, may_recur: bool) -> Parsed<(String, Relation)> {

@@ -5,13 +5,8 @@ use crate::spec::{Relation, RelationNode};
 use crate::syntax::Parsed;
 
 impl Parser<'_> {
-    /// STREAM, UNNEST or JSON_TABLE in the place of a table.
+    /// UNNEST or JSON_TABLE in the place of a table.
     pub(super) fn refused_table(&mut self) -> Parsed<Option<Relation>> {
-        if self.is("STREAM") && (self.is_at(1, "(") || !self.is_table_name()) && self.eat("STREAM") {
-            self.refuse("STREAM in SQL; use spark.readStream");
-            let stream = if self.is("(") { self.enclosed(Self::table_or_function) } else { self.table_or_function() };
-            return stream.map(Some);
-        }
         if self.is("UNNEST (") && self.eat("UNNEST") {
             self.refuse("UNNEST; use explode");
             self.enclosed(Self::expressions)?;
@@ -61,26 +56,6 @@ impl Parser<'_> {
                 if !self.eat("TO") {
                     break;
                 }
-            }
-        }
-        Ok(())
-    }
-
-    /// IDENTIFIED BY and WATERMARK before an alias.
-    pub(super) fn refused_stream_clauses(&mut self) -> Parsed<()> {
-        if self.after("IDENTIFIED BY", Self::identifier)?.is_some() {
-            self.refuse("IDENTIFIED BY");
-        }
-        if !self.is_table_name() && self.eat("WATERMARK") {
-            self.refuse("WATERMARK in SQL; use withWatermark");
-            self.expression()?;
-            if !self.is("DELAY OF") {
-                self.eat("AS");
-                self.identifier()?;
-            }
-            self.expect("DELAY OF")?;
-            if !self.is("INTERVAL") || self.interval_literal()?.is_none() {
-                return self.error();
             }
         }
         Ok(())

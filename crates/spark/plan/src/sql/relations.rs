@@ -3,7 +3,7 @@
 use super::Parser;
 use super::query::closed;
 use super::select::CLAUSES;
-use crate::spec::{DataType, Expr, Join, JoinCriteria, JoinKind, Literal, Options, Relation, RelationNode};
+use crate::spec::{DataType, Expr, Join, JoinCriteria, JoinKind, Literal, Options, Relation, RelationNode, TableRead};
 use crate::syntax::{Kind, Leniency, Parsed};
 
 /// The keywords that can follow a table, beside [`CLAUSES`] and [`NO_ALIASES`].
@@ -155,6 +155,7 @@ impl Parser<'_> {
             let mut relation = match (is_query, parser.is("(")) {
                 (true, _) => parser.enclosed(Self::query)?,
                 (_, true) => parser.enclosed(Self::relation)?,
+                _ if parser.is_stream() => parser.stream()?,
                 _ if let Some(refused) = parser.refused_table()? => refused,
                 _ => parser.table_or_function()?,
             };
@@ -163,7 +164,7 @@ impl Parser<'_> {
             if is_sampled {
                 relation = parser.sampled(relation)?;
             }
-            parser.refused_stream_clauses()?;
+            relation = parser.stream_clauses(relation)?;
             relation = match parser.table_alias()? {
                 None if is_query => closed(relation),
                 alias => with_alias(relation, alias),
@@ -175,13 +176,15 @@ impl Parser<'_> {
 
     /// Whether the next word, which may be a keyword, is followed by a clause, or by an alias and no more of an expression.
     pub(super) fn is_table_name(&self) -> bool {
-        let ends_table = |ahead: usize| {
-            let token = self.peek(ahead);
-            let is_join = token.is_spelled(&NO_ALIASES) && !self.peek(ahead + 1).is("(");
-            is_join || token.is_spelled(&CLAUSES) || token.kind == Kind::End || token.is(")") || token.is(";")
-        };
         let is_constant = self.peek(1).is_spelled(&["NULL", "TRUE", "FALSE", "CURRENT_DATE", "CURRENT_TIMESTAMP"]);
-        ends_table(1) || self.peek(1).is("AS") || self.peek(1).is_name() && !is_constant && ends_table(2)
+        self.ends_table(1) || self.peek(1).is("AS") || self.peek(1).is_name() && !is_constant && self.ends_table(2)
+    }
+
+    /// Whether a token can only follow a table and its alias.
+    pub(super) fn ends_table(&self, ahead: usize) -> bool {
+        let token = self.peek(ahead);
+        let is_join = token.is_spelled(&NO_ALIASES) && !self.peek(ahead + 1).is("(");
+        is_join || token.is_spelled(&CLAUSES) || token.kind == Kind::End || token.is(")") || token.is(";")
     }
 
     pub(super) fn table_alias(&mut self) -> Parsed<Option<Alias>> {
@@ -228,7 +231,14 @@ impl Parser<'_> {
         if is_in_from && self.is("WITH (") && self.eat("WITH") {
             options.extend(self.properties()?);
         }
-        Ok(RelationNode::ReadTable { name, options, is_streaming: false }.into())
+        Ok(self.read(TableRead { name, options, is_streaming: false }))
+    }
+
+    /// Notes the read among those of the statement.
+    pub(super) fn read(&mut self, read: TableRead) -> Relation {
+        self.state.reads.push(read.clone());
+        let TableRead { name, options, is_streaming } = read;
+        RelationNode::ReadTable { name, options, is_streaming }.into()
     }
 
     /// `VERSION AS OF` or `TIMESTAMP AS OF`, as an option of the reader.

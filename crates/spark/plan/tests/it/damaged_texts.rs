@@ -43,6 +43,7 @@ fn damaged_texts_never_panic() {
             regex_columns: flag(),
             legacy_intervals: flag(),
             join_precedes_comma: flag(),
+            stream_is_keyword: flag(),
             ..Dialect::default()
         };
         let part = &text[random.span(&text, 40)];

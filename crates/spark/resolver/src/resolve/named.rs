@@ -122,7 +122,11 @@ impl Resolver<'_> {
         // The parts that the query has written keep their case.
         let mut full_name = catalogs::table_name(self.session, &qualified).map_or(Vec::new(), |name| name.parts());
         full_name.splice(full_name.len().saturating_sub(qualified.len()).., qualified.clone());
-        names.sources.add(tables::parts(self.session, &qualified).ok().map(Source::Table));
+        let parts = tables::parts(self.session, &qualified).ok();
+        if let Some(table) = parts.as_ref().and_then(|parts| self.session.catalog().planned.read().get(parts).cloned()) {
+            return Ok(aliased(self.planned_rows(table, is_streaming)?, &full_name, &[]));
+        }
+        names.sources.add(parts.map(Source::Table));
         if let Some(view) = views::stored(self.session, &qualified).await? {
             check_no_time_travel(name, options)?;
             if is_streaming {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_catalog::PlannedTable;
 use andiron_catalog::bindings::{self, BoundTable};
 use andiron_catalog::cache::Source;
 use andiron_catalog::tables::TableEntry;
@@ -62,6 +63,23 @@ impl Resolver<'_> {
     /// A relation over in-memory batches.
     pub(super) fn rows(&self, schema: SchemaRef, batches: Vec<RecordBatch>) -> Result<Resolved, SparkError> {
         self.table_rows(Arc::new(MemoryTable::new(schema, vec![batches])))
+    }
+
+    /// The columns of a table that does not exist in this form yet.
+    pub(super) fn planned_rows(&self, table: PlannedTable, is_streaming: bool) -> Result<Resolved, SparkError> {
+        let schema = types::arrow_schema(&types::nullable_schema(&andiron_values::lengths::stored(&table.columns)))?;
+        if !is_streaming {
+            return self.rows(schema, Vec::new());
+        }
+        let read = SourceRead {
+            format: table.provider.to_owned(),
+            options: Options::default(),
+            schema: None,
+            paths: vec![table.location],
+            predicates: Vec::new(),
+            source_name: None,
+        };
+        self.table_rows(Arc::new(StreamingTable { source: Arc::new(StreamingSource::new(read, schema)) }))
     }
 
     /// Splits a local relation into the partitions that Spark would use. `None` if the plan is more than projections of
