@@ -79,14 +79,18 @@ impl<'a> Table<'a> {
         of_flow.fields.iter_mut().for_each(|field| field.metadata.retain(|key, _| key == "comment"));
         let Some(needed) = needed.or_else(|| self.create.schema.clone()) else { return Ok(of_flow) };
         let table = self.create.name.join(".");
+        let undeclared = |message| SparkError::analysis("USER_SPECIFIED_AND_INFERRED_SCHEMA_NOT_COMPATIBLE", "42000", message);
         let all = merged(&needed, &of_flow).map_err(|conflict| {
             let message = format!("The query does not fit the other columns of {table}: {conflict}. Add a CAST.");
-            SparkError::analysis("UNABLE_TO_INFER_PIPELINE_TABLE_SCHEMA", "42KD9", message)
+            match self.has_columns() {
+                true => undeclared(message),
+                false => SparkError::analysis("UNABLE_TO_INFER_PIPELINE_TABLE_SCHEMA", "42KD9", message),
+            }
         })?;
         if self.has_columns() && all != needed {
             let (declared, found) = (to_ddl(&needed), to_ddl(&of_flow));
             let message = format!("The query has columns that {table} does not declare.\nDeclared: {declared}\nQuery: {found}");
-            return Err(SparkError::analysis("USER_SPECIFIED_AND_INFERRED_SCHEMA_NOT_COMPATIBLE", "42000", message));
+            return Err(undeclared(message));
         }
         Ok(all)
     }
