@@ -31,7 +31,8 @@ pub fn start<'a>(session: &'a Arc<Session>, job: &'a str, file: &'a str, text: &
     Box::pin(async move {
         session.conf().set_version(SparkVersion::V4_1);
         let (graph, analyser) = (Graph::new(file, text, session.conf())?, Analyser::new(session, job));
-        let mut pipeline = Pipeline { session: Arc::clone(session), graph, analyser, ready: VecDeque::new(), last: None };
+        let mut pipeline =
+            Pipeline { session: Arc::clone(session), graph, analyser, ready: VecDeque::new(), last: None };
         pipeline.prepare().await?;
         pipeline.start_ready().await?;
         Ok(pipeline)
@@ -77,8 +78,8 @@ impl Pipeline {
         for topic in BTreeSet::from_iter(self.analyser.awaited.iter().filter_map(|(_, read)| read.name.last())) {
             let line = format!("{topic} has no records yet; the flows that read it wait for its columns");
             if let Some(job) = self.session.conf().job() {
- job.print(&line);
- }
+                job.print(&line);
+            }
         }
         Ok(())
     }

@@ -90,6 +90,7 @@ fn session_settings(given: &Settings) -> Result<Settings, SparkError> {
     for (key, value) in given {
         if key == settings::WAREHOUSE_DIR.key {
             conf.set(BUILDER_WAREHOUSE_DIR, value)?;
+            conf.insert(key, value);
         } else if Setting::find(key).is_none_or(|setting| setting.check_modifiable().is_ok()) {
             conf.set(key, value)?;
         }

@@ -52,7 +52,14 @@ enum Step<'a> {
 impl Analyser {
     pub fn new(session: &Session, job: &str) -> Self {
         let (job, job_settings, awaited) = (job.to_owned(), session.conf().all(), Vec::new());
-        Self { job, job_settings, recorded: BTreeMap::new(), sampled: BTreeMap::new(), prepared: BTreeMap::new(), awaited }
+        Self {
+            job,
+            job_settings,
+            recorded: BTreeMap::new(),
+            sampled: BTreeMap::new(),
+            prepared: BTreeMap::new(),
+            awaited,
+        }
     }
 
     /// Gives the session the settings and the database of a statement.
@@ -75,7 +82,9 @@ impl Analyser {
         let (mut unknown, mut steps) = (BTreeSet::new(), Vec::new());
         for (node, target) in graph.nodes.iter().zip(&targets) {
             let mut edges = Vec::new();
-            for edge in node.edges.iter().filter(|edge| !self.prepared.contains_key(&edge.flow.name)).collect::<Vec<_>>() {
+            for edge in
+                node.edges.iter().filter(|edge| !self.prepared.contains_key(&edge.flow.name)).collect::<Vec<_>>()
+            {
                 let has_inputs = self.has_inputs(session, graph, edge, &unknown).await;
                 edges.extend(has_inputs.map_err(|error| edge.flow.context.locate(error))?.then_some(edge));
             }
@@ -110,10 +119,14 @@ impl Analyser {
             Kind::View(_) => return Ok(None),
             Kind::Table(create) => Some(Table::find(session, create).await?),
             Kind::Topic if has_topics(session).await? => None,
-            Kind::Topic => return Err(SparkError::unsupported(format!("a flow into a topic while a database is named {TOPICS}"))),
+            Kind::Topic => {
+                return Err(SparkError::unsupported(format!("a flow into a topic while a database is named {TOPICS}")));
+            }
         };
         let history = History::read(session, &self.job, node, table.as_ref()).await?;
-        for (topic, types) in node.edges.iter().filter_map(|edge| history.record_of(&edge.flow)).flat_map(|it| &it.topics) {
+        for (topic, types) in
+            node.edges.iter().filter_map(|edge| history.record_of(&edge.flow)).flat_map(|it| &it.topics)
+        {
             add_fields(&mut self.recorded, topic, types);
         }
         Ok(Some(Target { table, history }))
@@ -153,10 +166,17 @@ impl Analyser {
             return Ok(true);
         }
         let earlier = self.recorded.get(table).cloned().unwrap_or_default();
-        let named = NamedRead { table, options: Options::new(read.options.iter().cloned()), is_streaming: read.is_streaming };
-        let types = match sampled::types(session.for_connectors(), &session.shared().table_options, named, &earlier).await {
+        let named =
+            NamedRead { table, options: Options::new(read.options.iter().cloned()), is_streaming: read.is_streaming };
+        let types = match sampled::types(session.for_connectors(), &session.shared().table_options, named, &earlier)
+            .await
+        {
             // The broker may create the topic with the first record that one of the flows writes.
-            Err(error) if error.class() == Some("TABLE_OR_VIEW_NOT_FOUND") && graph.defines(&context.qualify(&read.name)?) => None,
+            Err(error)
+                if error.class() == Some("TABLE_OR_VIEW_NOT_FOUND") && graph.defines(&context.qualify(&read.name)?) =>
+            {
+                None
+            }
             types => types?,
         };
         Ok(types.map(|types| add_fields(&mut self.sampled, table, &types)).is_some())
@@ -173,7 +193,9 @@ impl Analyser {
         let mut flows = Vec::new();
         for edge in &edges {
             self.enter(session, &edge.flow.context);
-            flows.push(self.plan_flow(session, node, target, edge).await.map_err(|error| edge.flow.context.locate(error))?);
+            flows.push(
+                self.plan_flow(session, node, target, edge).await.map_err(|error| edge.flow.context.locate(error))?,
+            );
         }
         let Some(table) = &target.table else { return Ok(Some(Step::Target(target, None, flows))) };
 
@@ -205,7 +227,8 @@ impl Analyser {
     ) -> Result<(Admitted, Prepared), SparkError> {
         let rows = resolve::stored(session, &flow.query).await?;
         let columns = rows.schema()?;
-        let topics = topics.iter().filter_map(|topic| Some((topic.clone(), self.sampled.get(topic)?.clone()))).collect();
+        let topics =
+            topics.iter().filter_map(|topic| Some((topic.clone(), self.sampled.get(topic)?.clone()))).collect();
         let record = FlowRecord { sources: history::sources(&rows), topics };
         crate::query::check_appended(session, rows)?;
 

@@ -43,7 +43,8 @@ impl Graph {
         for flow in flows {
             let node = names.get(&flow.target).map(|at| &mut nodes[*at]);
             let Some(node) = node.filter(|node| !node.is_view() || node.dataset.name == flow.name) else {
-                let message = format!("The target {} is neither a streaming table of this file nor a topic.", flow.target);
+                let message =
+                    format!("The target {} is neither a streaming table of this file nor a topic.", flow.target);
                 return Err(flow.context.error("TABLE_OR_VIEW_NOT_FOUND", "42P01", message));
             };
             let context = flow.context.clone();
@@ -128,7 +129,8 @@ fn edge(mut flow: Flow, target: &Dataset, names: &BTreeMap<Name, usize>, conf: &
 
 /// Keeps the order of the file where the dependencies allow it.
 fn sorted(mut rest: Vec<Node>) -> Result<Vec<Node>, SparkError> {
-    let (mut unsorted, mut sorted) = (BTreeSet::from_iter(rest.iter().map(|node| node.dataset.name.clone())), Vec::new());
+    let (mut unsorted, mut sorted) =
+        (BTreeSet::from_iter(rest.iter().map(|node| node.dataset.name.clone())), Vec::new());
     while let Some(at) = rest.iter().position(|node| node.inputs().all(|name| !unsorted.contains(name))) {
         unsorted.remove(&rest[at].dataset.name);
         sorted.push(rest.remove(at));
@@ -189,7 +191,12 @@ fn check_inputs(nodes: &mut [Node]) -> Result<(), SparkError> {
 }
 
 /// `is_streaming_view` is None unless the name is that of one of the pipeline's views.
-fn check_read(name: &Name, read: &TableRead, is_streaming_view: Option<bool>, is_own_table: bool) -> Result<(), SparkError> {
+fn check_read(
+    name: &Name,
+    read: &TableRead,
+    is_streaming_view: Option<bool>,
+    is_own_table: bool,
+) -> Result<(), SparkError> {
     let options = Options::new(read.options.iter().cloned());
     if is_own_table && ["readChangeFeed", "readChangeData"].iter().any(|key| options.get(key).is_some()) {
         return Err(SparkError::unsupported("the change data feed of a table of the same pipeline"));
@@ -197,7 +204,9 @@ fn check_read(name: &Name, read: &TableRead, is_streaming_view: Option<bool>, is
     let (class, message) = match (is_streaming_view, read.is_streaming) {
         (Some(true), false) => ("INCOMPATIBLE_STREAMING_VIEW_READ", "is a stream, and must be read with STREAM"),
         (Some(false), true) => ("INCOMPATIBLE_BATCH_VIEW_READ", "is no stream, and must be read without STREAM"),
-        (Some(_), _) if !read.options.is_empty() => return Err(SparkError::unsupported(format!("options for the view {name}"))),
+        (Some(_), _) if !read.options.is_empty() => {
+            return Err(SparkError::unsupported(format!("options for the view {name}")));
+        }
         _ => return Ok(()),
     };
     Err(SparkError::analysis(class, "42000", format!("The view {name} {message}.")))

@@ -37,7 +37,9 @@ pub(super) struct FlowRecord {
 impl FlowRecord {
     fn encode(&self) -> Vec<u8> {
         let types = |(topic, types): (&String, &StructType)| (topic.clone(), to_json(&DataType::Struct(types.clone())));
-        json!({"sources": self.sources, "topics": BTreeMap::from_iter(self.topics.iter().map(types))}).to_string().into()
+        json!({"sources": self.sources, "topics": BTreeMap::from_iter(self.topics.iter().map(types))})
+            .to_string()
+            .into()
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
@@ -90,7 +92,12 @@ pub(super) struct Admitted {
 
 impl History {
     /// The files of a table are always in that table, so that they are dropped with it.
-    pub async fn read(session: &Session, job: &str, node: &Node, table: Option<&Table<'_>>) -> Result<Self, SparkError> {
+    pub async fn read(
+        session: &Session,
+        job: &str,
+        node: &Node,
+        table: Option<&Table<'_>>,
+    ) -> Result<Self, SparkError> {
         let folder = match (table, configured_folder(session, job, node)?) {
             (Some(table), _) => Location::parse_catalog(&table.location, session.conf())?.absolute().join(FOLDER),
             (None, Some(folder)) => folder,
@@ -141,7 +148,9 @@ impl History {
                 let first = Txn { app_id: checkpoint.metadata().await?.id, version: 0 };
                 if !andiron_delta::has_txn(session.for_connectors(), &table.location, &first).await? {
                     let target = &flow.target;
-                    return refused(format!("The checkpoint {path} is older than the table {target}. Delete it to fill the table again."));
+                    return refused(format!(
+                        "The checkpoint {path} is older than the table {target}. Delete it to fill the table again."
+                    ));
                 }
             }
         } else if let Some(reason) = self.doubt(node, &name, &checkpoint, &record, table.is_some()).await?

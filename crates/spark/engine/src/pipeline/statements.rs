@@ -119,7 +119,15 @@ pub(super) struct Flow {
 impl Flow {
     fn of(dataset: &Dataset, query: Relation, reads: Vec<TableRead>) -> Self {
         let (name, context) = (dataset.name.clone(), dataset.context.clone());
-        Self { target: name.clone(), written_target: name.table.clone(), name, options: Vec::new(), query, reads, context }
+        Self {
+            target: name.clone(),
+            written_target: name.table.clone(),
+            name,
+            options: Vec::new(),
+            query,
+            reads,
+            context,
+        }
     }
 }
 
@@ -132,7 +140,8 @@ struct Reader {
 
 /// The tables, views and flows of a file. `conf` has the settings of the job.
 pub(super) fn read(file: &str, text: &str, conf: &Conf) -> Result<(Vec<Dataset>, Vec<Flow>), SparkError> {
-    let mut context = Context { place: file.to_owned(), database: DEFAULT_DATABASE.to_owned(), settings: Settings::new() };
+    let mut context =
+        Context { place: file.to_owned(), database: DEFAULT_DATABASE.to_owned(), settings: Settings::new() };
     // As in a mirror, a record that cannot be decoded must not become a row of nulls unless the user asks for it.
     let mode = format!("{SETTING_PREFIX}mode");
     if conf.get(&mode).is_none() {
@@ -173,7 +182,8 @@ impl Reader {
             }
             PipelineStatement::Other(Statement::Catalog(CatalogOperation::SetCurrentCatalog { catalog })) => {
                 self.context.database = DEFAULT_DATABASE.to_owned();
-                let missing = || SparkError::analysis("CATALOG_NOT_FOUND", "42P08", format!("There is no catalog `{catalog}`."));
+                let missing =
+                    || SparkError::analysis("CATALOG_NOT_FOUND", "42P08", format!("There is no catalog `{catalog}`."));
                 catalogs::named(&catalog).map(drop).ok_or_else(missing)
             }
             PipelineStatement::Other(_) => Err(invalid(
@@ -226,7 +236,8 @@ impl Reader {
             let message = format!("The name of a flow has one part, unlike `{}`.", name.join("."));
             return Err(SparkError::analysis("MULTIPART_FLOW_NAME_NOT_SUPPORTED", "0A000", message));
         }
-        let (name, target, context) = (self.context.qualify(&name)?, self.context.qualify(&written)?, self.context.clone());
+        let (name, target, context) =
+            (self.context.qualify(&name)?, self.context.qualify(&written)?, self.context.clone());
         if let Some((key, _)) = options.iter().find(|(key, _)| !target.is_topic() || !key.starts_with("kafka.")) {
             return Err(SparkError::unsupported(format!("the option `{key}` for the target of a flow")));
         }
@@ -251,8 +262,10 @@ fn check_clauses(create: &CreateTable) -> Result<(), SparkError> {
         return Err(SparkError::unsupported(format!("a streaming table USING {provider}; it is always a Delta table")));
     }
     if !create.partitioning.is_empty() && !clustering::columns(&create.properties).is_empty() {
-        let (class, message) =
-            ("SPECIFY_CLUSTER_BY_WITH_PARTITIONED_BY_IS_NOT_ALLOWED", "A table cannot have CLUSTER BY and PARTITIONED BY.");
+        let (class, message) = (
+            "SPECIFY_CLUSTER_BY_WITH_PARTITIONED_BY_IS_NOT_ALLOWED",
+            "A table cannot have CLUSTER BY and PARTITIONED BY.",
+        );
         return Err(SparkError::new(Exception::Parse, class, "42908", message));
     }
     let clauses = [

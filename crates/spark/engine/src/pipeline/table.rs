@@ -67,7 +67,11 @@ impl<'a> Table<'a> {
             return Ok(false);
         }
         let format = Some(andiron_delta::NAME.to_owned());
-        let read = RelationNode::ReadSource(ReadSource { format, paths: vec![self.location.clone()], ..ReadSource::default() });
+        let read = RelationNode::ReadSource(ReadSource {
+            format,
+            paths: vec![self.location.clone()],
+            ..ReadSource::default()
+        });
         let first = RelationNode::Limit { input: Box::new(read.into()), limit: Expr::Literal(Literal::Integer(1)) };
         let batches: Vec<_> = session.execute(&first.into()).await?.batches.try_collect().await?;
         Ok(batches.iter().any(|batch| batch.num_rows() > 0))
@@ -79,7 +83,8 @@ impl<'a> Table<'a> {
         of_flow.fields.iter_mut().for_each(|field| field.metadata.retain(|key, _| key == "comment"));
         let Some(needed) = needed.or_else(|| self.create.schema.clone()) else { return Ok(of_flow) };
         let table = self.create.name.join(".");
-        let undeclared = |message| SparkError::analysis("USER_SPECIFIED_AND_INFERRED_SCHEMA_NOT_COMPATIBLE", "42000", message);
+        let undeclared =
+            |message| SparkError::analysis("USER_SPECIFIED_AND_INFERRED_SCHEMA_NOT_COMPATIBLE", "42000", message);
         let all = merged(&needed, &of_flow).map_err(|conflict| {
             let message = format!("The query does not fit the other columns of {table}: {conflict}. Add a CAST.");
             match self.has_columns() {
@@ -89,7 +94,8 @@ impl<'a> Table<'a> {
         })?;
         if self.has_columns() && all != needed {
             let (declared, found) = (to_ddl(&needed), to_ddl(&of_flow));
-            let message = format!("The query has columns that {table} does not declare.\nDeclared: {declared}\nQuery: {found}");
+            let message =
+                format!("The query has columns that {table} does not declare.\nDeclared: {declared}\nQuery: {found}");
             return Err(undeclared(message));
         }
         Ok(all)
@@ -126,7 +132,8 @@ impl<'a> Table<'a> {
         let layouts = [(partitioning, properties), (&details.partition_by, &details.properties)];
         let [wanted, found] = layouts.map(|(partitions, properties)| layout(partitions, properties));
         if !wanted.eq_ignore_ascii_case(&found) {
-            let message = format!("The statement has {wanted}, but the table has {found}. Use another table, or drop this one.");
+            let message =
+                format!("The statement has {wanted}, but the table has {found}. Use another table, or drop this one.");
             return Err(SparkError::analysis("CANNOT_UPDATE_PARTITION_COLUMNS", "42000", message));
         }
         let advice = "A column of a streaming table keeps its type. Add a CAST, or give the column another name.";
@@ -171,12 +178,17 @@ impl<'a> Table<'a> {
             return run(session, Statement::CreateTable(Box::new(create))).await;
         };
         if !self.has_entry {
-            let entry = tables::TableEntry::new(provider.clone(), self.location.clone(), self.create.location.is_some());
+            let entry =
+                tables::TableEntry::new(provider.clone(), self.location.clone(), self.create.location.is_some());
             tables::remember(session, name, entry).await?;
         }
         if columns != *existing {
             let no_rows = Write {
-                input: RelationNode::LocalRelation(LocalRelation { data: None, schema: Some(andiron_values::lengths::stored(&columns)) }).into(),
+                input: RelationNode::LocalRelation(LocalRelation {
+                    data: None,
+                    schema: Some(andiron_values::lengths::stored(&columns)),
+                })
+                .into(),
                 source: Some(provider),
                 target: WriteTarget::Path(self.location.clone()),
                 mode: SaveMode::Append,

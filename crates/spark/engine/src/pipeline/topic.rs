@@ -42,7 +42,12 @@ pub(super) fn records(session: &Session, flow: &Flow, columns: &StructType) -> R
         if fields.is_empty() {
             return invalid("The query has no column for the value of a record.".to_owned());
         }
-        if andiron_topics::table::has_value_subject(session.for_connectors(), &session.shared().table_options, &options, topic) {
+        if andiron_topics::table::has_value_subject(
+            session.for_connectors(),
+            &session.shared().table_options,
+            &options,
+            topic,
+        ) {
             return invalid(format!(
                 "The values of {topic} have a schema in the registry, so its consumers could not read plain JSON. Give the \
                  query a column `value`, such as one of to_avro."

@@ -19,7 +19,9 @@ impl Parser<'_> {
             Statement::CreateTable(Box::new(self.create_table(opening)?))
         } else if let Some(opening) = self.eat_any(&["CREATE STREAMING TABLE", "CREATE MATERIALIZED VIEW"]) {
             match opening {
-                "CREATE STREAMING TABLE" => self.outside_pipeline(opening, "UNSUPPORTED_FEATURE.CREATE_PIPELINE_DATASET_QUERY_EXECUTION"),
+                "CREATE STREAMING TABLE" => {
+                    self.outside_pipeline(opening, "UNSUPPORTED_FEATURE.CREATE_PIPELINE_DATASET_QUERY_EXECUTION")
+                }
                 _ => self.refuse(opening),
             }
             self.create_table(opening)?;

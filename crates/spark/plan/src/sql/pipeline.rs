@@ -54,7 +54,8 @@ impl Parser<'_> {
         } else if self.eat("CREATE FLOW") {
             self.flow()
         } else if self.is_any(&["CREATE MATERIALIZED VIEW", "CREATE OR REPLACE MATERIALIZED VIEW"]) {
-            Ok(self.refused_rest("CREATE MATERIALIZED VIEW in a pipeline; use a view, or a streaming table with windows"))
+            Ok(self
+                .refused_rest("CREATE MATERIALIZED VIEW in a pipeline; use a view, or a streaming table with windows"))
         } else {
             self.statement().map(PipelineStatement::Other)
         }

@@ -123,7 +123,8 @@ impl Resolver<'_> {
         let mut full_name = catalogs::table_name(self.session, &qualified).map_or(Vec::new(), |name| name.parts());
         full_name.splice(full_name.len().saturating_sub(qualified.len()).., qualified.clone());
         let parts = tables::parts(self.session, &qualified).ok();
-        if let Some(table) = parts.as_ref().and_then(|parts| self.session.catalog().planned.read().get(parts).cloned()) {
+        if let Some(table) = parts.as_ref().and_then(|parts| self.session.catalog().planned.read().get(parts).cloned())
+        {
             return Ok(aliased(self.planned_rows(table, is_streaming)?, &full_name, &[]));
         }
         names.sources.add(parts.map(Source::Table));

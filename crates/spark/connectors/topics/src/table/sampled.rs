@@ -67,7 +67,9 @@ pub async fn types(
             Err(error) => return Err(error),
             Ok(decoded) if decoded == column.text() => (!(is_value && lacks_values)).then_some(DataType::String),
             Ok(decoded) if decoded == column.bytes() => Some(DataType::Binary),
-            Ok(ref decoded) if is_value && let Some(schema) = json_schema(decoded, &column) => Some(schema_from_text(schema)?),
+            Ok(ref decoded) if is_value && let Some(schema) = json_schema(decoded, &column) => {
+                Some(schema_from_text(schema)?)
+            }
             Ok(_) => continue,
         };
         let held = earlier.field(column.name).map(|field| &field.data_type);
