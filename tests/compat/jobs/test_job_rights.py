@@ -61,7 +61,7 @@ def test_the_commands_need_the_token_of_spark_connect(binary, broker, tmp_path):
 
 
 def test_a_job_reads_and_writes_as_its_user_and_stores_no_password(jobs, broker, tmp_path):
-    assert "authorized" in jobs.error("mirror", "--name", "a", "payroll", "table", *login(tmp_path, "bob")).lower()
+    assert "TOPIC_AUTHORIZATION_FAILED" in jobs.error("mirror", "--name", "a", "payroll", "table", *login(tmp_path, "bob"))
     assert jobs.submit("copy", "copy_job.py", COPY, *login(tmp_path, "alice"))["state"] == "done"
     wait_for("the copy", lambda: jobs.rows("SELECT id FROM kafka.copy") == [{"id": 1}])
 
