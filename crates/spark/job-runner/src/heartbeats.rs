@@ -19,8 +19,15 @@ use crate::{programs, requests};
 /// Belongs on a thread that runs no queries, so that a busy engine keeps its lease.
 pub struct Runner {
     shared: Arc<Shared>,
-    /// The latest run of each job. Dropping the sender stops it.
-    runs: BTreeMap<String, (RunId, Option<oneshot::Sender<()>>, JoinHandle<()>)>,
+    /// The latest run of each job.
+    runs: BTreeMap<String, Spawned>,
+}
+
+struct Spawned {
+    id: RunId,
+    /// Dropping it stops the run.
+    stop: Option<oneshot::Sender<()>>,
+    task: JoinHandle<()>,
 }
 
 impl Runner {
@@ -50,7 +57,7 @@ impl Runner {
     pub async fn leave(mut self) {
         let effects = self.shared.agent.lock().leave();
         self.carry_out(effects);
-        let tasks = std::mem::take(&mut self.runs).into_values().map(|(.., task)| task);
+        let tasks = std::mem::take(&mut self.runs).into_values().map(|run| run.task);
         let _ = timeout(LEAVE_MAX, futures::future::join_all(tasks)).await;
         let _ = timeout(LEAVE_MAX, self.heartbeat()).await;
     }
@@ -73,21 +80,21 @@ impl Runner {
     }
 
     fn carry_out(&mut self, effects: Vec<Effect>) {
-        self.runs.retain(|_, (.., task)| !task.is_finished());
+        self.runs.retain(|_, run| !run.task.is_finished());
         for effect in effects {
             match effect {
                 Effect::Stop(id) => {
-                    let run = self.runs.get_mut(&id.job).filter(|(latest, ..)| *latest == id);
-                    drop(run.and_then(|(_, stop, _)| stop.take()));
+                    let run = self.runs.get_mut(&id.job).filter(|run| run.id == id);
+                    drop(run.and_then(|run| run.stop.take()));
                 }
                 Effect::Start(id, task) => {
-                    let earlier = self.runs.remove(&id.job).map(|(.., task)| task);
+                    let earlier = self.runs.remove(&id.job).map(|run| run.task);
                     let ((stop, stopped), shared, run) = (oneshot::channel(), Arc::clone(&self.shared), id.clone());
                     let task = self.shared.options.threads.spawn(async move {
                         futures::future::OptionFuture::from(earlier).await;
                         programs::run(shared, run, *task, stopped).await;
                     });
-                    self.runs.insert(id.job.clone(), (id, Some(stop), task));
+                    self.runs.insert(id.job.clone(), Spawned { id, stop: Some(stop), task });
                 }
             }
         }
