@@ -138,7 +138,8 @@ impl ServiceState {
         drop(call);
 
         let responses = operation.attach(None).map_err(fail)?;
-        let task = tokio::spawn(execute::run(Arc::clone(&session), Arc::clone(&operation), plan));
+        let run = execute::run(Arc::clone(&session), Arc::clone(&operation), plan);
+        let task = tokio::spawn(andiron_engine::rewind::for_client(request.client_type.as_deref(), run));
         operation.set_task(task.abort_handle());
         Ok(responses)
     }

@@ -3,6 +3,7 @@
 //! in `state/shards`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use andiron_store::{Location, NewFile, Store, blocking, local};
 use andiron_values::SparkError;
@@ -15,6 +16,10 @@ use crate::shard::Shard;
 const STATE: &str = "state";
 const SHARDS: &str = "shards";
 const COMMITS: &str = "commits";
+/// The end of the name of an empty file that follows a version without state. Earlier versions no longer count.
+const EMPTY: &str = ".empty";
+/// The end of the name of an empty file that follows the first and last version of a range that is not deleted.
+const KEPT: &str = ".kept";
 
 /// The number of shards whose old files are deleted at the same time.
 const CONCURRENT_PRUNES: usize = 16;
@@ -43,6 +48,15 @@ impl FileId {
     }
 }
 
+fn kept_versions(name: &str) -> Option<RangeInclusive<i64>> {
+    let (first, last) = name.strip_suffix(KEPT)?.split_once('-')?;
+    Some(first.parse().ok()?..=last.parse().ok()?)
+}
+
+fn is_unneeded(version: i64, oldest: i64, kept: &[RangeInclusive<i64>]) -> bool {
+    version < oldest && !kept.iter().any(|range| range.contains(&version))
+}
+
 fn shard_name(operator: usize, shard: Shard) -> String {
     format!("{operator}-{}-of-{}", shard.index, shard.count)
 }
@@ -54,13 +68,16 @@ pub(crate) struct Listing {
     pub attempts: BTreeMap<i64, BTreeSet<u64>>,
     /// Spark has a folder for each operator, named by its number.
     pub has_spark_state: bool,
+    /// 0, or the version with which the query began again after a rewind to its start.
+    pub empty_version: i64,
 }
 
 impl Listing {
     fn new(names: &[String]) -> Self {
-        let mut listing = Self::default();
+        let empty = names.iter().filter_map(|name| name.strip_suffix(EMPTY)?.parse().ok());
+        let mut listing = Self { empty_version: empty.max().unwrap_or(0), ..Self::default() };
         for name in names {
-            if let Some(id) = FileId::parse(name) {
+            if let Some(id) = FileId::parse(name).filter(|id| id.version > listing.empty_version) {
                 listing.attempts.entry(id.version).or_default().insert(id.attempt);
             }
             listing.has_spark_state |= name.parse::<u32>().is_ok();
@@ -140,6 +157,24 @@ impl Directory {
         self.checkpoint.discard_many(&keys).await;
     }
 
+    pub(crate) async fn mark_empty(&self, version: i64) -> Result<(), SparkError> {
+        self.checkpoint.put_if_absent(&self.key(&format!("{version}{EMPTY}")), Vec::new(), &[]).await.map(drop)
+    }
+
+    /// Exempts the files of these versions, also those of shards, from [`Self::prune`].
+    pub(crate) async fn keep(&self, versions: RangeInclusive<i64>) -> Result<(), SparkError> {
+        let name = format!("{}-{}{KEPT}", versions.start(), versions.end());
+        self.checkpoint.put_if_absent(&self.key(&name), Vec::new(), &[]).await.map(drop)
+    }
+
+    /// Ends the exemption of the ranges that do not end with one of these versions.
+    pub(crate) async fn keep_only(&self, versions: &[i64]) -> Result<(), SparkError> {
+        let names = self.checkpoint.list(&self.path).await?;
+        let others = names.iter().filter(|name| kept_versions(name).is_some_and(|kept| !versions.contains(kept.end())));
+        self.checkpoint.discard_many(&Vec::from_iter(others.map(|name| self.key(name)))).await;
+        Ok(())
+    }
+
     /// Deletes the files that neither this version nor a later one needs.
     pub(crate) async fn prune(&self, version: i64) -> Result<(), SparkError> {
         let names = self.checkpoint.list(&self.path).await?;
@@ -158,7 +193,8 @@ impl Directory {
         }
         let Some(oldest) = needed.into_iter().min() else { return Ok(()) };
 
-        let is_older = |id: FileId| id.version < oldest;
+        let kept = Vec::from_iter(names.iter().filter_map(|name| kept_versions(name)));
+        let is_older = |id: FileId| is_unneeded(id.version, oldest, &kept);
         let unneeded =
             names.iter().filter(|name| FileId::parse(name).or(FileId::parse_temporary(name)).is_some_and(is_older));
         let keys: Vec<String> = unneeded.map(|name| self.key(name)).collect();
@@ -168,16 +204,18 @@ impl Directory {
         }
 
         // The chain of a shard that this version lacks begins after it.
-        let prune = |name: String| self.in_shards(&name).prune_shard(*needed_of_shards.get(&name).unwrap_or(&version));
+        let prune =
+            |name: String| self.in_shards(&name).prune_shard(*needed_of_shards.get(&name).unwrap_or(&version), &kept);
         let prunes: Vec<_> = self.checkpoint.list(&self.key(SHARDS)).await?.into_iter().map(prune).collect();
         futures::stream::iter(prunes).buffer_unordered(CONCURRENT_PRUNES).try_collect().await
     }
 
     /// Deletes all that tasks have written for earlier versions, whether or not a manifest has named it.
-    async fn prune_shard(self, oldest: i64) -> Result<(), SparkError> {
+    async fn prune_shard(self, oldest: i64, kept: &[RangeInclusive<i64>]) -> Result<(), SparkError> {
         let names = self.checkpoint.list(&self.path).await?;
         let version = |name: &str| name.trim_start_matches('.').split_once('.')?.0.parse::<i64>().ok();
-        let unneeded = names.iter().filter(|name| version(name).is_some_and(|version| version < oldest));
+        let unneeded =
+            names.iter().filter(|name| version(name).is_some_and(|version| is_unneeded(version, oldest, kept)));
         let keys: Vec<String> = unneeded.map(|name| self.key(name)).collect();
         self.checkpoint.discard_many(&keys).await;
         if let Some((root, key)) = self.checkpoint.root().local().zip(keys.first()) {

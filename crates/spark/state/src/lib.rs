@@ -21,6 +21,7 @@ pub use self::resources::{Memory, Resources};
 pub use self::shard::{Shard, ShardFile, ShardKeys};
 pub use self::spec::{Details, OperatorSpec, TableSpec};
 pub use self::store::StateStore;
+pub use self::store::rewind;
 pub use self::store::shards::{Origin, ShardStore};
 pub use self::store::stored::{StoredOperator, StoredTable, StoredVersion};
 pub use self::table::{Chunk, Entry, Grouped, NEVER, Row, Table};

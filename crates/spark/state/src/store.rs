@@ -3,6 +3,7 @@
 //! A file holds the changes of one batch and a full copy of the next buckets in rotation. So a version needs the files
 //! back to the oldest of its buckets' latest copies, and no batch has to write a snapshot of a large state.
 
+pub mod rewind;
 pub(crate) mod shards;
 pub(crate) mod stored;
 
@@ -38,6 +39,8 @@ pub struct StateStore {
     /// The version that was loaded or last committed, and its file.
     version: i64,
     file: Option<Parent>,
+    /// The version that has no rows and no file.
+    empty_version: i64,
     /// Whether rows have moved to or from shards since then, so that the next version starts a new chain.
     has_moved_rows: bool,
     /// For each bucket, the version that last copied it; 0 if none has.
@@ -57,6 +60,7 @@ impl StateStore {
             copied_bytes_min: COPIED_BYTES_MIN,
             version,
             file: None,
+            empty_version: 0,
             has_moved_rows: false,
             copied_in: vec![0; BUCKETS],
             next_bucket: 0,
@@ -83,6 +87,7 @@ impl StateStore {
         store.retained_versions = retained_versions.max(1);
 
         let mut listing = store.directory.list().await?;
+        store.empty_version = listing.empty_version;
         let latest = listing.files(version).next_back();
         match latest {
             Some(latest) => store.load(latest, &listing).await?,
@@ -187,7 +192,7 @@ impl StateStore {
         let has_files = !listing.attempts.is_empty();
 
         if self.operators.is_empty() {
-            if self.version > 0 && (has_files || listing.has_spark_state) {
+            if self.version > self.empty_version && (has_files || listing.has_spark_state) {
                 return Err(errors::other_operators("one or more operators", ""));
             }
             return Ok(());
@@ -195,7 +200,7 @@ impl StateStore {
 
         match self.version {
             _ if listing.has_spark_state && !has_files => Err(errors::written_by_spark(&directory)),
-            0 => Ok(()),
+            version if version == 0 || version == self.empty_version => Ok(()),
             version if has_files => Err(errors::missing_file(&directory, version)),
             version => Err(errors::no_state(&directory, version)),
         }

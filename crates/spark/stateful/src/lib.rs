@@ -15,6 +15,7 @@ mod query;
 mod reader;
 mod resources;
 mod restart;
+pub mod rewind;
 mod session;
 mod sharded;
 mod stages;

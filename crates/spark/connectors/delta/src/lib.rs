@@ -33,6 +33,7 @@ mod plan;
 mod properties;
 mod reads;
 mod replace;
+pub mod rewind;
 mod rules;
 mod scan;
 mod schema;
@@ -219,7 +220,12 @@ impl Connector for Delta {
         session: &'a dyn ConnectorSession,
         request: StreamWrite<'a>,
     ) -> Pending<'a, Box<dyn MicroBatchSink>> {
-        Box::pin(async move { Ok(Box::new(sink::DeltaSink::new(session, request)?) as _) })
+        Box::pin(async move {
+            let rows = request.rows;
+            let sink = sink::DeltaSink::new(session, request)?;
+            Box::pin(sink.redefine(session, rows)).await?;
+            Ok(Box::new(sink) as _)
+        })
     }
 
     fn with_file_property<'a>(

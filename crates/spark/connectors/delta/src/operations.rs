@@ -5,7 +5,7 @@ mod convert;
 mod describe;
 mod manifest;
 mod optimize;
-mod restore;
+pub(crate) mod restore;
 mod vacuum;
 
 use andiron_connectors::connector::{ConnectorSession, TargetTable};
@@ -18,7 +18,7 @@ use serde_json::Value;
 use tokio::sync::RwLock;
 
 /// Keeps VACUUM, which holds it for reading, from deleting the files that a RESTORE of this process brings back.
-static REMOVED_FILES: RwLock<()> = RwLock::const_new(());
+pub(crate) static REMOVED_FILES: RwLock<()> = RwLock::const_new(());
 
 pub(super) async fn run(
     session: &dyn ConnectorSession,

@@ -78,7 +78,7 @@ pub fn track_reads<F: Future>(statement: F) -> impl Future<Output = F::Output> {
 }
 
 /// The table's URL, with one spelling for the schemes that name the same store.
-fn url_of(table: &Table) -> String {
+pub(super) fn url_of(table: &Table) -> String {
     let (scheme, rest) = table.table_url().as_str().split_once(':').unwrap_or_default();
     match scheme {
         "s3a" => format!("s3:{rest}"),

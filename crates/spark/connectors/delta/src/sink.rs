@@ -9,14 +9,18 @@ use andiron_connectors::connector::{
     Batch, ConnectorSession, MicroBatchSink, OutputMode, Pending, StreamWrite, TableWrite, WriteInput, path_missing,
 };
 use andiron_plan::spec::{DataType, SaveMode, StructField, StructType};
+use andiron_planner::Resolved;
 use andiron_values::{Exception, Options, SparkError};
 
 use self::deleted::DeletedKeys;
 use self::upsert::Changes;
-use super::commit::TableState;
+use super::commit::{Operation, TableState};
 use super::log::Log;
+use super::plan::WritePlan;
+use super::reads::{Predicate, ReadFiles};
+use super::transaction::{FileChanges, Transaction};
 use super::write::prepare_at;
-use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, change_feed, options, transaction};
+use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, change_feed, options, rewind, transaction};
 
 pub(super) struct DeltaSink {
     path: String,
@@ -77,6 +81,32 @@ impl DeltaSink {
 
     async fn state(&self) -> Result<Option<TableState>, SparkError> {
         self.log.open().await?.map(|table| table.state().cloned()).transpose()
+    }
+
+    /// After a rewind to its start, a query gives the empty table that it has created the columns that it has now.
+    pub(super) async fn redefine(&self, session: &dyn ConnectorSession, rows: &Resolved) -> Result<(), SparkError> {
+        // A mirror takes its columns from its table.
+        let is_mirror = self.widens || self.deleted.is_some();
+        let Some(journal) = rewind::Journal::current().filter(|it| it.starts_over() && !is_mirror) else {
+            return Ok(());
+        };
+        let Some(table) = self.log.open().await?.filter(|table| journal.has_created(table)) else { return Ok(()) };
+        if !table.files()?.is_empty() {
+            return Ok(());
+        }
+        let write = DeltaWrite {
+            mode: SaveMode::Overwrite,
+            overwrite_schema: true,
+            partition_by: self.partition_by.clone(),
+            // Keeps the clustering columns.
+            streaming: Some(Default::default()),
+            ..append(&self.path)
+        };
+        let plan = WritePlan::new(session, Some(table.state()?), &rows.schema()?.without_udts(), &write)?;
+        let operation = Operation { is_always_committed: false, ..Operation::new("REPLACE COLUMNS", [], []) };
+        let mut transaction = Transaction::begin_plain(session, &table).await?;
+        transaction.record_read(Predicate::All, ReadFiles::Selected);
+        transaction.commit(&plan, &operation, &FileChanges::default()).await.map(drop)
     }
 
     async fn append(

@@ -5,6 +5,7 @@ mod changes;
 mod expected;
 mod offset;
 mod options;
+pub(crate) mod rewound;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,6 +30,7 @@ use self::options::{Limit, StreamOptions};
 use crate::commit::TableState;
 use crate::history::{History, allows_late_start, definition_at, parse_timestamp_ms};
 use crate::log::{CommitDigest, Log, Table};
+use crate::rewind::Versions;
 use crate::scan::{self, FileRows, FileScan, Reader};
 use crate::transaction::COMMITS;
 use crate::{change_feed, feed_reader, not_a_table};
@@ -87,6 +89,8 @@ pub(super) struct DeltaSource {
     end_version: Option<u64>,
     /// The versions that were read and that no batch has passed yet.
     versions: BTreeMap<(u64, bool), Arc<Changes>>,
+    /// The commits that a rewind of the query has undone or made.
+    skipped: Versions,
 }
 
 impl DeltaSource {
@@ -117,6 +121,7 @@ impl DeltaSource {
             is_available_now: false,
             end_version: None,
             versions: BTreeMap::new(),
+            skipped: Versions::new(),
         })
     }
 
@@ -132,6 +137,8 @@ impl DeltaSource {
         }
         let changes = if is_snapshot {
             Changes::of_snapshot(&self.table_at(version).await?)?
+        } else if self.skipped.iter().any(|range| range.contains(&version)) {
+            Changes::default()
         } else if let Some(actions) = self.log.read_commit(version).await? {
             let table = self.log.root().plain();
             self.expected.check_commit(&actions, version, &table)?;
@@ -308,6 +315,7 @@ impl MicroBatchSource for DeltaSource {
     }
 
     async fn initialize(&mut self, checkpoint: &CheckpointStore, index: usize) -> Result<(), SparkError> {
+        self.skipped = rewound::skipped_versions(checkpoint, index).await?;
         match checkpoint.initial_offset(index).await? {
             Some(text) => self.start = self.offset(&text),
             None => self.start_log = starts_at_latest(&self.stream.read.options).then(|| (checkpoint.clone(), index)),

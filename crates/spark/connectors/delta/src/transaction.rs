@@ -29,7 +29,7 @@ use super::properties::{
 };
 use super::reads::{self, Predicate, Read, ReadFiles};
 use super::target::NewFiles;
-use super::{Txn, checkpoint, clustering, features, options};
+use super::{Txn, checkpoint, clustering, features, options, rewind};
 
 /// Announces each commit of this process by the id of its table.
 pub(super) static COMMITS: LazyLock<broadcast::Sender<Arc<str>>> = LazyLock::new(|| broadcast::Sender::new(64));
@@ -70,6 +70,8 @@ pub(super) struct Transaction<'a> {
     txn: Option<Txn>,
     reads: Vec<Read>,
     files: Arc<NewFiles>,
+    /// For a rewind: the ids of the queries whose commits conflict with it.
+    excluded: Vec<String>,
 }
 
 impl Drop for Transaction<'_> {
@@ -155,6 +157,7 @@ impl<'a> Transaction<'a> {
             start_ms: now_ms(),
             txn,
             reads: Vec::new(),
+            excluded: Vec::new(),
             files: Arc::new(NewFiles::new(table.log.root())),
         }
     }
@@ -173,6 +176,16 @@ impl<'a> Transaction<'a> {
     /// [`reads::track_reads`].
     pub(super) fn record_read(&mut self, predicate: Predicate, files: ReadFiles) {
         self.reads.push(Read { predicate, files, version: None });
+    }
+
+    /// Makes every commit of these queries, and every rewind, a conflict.
+    pub(super) fn exclude(&mut self, query_ids: Vec<String>) {
+        self.excluded = query_ids;
+    }
+
+    fn excludes(&self, winner: &WinningCommit) -> bool {
+        let is_rewind = winner.info["operation"] == rewind::OPERATION;
+        self.excluded.iter().any(|id| is_rewind || winner.info[rewind::TAG]["queryId"] == id.as_str())
     }
 
     /// Commits the files and the plan's changes of schema, properties and protocol. Returns the new version, or none if
@@ -272,6 +285,9 @@ impl<'a> Transaction<'a> {
 
         for attempt in 0..=retries_max {
             self.check_table_exists().await?;
+            if let Some(journal) = rewind::Journal::current() {
+                Box::pin(journal.note(&self.table, &checker.plan, version)).await?;
+            }
             self.session.conf().check_lease().await?;
             if self.publish(&entry, version).await? {
                 return Ok(CommitDigest::new(version, Some(&entry.content)));
@@ -289,6 +305,9 @@ impl<'a> Transaction<'a> {
                     return Ok(CommitDigest::new(version, Some(&entry.content)));
                 }
                 self.files.set_in_doubt(false);
+                if self.excludes(&winner) {
+                    return Err(concurrent_write());
+                }
                 checker.check(&winner).await?;
                 is_stale |= winner.changes_metadata();
                 version += 1;
@@ -345,6 +364,9 @@ impl<'a> Transaction<'a> {
         info["isolationLevel"] = checker.isolation.name().into();
         info["isBlindAppend"] = checker.is_blind_append().into();
         info["txnId"] = self.id.as_str().into();
+        if let Some(journal) = rewind::Journal::current() {
+            info[rewind::TAG] = journal.tag();
+        }
         if let Some(text) =
             operation.user_metadata.clone().or_else(|| options::user_metadata(self.session, &Options::default()))
         {

@@ -42,7 +42,7 @@ use self::listing::Listing;
 pub use self::listing::check_names;
 pub use self::parquet::Parquet;
 use self::scan::FileTable;
-pub use self::sink::{METADATA_FOLDER, committed_files};
+pub use self::sink::{METADATA_FOLDER, add_empty_batch, committed_files};
 pub use self::text::Text;
 pub use self::xml::Xml;
 use andiron_operators::codec::Codec;

@@ -8,7 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use andiron_store::{Location, Remote, Store, local};
 use andiron_values::conf::Conf;
-use andiron_values::{Exception, SparkError};
+use andiron_values::{Exception, Options, SparkError};
 use serde::{Deserialize, Serialize};
 
 use self::log::SinkLog;
@@ -144,6 +144,17 @@ pub(super) async fn committed_objects(folder: &Remote, conf: &Conf) -> Result<Ve
 pub fn committed_files(folder: &Path) -> Result<Option<Vec<PathBuf>>, SparkError> {
     let Some(files) = logged_files(folder)? else { return Ok(None) };
     files.iter().filter(|f| f.action == "add").map(path_of).collect::<Result<_, _>>().map(Some)
+}
+
+/// Gives the log in a sink's folder a batch without files, unless it has that batch. Spark's readers allow no gaps.
+pub fn add_empty_batch<'a>(folder: Location, conf: &'a Conf, batch: i64) -> Pending<'a, ()> {
+    Box::pin(async move {
+        let mut log = SinkLog::new(Store::new(folder), conf, &Options::default())?;
+        if !log.has(batch).await? {
+            log.add(batch, &[], &[]).await?;
+        }
+        Ok(())
+    })
 }
 
 impl MicroBatchSink for FileSink {

@@ -78,7 +78,7 @@ impl DeadLetters {
         self.checks = take_checks(checks, leaf);
     }
 
-    fn topics(&self) -> BTreeSet<&str> {
+    pub fn topics(&self) -> BTreeSet<&str> {
         self.checks.iter().map(|check| check.topic.as_str()).collect()
     }
 

@@ -6,6 +6,7 @@ pub mod dead_letters;
 pub mod decode;
 mod errors;
 mod group;
+pub mod rewind;
 pub mod scan;
 mod sink;
 mod source;

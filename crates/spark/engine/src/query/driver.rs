@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use andiron_connectors::checkpoint::CheckpointStore;
 use andiron_connectors::connector::{MicroBatchSink, MicroBatchSource};
+use andiron_delta::rewind::Journal;
 use andiron_planner::resolved::{Resolved, StreamingSource};
 use andiron_resolver::ResolverSession;
 use andiron_stateful::StatefulQuery;
@@ -33,6 +34,7 @@ use crate::Session;
 use crate::job::{self, JobRun};
 use crate::panics::without_panic;
 use crate::query_manager::StreamingQuery;
+use crate::rewind::Recorder;
 
 /// How often a query that waits for records asks its sources for their offsets, to find new partitions and topics.
 const IDLE_CHECK_INTERVAL_MS: i64 = 3_000;
@@ -70,6 +72,8 @@ pub(super) struct Driver {
     pub is_temporary: bool,
     /// The job that has registered the query.
     pub job: Option<Arc<dyn JobRun>>,
+    /// Set for the queries that are registered.
+    pub recorder: Option<Recorder>,
     pub progress: ProgressReporter,
     /// The batch that is running or was run last.
     pub batch: Option<i64>,
@@ -170,6 +174,9 @@ impl Driver {
             }
         }
         self.state.recover(self.store.root(), machine.batch(), watermarks, retained_batches).await?;
+        if let Some(recorder) = &self.recorder {
+            recorder.started().await?;
+        }
         self.report_committed(&machine);
         Ok(machine)
     }
@@ -245,7 +252,8 @@ impl Driver {
                 Outcome::OffsetsWritten
             }
             Action::RunBatch { batch, start, end, again } => {
-                let next_batch_ms = andiron_delta::track_reads(self.run_batch(batch, start, end, again)).await?;
+                let run = Journal::during(self.journal_at(batch), self.run_batch(batch, start, end, again));
+                let next_batch_ms = andiron_delta::track_reads(run).await?;
                 self.batch_due_ms =
                     next_batch_ms.filter(|_| self.start_session.conf().value(settings::NO_DATA_BATCHES));
                 if let Some(due) = self.batch_due_ms {
@@ -281,6 +289,10 @@ impl Driver {
             self.query.drained(poll);
         }
         Ok(ControlFlow::Continue(()))
+    }
+
+    fn journal_at(&self, batch: i64) -> Option<Arc<Journal>> {
+        self.recorder.as_ref().map(|recorder| Arc::clone(&recorder.journal)).inspect(|journal| journal.set_batch(batch))
     }
 
     /// As in Spark, a run that finds no new data still has a `lastProgress`, with the id of the next batch.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use andiron_connectors::checkpoint::CheckpointStore;
 use andiron_connectors::connector::{Capability, Connector, MicroBatchSink, Pending};
+use andiron_delta::rewind::Journal;
 use andiron_plan::spec::{self, WriteStreamStart};
 use andiron_planner::resolved::Resolved;
 use andiron_stateful::StatefulQuery;
@@ -22,6 +23,7 @@ use super::progress::ProgressReporter;
 use crate::Session;
 use crate::query::{sink, supported};
 use crate::query_manager::{Endpoints, StreamingQuery};
+use crate::rewind::{self, Recorder};
 
 pub struct Started {
     pub query: Arc<StreamingQuery>,
@@ -150,7 +152,10 @@ async fn prepare(session: &Arc<Session>, start: &WriteStreamStart, rows: Resolve
         running.stop().await;
     }
 
-    let mut sink = sink::create(session, start, connector, &rows, &metadata.id).await?;
+    let recorder =
+        if is_temporary { None } else { recorder(session, start, &store, &metadata.id, &mut sources).await? };
+    let journal = recorder.as_ref().map(|recorder| Arc::clone(&recorder.journal));
+    let mut sink = Journal::during(journal, sink::create(session, start, connector, &rows, &metadata.id)).await?;
     let endpoints = Endpoints {
         sources: sources.iter().map(|planned| planned.source.description()).collect(),
         sink: sink.description(),
@@ -190,10 +195,30 @@ async fn prepare(session: &Arc<Session>, start: &WriteStreamStart, rows: Resolve
         batch_time_ms: now_ms(),
         is_temporary,
         job,
+        recorder,
         batch: None,
         current: CurrentBatch::default(),
         batch_due_ms: None,
     })
+}
+
+/// None outside a job. Fails during a rewind.
+async fn recorder(
+    session: &Session,
+    start: &WriteStreamStart,
+    store: &CheckpointStore,
+    id: &str,
+    sources: &mut [PlannedSource],
+) -> Result<Option<Recorder>, SparkError> {
+    rewind::check_complete(session, store).await?;
+    let Some(job) = session.job() else { return Ok(None) };
+    let upserts = start.option("latestPerKey").is_some_and(|text| text.eq_ignore_ascii_case("true"));
+    let mut recorder = Recorder::open(session.conf(), store, id, upserts).await?;
+    for PlannedSource { leaf, source, dead_letters } in &*sources {
+        let topics = dead_letters.iter().flat_map(DeadLetters::topics).map(str::to_owned).collect();
+        recorder.add_source(session, job.settings(), (leaf, source.description()), topics);
+    }
+    Ok(Some(recorder))
 }
 
 async fn refuse_recovery(store: &CheckpointStore) -> Result<(), SparkError> {

@@ -15,14 +15,14 @@ use crate::shard::{Shard, ShardFile};
 use crate::spec::TableSpec;
 use crate::table::Table;
 
-type NewResources<'a> = &'a (dyn Fn() -> Box<dyn Resources> + Sync);
+pub(super) type NewResources<'a> = &'a (dyn Fn() -> Box<dyn Resources> + Sync);
 
 /// The files that hold one version of an operator's state.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Origin {
     pub operator: usize,
     pub version: i64,
-    /// The driver's file; none for version 0.
+    /// The driver's file; none for a version without state.
     file: Option<Parent>,
     described: Operator,
 }
@@ -91,7 +91,7 @@ impl StateStore {
     /// Where tasks find the state with which the batch begins. None if that was converted, and is in no file yet.
     pub fn origin(&self, operator: usize) -> Option<Origin> {
         let (version, file, described) = (self.version, self.file, self.operators[operator].clone());
-        (version == 0 || file.is_some()).then_some(Origin { operator, version, file, described })
+        (version == self.empty_version || file.is_some()).then_some(Origin { operator, version, file, described })
     }
 
     /// Makes these files, one for each shard, the operator's state in the next version.
@@ -118,6 +118,23 @@ impl StateStore {
         self.tables[operator] = whole.tables.swap_remove(0);
         self.operators[operator].shards.clear();
         self.has_moved_rows = true;
+        Ok(())
+    }
+
+    /// Writes each shard of an operator as a later version that starts a new chain.
+    pub(super) async fn copy_shards(
+        &mut self,
+        operator: usize,
+        specs: &[TableSpec],
+        version: i64,
+        resources: NewResources<'_>,
+    ) -> Result<(), SparkError> {
+        let origin = self.origin(operator).ok_or_else(|| SparkError::internal("converted state is copied"))?;
+        for (shard, _) in origin.described.shard_files() {
+            let mut store = origin.load(&self.directory, shard, &[], specs, resources).await?;
+            (store.version, store.file) = (version - 1, None);
+            self.operators[operator].shards[shard.index] = ShardStore { store, shard }.write().await?.1;
+        }
         Ok(())
     }
 

@@ -5,6 +5,7 @@ use andiron_values::SparkError;
 use arrow::datatypes::Fields;
 
 use super::StateStore;
+use super::shards::NewResources;
 use crate::directory::{Directory, FileId, Listing};
 use crate::manifest::{Operator, TableTypes};
 use crate::resources::Resources;
@@ -15,11 +16,12 @@ use crate::{errors, fields};
 #[derive(Debug)]
 pub struct StoredVersion {
     pub operators: Vec<StoredOperator>,
-    checkpoint: Location,
-    file: FileId,
-    listing: Listing,
+    pub(super) checkpoint: Location,
+    pub(super) file: FileId,
+    pub(super) listing: Listing,
     /// As in the manifest.
-    described: Vec<Operator>,
+    pub(super) described: Vec<Operator>,
+    pub(super) oldest: i64,
 }
 
 /// What [`OperatorSpec`] has declared.
@@ -39,13 +41,14 @@ pub struct StoredTable {
 }
 
 impl StoredVersion {
-    /// Reads the manifest of a version. None if the checkpoint has no state at all.
+    /// Reads the manifest of a version. None if the checkpoint has no state at all, or a rewind has emptied it.
     pub async fn find(checkpoint: &Location, version: i64) -> Result<Option<Self>, SparkError> {
         let directory = Directory::new(checkpoint);
         let listing = directory.list().await?;
         let latest = listing.files(version).next_back();
         let file = match latest {
             Some(file) => file,
+            None if version > 0 && version == listing.empty_version => return Ok(None),
             None if !listing.attempts.is_empty() => return Err(errors::missing_file(&directory.location(), version)),
             None if listing.has_spark_state => return Err(errors::written_by_spark(&directory.location())),
             None => return Ok(None),
@@ -55,7 +58,20 @@ impl StoredVersion {
         let described = content.manifest.operators.clone();
         let operators = described.iter().map(StoredOperator::parse).collect::<Option<_>>();
         let operators = operators.ok_or_else(|| content.damaged("its manifest has an invalid type"))?;
-        Ok(Some(Self { operators, checkpoint: checkpoint.clone(), file, listing, described }))
+        let oldest = content.manifest.oldest;
+        Ok(Some(Self { operators, checkpoint: checkpoint.clone(), file, listing, described, oldest }))
+    }
+
+    /// Loads the tables that have no shards.
+    pub(super) async fn open(
+        &self,
+        resources: NewResources<'_>,
+    ) -> Result<(StateStore, Vec<OperatorSpec>), SparkError> {
+        let specs: Vec<_> = self.operators.iter().map(StoredOperator::unnamed_spec).collect();
+        let mut store = StateStore::open(&self.checkpoint, &specs, 0, 1, resources).await?;
+        store.operators.clone_from(&self.described);
+        store.load(self.file, &self.listing).await?;
+        Ok((store, specs))
     }
 
     /// Loads all tables, and returns one. Its codecs have the types of the [`StoredTable`].
@@ -65,10 +81,7 @@ impl StoredVersion {
         table: usize,
         resources: impl Fn() -> Box<dyn Resources> + Sync,
     ) -> Result<Table, SparkError> {
-        let specs: Vec<_> = self.operators.iter().map(StoredOperator::unnamed_spec).collect();
-        let mut store = StateStore::open(&self.checkpoint, &specs, 0, 1, &resources).await?;
-        store.operators.clone_from(&self.described);
-        store.load(self.file, &self.listing).await?;
+        let (mut store, specs) = self.open(&resources).await?;
         if let Some(spec) = specs.get(operator) {
             store.gather(operator, &spec.tables, &resources).await?;
         }

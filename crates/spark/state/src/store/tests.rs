@@ -3,6 +3,7 @@
 mod fixture;
 mod refusals;
 mod reruns;
+mod rewinds;
 mod shards;
 
 use std::sync::Arc;

@@ -108,7 +108,7 @@ async fn version_of(
 }
 
 /// The files that are not among the others. A file with another deletion vector is another file.
-fn without(files: &[Arc<DataFile>], others: &[Arc<DataFile>]) -> Vec<Arc<DataFile>> {
+pub(crate) fn without(files: &[Arc<DataFile>], others: &[Arc<DataFile>]) -> Vec<Arc<DataFile>> {
     fn key(file: &DataFile) -> (String, Option<(&str, Option<usize>)>) {
         (file.unescaped_path(), file.deletion_vector.as_ref().map(DeletionVector::id))
     }

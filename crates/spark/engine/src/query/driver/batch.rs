@@ -57,6 +57,9 @@ impl Driver {
         prune_below: Option<i64>,
     ) -> Result<(), SparkError> {
         let (store, started) = (self.store.clone(), Instant::now());
+        if let Some(recorder) = &self.recorder {
+            recorder.planned(batch, self.batch_time_ms).await?;
+        }
         let seq = OffsetSeq { metadata: Some(self.offset_metadata()), sources: end };
         let write = async { store.write_offsets(batch, &seq, prune_below).await.map(|()| started.elapsed()) };
         let run = async {
@@ -217,6 +220,10 @@ impl Driver {
                 None => self.store.write_commit(batch, &commit).await,
             }
         };
-        self.progress.time("commitOffsets", write).await
+        self.progress.time("commitOffsets", write).await?;
+        match &mut self.recorder {
+            Some(recorder) => recorder.committed(batch, self.batch_time_ms).await,
+            None => Ok(()),
+        }
     }
 }

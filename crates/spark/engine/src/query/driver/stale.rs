@@ -24,7 +24,8 @@ impl Driver {
 
     /// Warns if committed batches, which no run repeats, have lost their output or came before a fresh server.
     pub(super) async fn warn_if_stale(&mut self, start: &Start) {
-        if matches!(start, Start::NewQuery | Start::RunAgain { start: None, .. }) {
+        let starts_over = self.recorder.as_ref().is_some_and(|recorder| recorder.starts_over);
+        if starts_over || matches!(start, Start::NewQuery | Start::RunAgain { start: None, .. }) {
             return;
         }
         let fresh_since_ms = self.start_session.conf().get(FRESH_SINCE_MS).and_then(|text| text.parse().ok());

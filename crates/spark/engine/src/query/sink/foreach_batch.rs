@@ -15,6 +15,7 @@ use futures::future::BoxFuture;
 
 use super::kept::KeptRows;
 use crate::Session;
+use crate::rewind::WorkerJournal;
 
 /// The capabilities of `writeStream.foreachBatch`. It is not in the list, so `format(name)` does not find it, and its
 /// sink is created with the whole session.
@@ -39,6 +40,7 @@ pub(super) struct ForeachBatchSink {
     copy: Option<Arc<Session>>,
     /// Set once a batch was too large to cache; later batches are then not cached.
     too_large: Arc<AtomicBool>,
+    _journal: Option<WorkerJournal>,
 }
 
 impl ForeachBatchSink {
@@ -49,7 +51,13 @@ impl ForeachBatchSink {
     ) -> Result<Self, SparkError> {
         let function =
             start.foreach_batch.as_ref().ok_or_else(|| SparkError::internal("foreachBatch without function"))?;
-        let worker = BatchWorker::start(session.worker_setup(&function.command, &function.python_version)?).await?;
+        let (mut setup, journal) =
+            (session.worker_setup(&function.command, &function.python_version)?, WorkerJournal::of_task());
+        if let Some(WorkerJournal { user_agent }) = &journal {
+            let separator = if setup.connect_url.contains("/;") { ";" } else { "/;" };
+            setup.connect_url += &format!("{separator}user_agent={user_agent}");
+        }
+        let worker = BatchWorker::start(setup).await?;
 
         let copy = worker.wants_session_copy().then(|| {
             let id = uuid::Uuid::new_v4().to_string();
@@ -57,7 +65,7 @@ impl ForeachBatchSink {
         });
         tracing::debug!(query = query_id, pid = worker.pid(), "foreachBatch worker is ready");
         let start_session = session.with_settings(&session.conf().settings());
-        Ok(Self { start_session, worker, copy, too_large: Arc::default() })
+        Ok(Self { start_session, worker, copy, too_large: Arc::default(), _journal: journal })
     }
 }
 

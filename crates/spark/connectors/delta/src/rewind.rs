@@ -1,0 +1,251 @@
+//! Undoes the commits that the queries of a job have made after some batch, by one new commit.
+
+mod journal;
+mod undo;
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use andiron_connectors::connector::{ConnectorSession, Pending};
+use andiron_store::Location;
+use andiron_values::limits::DELTA_REQUESTS_CONCURRENT_MAX;
+use andiron_values::{Exception, SparkError};
+use futures::{StreamExt as _, TryStreamExt as _};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+pub(crate) use self::journal::TAG;
+pub use self::journal::{Journal, WrittenTable};
+use self::undo::{Commit, Contents, Scan};
+use crate::commit::{Operation, TableState};
+use crate::data_file::DataFile;
+use crate::log::{self, Log, Table};
+use crate::operations::REMOVED_FILES;
+use crate::operations::restore::without;
+use crate::plan::WritePlan;
+use crate::properties::Properties;
+use crate::reads::{self, Predicate, ReadFiles};
+pub use crate::source::rewound::{StreamRead, skip_versions};
+use crate::transaction::{FileChanges, Transaction, rerun_after_conflict};
+use crate::{features, not_a_table};
+
+/// The name of a rewind's commit in the history of a table.
+pub(crate) const OPERATION: &str = "REWIND";
+
+pub type Versions = Vec<RangeInclusive<u64>>;
+
+/// Which commits of a query stay. It is stored as JSON.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Cut {
+    pub query_id: String,
+    /// The last batch that stays.
+    pub batch: Option<i64>,
+    /// No earlier version is of a later batch. None if the query has no later batch.
+    pub first_version: Option<u64>,
+}
+
+/// The part of a rewind that concerns one table. It is stored as JSON.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TableRewind {
+    pub path: String,
+    /// The newest version when the rewind was decided; none if the table's first commit was still under way.
+    pub version: Option<u64>,
+    /// What that first commit sets.
+    pub definition: Option<[serde_json::Value; 2]>,
+    pub cuts: Vec<Cut>,
+}
+
+/// Identifies a table however its path is spelled.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FoundTable {
+    pub url: String,
+    pub id: String,
+    pub version: u64,
+}
+
+/// What the rewind of a table would do.
+#[derive(Debug, Default)]
+pub struct TableChange {
+    /// The commits that it undoes, ascending.
+    pub undone: Vec<u64>,
+    /// The later commits whose rows stay.
+    pub kept_commits: usize,
+    pub removed_files: usize,
+    pub restored_files: usize,
+    pub changes_columns: bool,
+}
+
+/// A rewind's commit before it is made.
+struct Prepared {
+    table: Table,
+    plan: WritePlan,
+    files: FileChanges,
+    change: TableChange,
+}
+
+pub(crate) fn obstacle(message: String) -> SparkError {
+    SparkError::plain(Exception::Spark, message)
+}
+
+/// None if there is no table.
+pub fn find<'a>(session: &'a dyn ConnectorSession, path: &'a str) -> Pending<'a, Option<FoundTable>> {
+    Box::pin(async move {
+        let Some(table) = log::open(path, session.conf()).await? else { return Ok(None) };
+        let (url, id) = (reads::url_of(&table), table.state()?.id().to_owned());
+        Ok(Some(FoundTable { url, id, version: table.version().unwrap_or(0) }))
+    })
+}
+
+impl TableRewind {
+    /// Changes nothing. Fails if the rewind is not possible.
+    pub fn plan<'a>(&'a self, session: &'a dyn ConnectorSession) -> Pending<'a, TableChange> {
+        Box::pin(async move { Ok(self.prepare(session).await?.change) })
+    }
+
+    /// Makes the rewind's commit, unless the table has it. Returns that version and the undone ones.
+    pub fn execute<'a>(&'a self, session: &'a dyn ConnectorSession, id: &'a str) -> Pending<'a, Versions> {
+        Box::pin(rerun_after_conflict(move || Box::pin(self.commit(session, id))))
+    }
+
+    async fn commit(&self, session: &dyn ConnectorSession, id: &str) -> Result<Versions, SparkError> {
+        let _no_vacuum = REMOVED_FILES.write().await;
+        let Prepared { table, plan, files, change } = match self.find_commit(session, id).await? {
+            Ok(versions) => return Ok(versions),
+            Err(newest) => self.prepare_at(session, newest).await?,
+        };
+        let mut transaction = Transaction::begin_plain(session, &table).await?;
+        transaction.record_read(Predicate::All, ReadFiles::Selected);
+        transaction.exclude(self.cuts.iter().map(|cut| cut.query_id.clone()).collect());
+
+        let mut versions = undo::ranges(&change.undone);
+        let batches: BTreeMap<_, _> = self.cuts.iter().map(|cut| (&cut.query_id, cut.batch)).collect();
+        let undone = Vec::from_iter(versions.iter().map(|range| [*range.start(), *range.end()]));
+        let parameters = [
+            ("rewindId", id.to_owned()),
+            ("batches", json!(batches).to_string()),
+            ("undoneVersions", json!(undone).to_string()),
+        ];
+        let metrics = [("numRemovedFiles", files.removed.len() as u64), ("numRestoredFiles", files.added.len() as u64)];
+        let committed = transaction.commit(&plan, &Operation::new(OPERATION, parameters, metrics), &files).await?;
+        versions.extend(committed.map(|own| own.commit.version..=own.commit.version));
+        Ok(versions)
+    }
+
+    /// The result of an earlier attempt, or else the newest version, which does not have it.
+    async fn find_commit(
+        &self,
+        session: &dyn ConnectorSession,
+        id: &str,
+    ) -> Result<Result<Versions, Table>, SparkError> {
+        let table = self.open(session).await?;
+        let Some(newest) = table.version() else { return Ok(Err(table)) };
+        for version in self.version.map_or(0, |version| version + 1)..=newest {
+            let Some(actions) = table.log.read_commit(version).await? else { continue };
+            if let Some(rewind) = Commit::new(version, &actions)?.rewind.filter(|rewind| rewind.id == id) {
+                // That attempt may have ended before it synced the log.
+                table.log.sync().await?;
+                return Ok(Ok(rewind.undone.into_iter().chain([version..=version]).collect()));
+            }
+        }
+        Ok(Err(table))
+    }
+
+    async fn open(&self, session: &dyn ConnectorSession) -> Result<Table, SparkError> {
+        let log = Log::at(&self.path, session.conf())?;
+        match log.open().await? {
+            Some(table) => Ok(table),
+            None if self.definition.is_some() => log.unloaded(),
+            None => Err(not_a_table(&self.path)),
+        }
+    }
+
+    async fn prepare(&self, session: &dyn ConnectorSession) -> Result<Prepared, SparkError> {
+        self.prepare_at(session, self.open(session).await?).await
+    }
+
+    async fn prepare_at(&self, session: &dyn ConnectorSession, table: Table) -> Result<Prepared, SparkError> {
+        let (files, change) = (FileChanges::default(), TableChange::default());
+        if let (None, Some([metadata, protocol])) = (table.version(), self.definition.clone()) {
+            // An empty table takes version 0 from a run that was paused before its first commit.
+            let plan = WritePlan { before: None, ..WritePlan::unchanged(TableState { metadata, protocol })? };
+            return Ok(Prepared { table, plan, files, change });
+        }
+        let mut plan = WritePlan::unchanged(table.state()?.clone())?;
+        features::check_writable(&self.path, &plan.after.protocol, &plan.schema)?;
+        let scan = self.scan(&table).await?;
+        let Some(first) = scan.first_replayed() else { return Ok(Prepared { table, plan, files, change }) };
+
+        let gone = |error: SparkError| self.refusal(&format!("version {} is gone ({})", first - 1, error.message()));
+        let before = match first.checked_sub(1) {
+            Some(version) => Contents::of(&table.at_version(version).await.map_err(gone)?)?,
+            None => Contents::default(),
+        };
+        let wanted = scan.replay(before).map_err(|reason| self.refusal(&reason))?;
+        let (kept, current) = (Vec::from_iter(wanted.files.into_values()), table.files()?);
+        let (restored, removed) = (without(&kept, current), without(current, &kept));
+        if let Some(path) = missing_file(session, &table, &restored).await? {
+            return Err(self.refusal(&format!("its file {path} is gone, as after VACUUM")));
+        }
+        if !removed.is_empty() {
+            Properties::of(&plan.after).check_removable().map_err(|_| self.refusal("it has delta.appendOnly"))?;
+        }
+        if let Some(earlier) = wanted.state {
+            for field in undo::LAYOUT {
+                plan.after.metadata[field] = earlier.metadata[field].clone();
+            }
+            (plan.schema, plan.partition_by) = (plan.after.schema()?, plan.after.partition_by());
+        }
+
+        let change = TableChange {
+            undone: scan.undone(),
+            kept_commits: wanted.kept_commits,
+            removed_files: removed.len(),
+            restored_files: restored.len(),
+            changes_columns: !plan.actions().is_empty(),
+        };
+        let added = restored.into_iter().map(Arc::unwrap_or_clone).collect();
+        Ok(Prepared { table, plan, files: FileChanges { removed, added, ..files }, change })
+    }
+
+    /// Reads the log backwards, as far as it may have commits to undo.
+    async fn scan(&self, table: &Table) -> Result<Scan, SparkError> {
+        let (mut scan, log) = (Scan::new(&self.cuts), &table.log);
+        let read = |version| async move { log.read_commit(version).await.map(|actions| (version, actions)) };
+        let versions = futures::stream::iter((0..=table.version().unwrap_or(0)).rev());
+        let mut commits = versions.map(read).buffered(DELTA_REQUESTS_CONCURRENT_MAX).boxed();
+        while let Some((version, actions)) = commits.try_next().await? {
+            if !scan.needs(version) {
+                break;
+            }
+            let gone = || self.refusal(&format!("version {version} has expired from its log"));
+            scan.add(Commit::new(version, &actions.ok_or_else(gone)?)?);
+        }
+        Ok(scan)
+    }
+
+    fn refusal(&self, reason: &str) -> SparkError {
+        obstacle(format!("the table {} cannot go back: {reason}", self.path))
+    }
+}
+
+/// The path of a data file or deletion vector that does not exist.
+pub(crate) async fn missing_file(
+    session: &dyn ConnectorSession,
+    table: &Table,
+    files: &[Arc<DataFile>],
+) -> Result<Option<String>, SparkError> {
+    let mut paths = Vec::new();
+    for file in files {
+        paths.extend(file.needed_paths(table.table_url())?);
+    }
+    let look = |path: String| async move {
+        let location =
+            if path.contains(":/") { Location::parse(&path, session.conf())? } else { table.log.root().join(&path) };
+        Ok::<_, SparkError>((!andiron_store::exists(&location).await?).then_some(path))
+    };
+    let looked = futures::stream::iter(paths).map(look).buffered(DELTA_REQUESTS_CONCURRENT_MAX);
+    looked.try_filter_map(|missing| std::future::ready(Ok(missing))).boxed().try_next().await
+}

@@ -1,0 +1,145 @@
+//! Chooses the target of each query, so that none has read what another takes back, and checks that all can go there.
+
+use andiron_delta::rewind::{StreamRead, TableChange};
+use andiron_jobs::api::{QueryRewind, RewindPlan};
+use andiron_streaming::machine::OffsetText;
+use andiron_values::SparkError;
+
+use super::folder::{Decision, QueryDecision, TableDecision};
+use super::history::{History, Target};
+use super::obstacle;
+use super::sources::path_in;
+use super::tables::{FOREACH_BATCH, Tables};
+use crate::Session;
+
+/// A source must not have read this version of its table or a later one.
+struct Limit<'a> {
+    query: usize,
+    source: usize,
+    table_id: &'a str,
+    version: u64,
+}
+
+fn is_within(limits: &[Limit<'_>], query: usize, offsets: &[OffsetText]) -> Result<bool, SparkError> {
+    for limit in limits.iter().filter(|limit| limit.query == query) {
+        if let Some(Some(offset)) = offsets.get(limit.source)
+            && StreamRead::first_unread(offset, limit.table_id)? > limit.version
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// The target of each query, and what that means for each table.
+async fn consistent_targets(
+    session: &Session,
+    histories: &[History<'_>],
+    tables: &Tables,
+    to_ms: i64,
+) -> Result<(Vec<Target>, Vec<TableChange>), SparkError> {
+    let mut limits = Vec::new();
+    // Each further round moves a query back, so the loop ends.
+    loop {
+        let (mut targets, mut changes) = (Vec::new(), Vec::new());
+        for (query, history) in histories.iter().enumerate() {
+            targets.push(history.target(to_ms, &|offsets| is_within(&limits, query, offsets)).await?);
+        }
+        for table in &tables.all {
+            let change = table.rewind(histories, &targets).plan(session.for_connectors()).await?;
+            if let Some((found, &version)) = table.found.as_ref().zip(change.undone.first()) {
+                let limit = |&(query, source)| Limit { query, source, table_id: &found.id, version };
+                limits.extend(table.readers.iter().map(limit));
+            }
+            changes.push(change);
+        }
+
+        let within = targets.iter().enumerate().map(|(query, target)| is_within(&limits, query, &target.offsets));
+        if !within.collect::<Result<Vec<_>, _>>()?.contains(&false) {
+            return Ok((targets, changes));
+        }
+    }
+}
+
+/// Changes nothing.
+pub(super) async fn decide(
+    session: &Session,
+    histories: &[History<'_>],
+    to_ms: i64,
+) -> Result<(Decision, RewindPlan), SparkError> {
+    let tables = Tables::find(session, histories).await?;
+    let (targets, changes) = consistent_targets(session, histories, &tables, to_ms).await?;
+    tables.check_present(&targets)?;
+
+    let (mut queries, mut plan) = (Vec::new(), RewindPlan::default());
+    for (query, (history, target)) in histories.iter().zip(&targets).enumerate() {
+        let (mut shown, mut positions) = (outline(history, target)?, Vec::new());
+        for (index, source) in history.description.sources.iter().enumerate() {
+            let read = tables.all.iter().position(|table| table.readers.contains(&(query, index)));
+            let undone = read.map_or(&[][..], |table| &changes[table].undone);
+            let moved = source.go_back(session, (history, index), target, undone).await?;
+            shown.changes.extend(moved.changes);
+            positions.extend(moved.positions);
+        }
+        for (table, change) in tables.all.iter().zip(&changes) {
+            shown.changes.extend(table.describe(change).filter(|_| table.writers.iter().any(|it| it.query == query)));
+        }
+        let left = tables.left.iter().filter(|(writer, _)| *writer == query);
+        shown
+            .warnings
+            .extend(left.map(|(_, path)| format!("The table {path}, which the query wrote earlier, stays as it is")));
+
+        plan.queries.push(shown);
+        queries.push(QueryDecision {
+            checkpoint: history.query.checkpoint.clone(),
+            target: target.point.clone(),
+            sources: history.description.sources.len(),
+            file_sink: path_in(&history.query.sink, "FileSink").map(str::to_owned),
+            positions,
+        });
+    }
+    let tables = tables
+        .all
+        .iter()
+        .map(|it| TableDecision { table: it.rewind(histories, &targets), readers: it.readers.clone() });
+    Ok((Decision { queries, tables: tables.collect() }, plan))
+}
+
+/// The part of a query's plan that concerns neither its sources nor its tables.
+fn outline(history: &History<'_>, target: &Target) -> Result<QueryRewind, SparkError> {
+    let (query, tracked_from) = (history.query, history.description.tracked_from);
+    let mut shown = QueryRewind {
+        query: history.label().to_owned(),
+        checkpoint: query.checkpoint.clone(),
+        batch: target.batch(),
+        time_ms: target.point.as_ref().map(|point| point.time_ms),
+        ..QueryRewind::default()
+    };
+    if history.last_batch <= target.batch() {
+        return Ok(shown);
+    }
+    if query.sink == FOREACH_BATCH && target.batch().map_or(0, |batch| batch + 1) < tracked_from {
+        return Err(obstacle(format!(
+            "the batches of the query {} before {tracked_from} ran outside a job, so what foreachBatch wrote in them is not known",
+            shown.query
+        )));
+    }
+
+    shown.changes.extend(match target.batch() {
+        None => Some("Its state and watermark, if it has any, are dropped".to_owned()),
+        Some(batch) => target.has_state.then(|| format!("Its state and watermark become those after batch {batch}")),
+    });
+    let again = "and will be written again";
+    shown.warnings.extend(match (&query.sink_topic, path_in(&query.sink, "FileSink")) {
+        _ if path_in(&query.sink, "DeltaSink").is_some() => None,
+        _ if query.sink == FOREACH_BATCH => {
+            Some(format!("What foreachBatch has done outside Delta tables stays, {again}"))
+        }
+        (Some(topic), _) => Some(format!("The records in the topic {topic} stay, {again}")),
+        (_, Some(path)) => Some(format!("The files in {path} stay, and their rows will be written again")),
+        _ => Some(format!("The rows in {} stay, {again}", query.sink)),
+    });
+    let letters = history.description.sources.iter().flat_map(|source| &source.dead_letter_topics);
+    shown.warnings.extend(letters.map(|topic| format!("The dead letters in the topic {topic} stay, {again}")));
+    Ok(shown)
+}

@@ -1,0 +1,144 @@
+//! The past of one query, without the batches that earlier rewinds have undone.
+
+use andiron_delta::rewind::{Journal, WrittenTable};
+use andiron_jobs::job::Query;
+use andiron_stateful::rewind as state;
+use andiron_streaming::machine::OffsetText;
+use andiron_values::SparkError;
+use futures::{StreamExt as _, TryStreamExt as _};
+
+use super::folder::{Description, Folder, Point, Rewound, first_batch};
+use super::{incomplete, obstacle, time_text};
+use crate::Session;
+
+const CONCURRENT_READS: usize = 16;
+const STATE_IS_GONE: &str = "CANNOT_LOAD_STATE_STORE.CANNOT_READ_DELTA_FILE_NOT_EXISTS";
+
+pub(super) struct History<'a> {
+    pub query: &'a Query,
+    pub folder: Folder,
+    pub description: Description,
+    pub tables: Vec<WrittenTable>,
+    /// Ascending.
+    pub points: Vec<Point>,
+    /// The last batch that has offsets, and whether it lacks its commit.
+    pub last_batch: Option<i64>,
+    pub is_unfinished: bool,
+    /// Its offsets.
+    pub end: Vec<OffsetText>,
+    first_batch: i64,
+    /// None if that is not known.
+    first_batch_ms: Option<i64>,
+}
+
+/// Where a query goes.
+#[derive(Default)]
+pub(super) struct Target {
+    /// None for the start.
+    pub point: Option<Point>,
+    pub offsets: Vec<OffsetText>,
+    pub has_state: bool,
+}
+
+impl Target {
+    pub fn batch(&self) -> Option<i64> {
+        self.point.as_ref().map(|point| point.batch)
+    }
+
+    pub fn offset(&self, source: usize) -> Option<&str> {
+        self.offsets.get(source)?.as_deref()
+    }
+}
+
+/// The batch whose end an entry of the logs stands for. None for the start, and for a batch that was undone.
+fn batch_of_entry(entry: i64, rewinds: &[Rewound]) -> Option<i64> {
+    let batch = rewinds.iter().find(|it| it.closing_batch == entry).map_or(Some(entry), |it| it.batch)?;
+    rewinds.iter().all(|it| Some(batch) <= it.batch || batch > it.closing_batch).then_some(batch)
+}
+
+impl<'a> History<'a> {
+    pub async fn read(session: &Session, query: &'a Query) -> Result<Self, SparkError> {
+        let folder = Folder::at(&query.checkpoint, session.conf())?;
+        let description = folder.description().await?.filter(|description| description.id == query.id);
+        let description = description.ok_or_else(|| {
+            let Query { checkpoint, .. } = query;
+            obstacle(format!("the checkpoint {checkpoint} is gone, or the job has not run with it yet"))
+        })?;
+        description.sources.iter().try_for_each(|source| source.check_kind())?;
+        if folder.incomplete().await?.is_some() {
+            return Err(incomplete(&folder));
+        }
+
+        let rewinds = folder.rewinds().await?;
+        let mut points = Vec::new();
+        for name in folder.hourly_points().await? {
+            points.extend(folder.hourly_point(name).await?);
+        }
+        let reads =
+            Vec::from_iter(folder.checkpoint.committed_batches().await?.into_iter().map(|it| folder.logged_point(it)));
+        let logged: Vec<_> = futures::stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await?;
+        points.extend(logged.into_iter().flatten());
+        let live = |point: Point| Some(Point { batch: batch_of_entry(point.stored_batch, &rewinds)?, ..point });
+        let mut points = Vec::from_iter(points.into_iter().filter_map(live));
+        points.sort_by_key(|point| (point.batch, point.stored_batch));
+
+        let (next, is_unfinished) = folder.checkpoint.next_batch().await?;
+        let last_entry = next - i64::from(!is_unfinished);
+        let end = folder.offsets(last_entry).await?.map(|seq| seq.sources).unwrap_or_default();
+        let last_batch = batch_of_entry(last_entry, &rewinds).filter(|batch| *batch >= 0);
+        let first_batch = first_batch(&rewinds);
+        let first_batch_ms = folder.first_batch().await?.filter(|it| it.batch == first_batch).map(|it| it.time_ms);
+        let tables = Journal::stored_tables(&folder.store).await?;
+        Ok(Self {
+            query,
+            folder,
+            description,
+            tables,
+            points,
+            last_batch,
+            is_unfinished,
+            end,
+            first_batch,
+            first_batch_ms,
+        })
+    }
+
+    /// Its name, or else its id.
+    pub fn label(&self) -> &str {
+        self.query.name.as_deref().unwrap_or(&self.query.id)
+    }
+
+    /// The last point up to a time whose offsets are accepted and whose state exists, or the start if that is next.
+    pub async fn target(
+        &self,
+        to_ms: i64,
+        accepts: &(dyn Fn(&[OffsetText]) -> Result<bool, SparkError> + Sync),
+    ) -> Result<Target, SparkError> {
+        if to_ms <= 0 {
+            return Ok(Target::default());
+        }
+        let mut is_start_next = self.first_batch_ms.is_some_and(|first_ms| to_ms < first_ms)
+            || self.last_batch.is_none_or(|last| last == self.first_batch && self.is_unfinished);
+        let mut lost = "batch";
+        for point in self.points.iter().rev() {
+            let offsets = point.offsets()?.sources;
+            if point.time_ms > to_ms || !accepts(&offsets)? {
+                is_start_next |= point.batch == self.first_batch;
+                continue;
+            }
+            match state::has_state(self.folder.root(), point.stored_batch).await {
+                Ok(has_state) => return Ok(Target { point: Some(point.clone()), offsets, has_state }),
+                Err(error) if error.class() == Some(STATE_IS_GONE) => lost = "state",
+                Err(error) => return Err(error),
+            }
+        }
+        is_start_next.then(Target::default).ok_or_else(|| {
+            obstacle(format!(
+                "the checkpoint of the query {} no longer has the {lost} of {}; the setting spark.andiron.rewind.hours keeps \
+                 hourly points",
+                self.label(),
+                time_text(to_ms)
+            ))
+        })
+    }
+}

@@ -1,0 +1,348 @@
+"""`andiron jobs rewind`: a job with a wrong formula goes back, and then has the tables of the right job."""
+import json
+import pathlib
+import random
+import re
+import shutil
+
+import pytest
+from confluent_kafka import Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+from job_commands import Jobs, produce
+from nodes import wait_for
+from samples import sample
+
+pytestmark = pytest.mark.spark
+
+# Such a pipeline is done when it has read what there is.
+ONCE = ("--conf", "pipelines.trigger.interval=availableNow")
+# Each attempt of a rewind gets one step further than the one before.
+INTERRUPTS = ("--conf", "spark.andiron.rewind.interrupts=true")
+
+
+class RewoundJobs(Jobs):
+    def __init__(self, binary, server, folder):
+        super().__init__(binary, server.remote, folder)
+        self.bootstrap, self.admin = server.bootstrap, AdminClient({"bootstrap.servers": server.bootstrap})
+
+    def create(self, topic, partitions=1, **config):
+        self.admin.create_topics([NewTopic(topic, partitions, config=config)])[topic].result(60)
+
+    def send(self, topic, numbers):
+        produce(self.bootstrap, topic, [{"n": n} for n in numbers])
+
+    def send_keyed(self, topic, records):
+        """The records are a partition, a key, a value or None, and a time."""
+        producer = Producer({"bootstrap.servers": self.bootstrap})
+        for partition, key, value, time_ms in records:
+            producer.produce(topic, value and json.dumps(value), key, partition=partition, timestamp=time_ms)
+        assert producer.flush(60) == 0
+
+    def finish(self, name, file, text, *options, arguments=()):
+        """Runs a job to its end, and returns the time of its last batch."""
+        job = self.submit(name, file, text, *options, arguments=arguments)
+        return last_batch_ms(job if job["state"] == "done" else self.wait(name, state="done"))
+
+    def plan(self, name, to, *options):
+        return {query["query"]: query for query in json.loads(self.ok("jobs", "rewind", name, "--to", to, "--json", *options))["queries"]}
+
+    def rewind(self, name, to):
+        return self.plan(name, to, "--execute")
+
+    def refusal(self, name, to):
+        return self.error("jobs", "rewind", name, "--to", to, "--execute")
+
+    def values(self, table, columns="v"):
+        """Sorted. `table` is a folder of the test, or else a name."""
+        source = f"delta.`{self.folder / table}`" if (self.folder / table).exists() else table
+        rows = [tuple(row.values()) for row in map(json.loads, self.ok("sql", "--json", f"SELECT {columns} FROM {source}").splitlines())]
+        return sorted(row if len(row) > 1 else row[0] for row in rows)
+
+
+@pytest.fixture
+def jobs(binary, andiron, tmp_path):
+    commands = RewoundJobs(binary, andiron, tmp_path)
+    yield commands
+    commands.remove_all()
+
+
+def last_entry(log):
+    return max((path for path in log.iterdir() if path.name.isdigit()), key=lambda path: int(path.name))
+
+
+def last_batch_ms(job):
+    entries = [last_entry(pathlib.Path(query["checkpoint"]) / "offsets") for query in job["queries"]]
+    return max(json.loads(entry.read_text().splitlines()[1])["batchTimestampMs"] for entry in entries)
+
+
+def checkpoint_of(jobs, name):
+    [query] = jobs.all()[name]["queries"]
+    return pathlib.Path(query["checkpoint"])
+
+
+def stream(topic):
+    return f"STREAM kafka.{topic} WITH (valueSchema = 'n BIGINT')"
+
+
+def copy(jobs, topic, factor=1, clauses=""):
+    """A pipeline from a topic into a table and a folder of the same name."""
+    return f"CREATE STREAMING TABLE {topic} LOCATION '{jobs.folder / topic}' {clauses} AS SELECT n * {factor} AS v FROM {stream(topic)};"
+
+
+def test_flows_and_chained_tables_go_back_together_although_each_step_is_interrupted(jobs):
+    def run(factor):
+        return jobs.finish("chain", "chain.sql", f"""
+            CREATE STREAMING TABLE merged (v BIGINT);
+            CREATE FLOW from_left AS INSERT INTO merged BY NAME SELECT n * {factor} AS v FROM {stream("lefts")};
+            CREATE FLOW from_right AS INSERT INTO merged BY NAME SELECT -n AS v FROM {stream("rights")};
+            CREATE STREAMING TABLE later AS SELECT v + 1 AS v FROM STREAM merged;
+            CREATE FLOW sent AS INSERT INTO kafka.sent BY NAME SELECT v FROM STREAM later;""", *ONCE, *INTERRUPTS)
+
+    def check(values):
+        assert (jobs.values("merged"), jobs.values("later")) == (sorted(values), sorted(v + 1 for v in values))
+
+    for topic in "lefts", "rights", "sent":
+        jobs.create(topic, 2)
+    jobs.send("lefts", [1, 2]), jobs.send("rights", [3])
+    middle = run(10)
+    jobs.send("lefts", [4]), jobs.send("rights", [5, 6])
+    run(999)
+
+    plan = jobs.plan("chain", middle)
+    check([10, 20, -3, 3996, -5, -6])
+    assert [query["batch"] for query in plan.values()] == [0] * 4
+    assert "The last 2 offsets of the topic rights are read again" in str(plan)
+    assert [warning for query in plan.values() for warning in query["warnings"]] == ["The records in the topic sent stay, and will be written again"]
+
+    assert jobs.rewind("chain", middle) == plan
+    check([10, 20, -3])
+    job = jobs.wait("chain", state="stopped")
+    positions = {position["topic"]: sum(offset for _, offset in position["offsets"]) for query in job["queries"] for position in query["positions"]}
+    assert positions == {"lefts": 2, "rights": 1}
+    assert sum(line.startswith("Interrupted before") for line in jobs.log("chain")) == 4 * 5 + 2 * 2 + 1
+
+    run(10)
+    check([10, 20, -3, 40, -5, -6])
+    assert jobs.values("kafka.sent") == sorted([11, 21, -2, 3997, -4, -5, 41, -4, -5])
+
+    jobs.rewind("chain", "start")
+    check([])
+    run(100)
+    check([100, 200, -3, 400, -5, -6])
+
+
+@pytest.mark.parametrize("seed", sample(range(8), [0]))
+def test_random_runs_rewinds_compactions_and_other_writers_leave_the_rows_of_a_model(jobs, seed):
+    chance, topic = random.Random(seed), f"model{seed}"
+    table = f"delta.`{jobs.folder / topic}`"
+    jobs.create(topic)
+    # Each batch that counts has its time, its factor and its end. `times` also has those of undone batches.
+    batches, times, others, sent = [], [], [], 0
+    for action in ["run"] + chance.sample(["run"] * 7 + ["rewind"] * 5 + ["insert", "optimize"] * 2, 16):
+        if action == "run":
+            factor, count = chance.randrange(1, 1000), chance.randint(1, 3)
+            jobs.send(topic, range(sent, sent + count))
+            sent += count
+            times.append(jobs.finish("model", "model.sql", copy(jobs, topic, factor), *ONCE))
+            batches.append((times[-1], factor, sent))
+        elif action == "rewind":
+            to = chance.choice([times[0] - 1, *times, *times[-2:]])
+            batches = [batch for batch in batches if batch[0] <= to]
+            [query] = jobs.rewind("model", to).values()
+            assert query["timeMs"] == (batches[-1][0] if batches else None)
+        elif action == "insert":
+            others.append(-1 - len(others))
+            jobs.ok("sql", f"INSERT INTO {table} VALUES ({others[-1]})")
+        else:
+            jobs.ok("sql", f"OPTIMIZE {table}")
+        starts = [0] + [end for _, _, end in batches]
+        assert jobs.values(topic) == sorted(others + [n * factor for start, (_, factor, end) in zip(starts, batches) for n in range(start, end)])
+
+
+WINDOWS = """
+    import os, sys
+    from pyspark.sql import SparkSession, functions as F
+
+    folder, topic, formula = sys.argv[1:]
+    spark = SparkSession.builder.getOrCreate()
+    records = spark.readStream.format("kafka").option("kafka.bootstrap.servers", os.environ["ANDIRON_BOOTSTRAP_SERVERS"])
+    records = records.options(subscribe=topic, startingOffsets="earliest", maxOffsetsPerTrigger=1).load()
+    numbers = records.select(F.get_json_object(F.col("value").cast("string"), "$.n").cast("long").alias("n"))
+    timed = numbers.withColumn("time", F.timestamp_seconds("n")).withWatermark("time", "5 seconds")
+    if formula == "distinct":
+        windows = timed.dropDuplicates(["time"]).select(F.col("n").cast("string").alias("v"))
+    else:
+        windows = timed.groupBy(F.window("time", "10 seconds")).agg(F.sum(F.expr(formula)).alias("v"))
+        windows = windows.select(F.col("window.start").cast("long").alias("start"), "v")
+    total = numbers.agg(F.sum(F.expr(formula.replace("distinct", "n"))).alias("v"))
+
+    def append(rows, batch):
+        rows.selectExpr(f"{formula.replace('distinct', 'n')} AS v").write.format("delta").mode("append").save(f"{folder}/appended")
+
+    writers = {"windows": windows.writeStream.format("delta").option("path", f"{folder}/windows"),
+               "total": total.writeStream.outputMode("complete").format("delta").option("path", f"{folder}/total"),
+               "function": numbers.writeStream.foreachBatch(append),
+               "files": numbers.writeStream.format("json").option("path", f"{folder}/files")}
+    queries = [writer.queryName(name).trigger(availableNow=True).start(checkpointLocation=f"{folder}/checkpoints/{name}")
+               for name, writer in writers.items()]
+    for query in queries:
+        query.awaitTermination()
+"""
+
+
+def test_a_script_goes_back_to_an_hourly_point_with_its_state_and_watermark_and_to_its_start(jobs):
+    def run(formula):
+        settings = ["spark.sql.streaming.minBatchesToRetain=2", "spark.andiron.rewind.hours=100000000", "spark.andiron.rewind.hourMs=1"]
+        options = [word for setting in settings for word in ("--conf", setting)]
+        return jobs.finish("script", "windows.py", WINDOWS, *options, *INTERRUPTS, arguments=[jobs.folder, "times", formula])
+
+    def check(windows, numbers):
+        assert (jobs.values("windows", "start, v"), jobs.values("total"), jobs.values("appended")) == (windows, [sum(numbers)], sorted(numbers))
+
+    # 3 is late. 12 and 14 are not, unless the watermark stays where 50 has put it.
+    before, after = [1, 2, 11, 17], [3, 12, 14, 25, 31, 50]
+    jobs.create("times")
+    jobs.send("times", before)
+    middle = run("n")
+    jobs.send("times", after)
+    run("n * 999")
+    checkpoint = jobs.folder / "checkpoints" / "windows"
+    assert not (checkpoint / "offsets" / "4").exists()
+    # The last batch is in the table, and lacks its commit.
+    last_entry(checkpoint / "commits").unlink()
+
+    plan = jobs.rewind("script", middle)
+    check([(0, 3)], before)
+    assert "Its state and watermark become those after batch 4" in plan["windows"]["changes"]
+    assert {name: len(query["warnings"]) for name, query in plan.items()} == {"windows": 0, "total": 0, "function": 1, "files": 1}
+    run("n")
+    check([(0, 3), (10, 54), (20, 25), (30, 31)], before + after)
+    assert jobs.values(f"json.`{jobs.folder}/files`", "n") == sorted(before + after * 2)
+    logged = sorted(int(path.name.split(".")[0]) for path in (jobs.folder / "files" / "_spark_metadata").iterdir())
+    assert logged == list(range(17))
+
+    # Other operators, and other columns.
+    jobs.rewind("script", "start")
+    assert jobs.values("windows") == jobs.values("total") == jobs.values("appended") == []
+    run("distinct")
+    assert jobs.values("windows", "*") == sorted(str(n) for n in before + after if n != 3 and n != 12)
+    assert jobs.values("total") == [sum(before + after)]
+
+
+def test_a_mirror_gets_back_its_deleted_keys_and_its_columns(jobs):
+    def run():
+        jobs.ok("mirror", "--name", "mirror", "--available-now", "accounts", jobs.folder / "accounts")
+        return last_batch_ms(jobs.wait("mirror", state="done"))
+
+    def contents():
+        return jobs.values("accounts", "CAST(raw_key AS STRING), v, typeof(v)"), jobs.values("accounts/_deleted_keys", "count(*)")
+
+    jobs.create("accounts", 2, **{"cleanup.policy": "compact"})
+    jobs.send_keyed("accounts", [(0, "a", {"v": 1}, 1000), (0, "b", {"v": 2}, 1001), (1, "c", {"v": 3}, 1002), (1, "d", None, 1003)])
+    middle = run()
+    before = contents()
+    assert before == ([("a", 1, "bigint"), ("b", 2, "bigint"), ("c", 3, "bigint")], [1])
+    jobs.send_keyed("accounts", [(0, "a", {"v": 1.5, "note": "x"}, 2000), (0, "b", None, 2001), (1, "e", {"v": 5}, 2002)])
+    run()
+    jobs.ok("sql", f"OPTIMIZE delta.`{jobs.folder}/accounts`")
+    after = contents()
+    assert after == ([("a", 1.5, "double"), ("c", 3, "double"), ("e", 5, "double")], [2])
+
+    [query] = jobs.rewind("mirror", middle).values()
+    assert query["warnings"] == ["The dead letters in the topic accounts.dead-letters stay, and will be written again"]
+    assert contents() == before
+    run()
+    assert contents() == after
+    jobs.rewind("mirror", "start")
+    assert contents() == ([], [0])
+    run()
+    assert contents() == after
+
+
+def three_runs(jobs, topic, *options, clauses=""):
+    """The times of three batches of one record each."""
+    times = []
+    for n in 1, 2, 3:
+        jobs.send(topic, [n])
+        times.append(jobs.finish(topic, "copy.sql", copy(jobs, topic, clauses=clauses), *ONCE, *options))
+    return times
+
+
+def earliest(jobs, name, error):
+    """The time that a refusal names."""
+    [query] = jobs.plan(name, re.search(r"The earliest possible time is (\S+Z)\.", error)[1]).values()
+    return query["timeMs"]
+
+
+def test_records_that_are_gone_are_refused_with_the_earliest_time(jobs):
+    jobs.create("gone")
+    times = three_runs(jobs, "gone")
+    [deleted] = jobs.admin.delete_records([TopicPartition("gone", 0, 2)]).values()
+    deleted.result(60)
+    error = jobs.refusal("gone", "start")
+    assert "records of gone-0 are gone" in error and earliest(jobs, "gone", error) == times[1]
+
+    jobs.admin.delete_topics(["gone"])["gone"].result(60)
+    jobs.create("gone")
+    jobs.send("gone", [7, 8, 9])
+    assert "the topic gone was deleted and created again" in jobs.refusal("gone", times[1])
+    assert jobs.values("gone") == [1, 2, 3]
+
+
+def test_tables_that_cannot_go_back_are_refused_with_the_earliest_time(jobs):
+    times, table = three_runs(jobs, "tables"), f"delta.`{jobs.folder}/tables`"
+    jobs.ok("sql", f"OPTIMIZE {table}")
+    jobs.ok("sql", "--conf", "spark.databricks.delta.retentionDurationCheck.enabled=false", f"VACUUM {table} RETAIN 0 HOURS")
+    error = jobs.refusal("tables", times[0])
+    assert "is gone, as after VACUUM" in error and "can also go back to its start" in error and earliest(jobs, "tables", error) == times[2]
+
+    jobs.ok("sql", f"DELETE FROM {table} WHERE v = 1")
+    assert re.search(r"version \d+ \(DELETE\) is not to be undone", jobs.refusal("tables", "start"))
+    assert jobs.values("tables") == [2, 3]
+    assert not list((checkpoint_of(jobs, "tables") / "rewind").glob("*.begun"))
+
+
+def test_a_time_before_the_retained_batches_is_refused_and_the_start_is_not(jobs):
+    times = three_runs(jobs, "pruned", "--conf", "spark.sql.streaming.minBatchesToRetain=1")
+    error = jobs.refusal("pruned", times[0])
+    assert "spark.andiron.rewind.hours" in error and earliest(jobs, "pruned", error) == times[1]
+    [query] = jobs.rewind("pruned", times[0] - 1).values()
+    assert query["batch"] is None and jobs.values("pruned") == []
+
+    # As if the job had been removed before the last step.
+    [done] = (checkpoint_of(jobs, "pruned") / "rewind").glob("*.done")
+    done.unlink()
+    assert "is not complete" in jobs.refused("pruned", "copy.sql", copy(jobs, "pruned"), *ONCE)
+    jobs.finish("pruned", "copy.sql", copy(jobs, "pruned"), *ONCE, "--conf", "spark.andiron.rewind.complete=true")
+    assert jobs.values("pruned") == [1, 2, 3]
+
+    shutil.rmtree(checkpoint_of(jobs, "pruned"))
+    assert "is gone, or the job has not run with it yet" in jobs.refusal("pruned", "start")
+
+
+def test_a_stream_of_files_is_refused_by_name(jobs):
+    (jobs.folder / "input").mkdir()
+    jobs.write("input/a.json", '{"v": 1}')
+    jobs.ok("sql", f"CREATE TABLE dropped_files (v BIGINT) USING json LOCATION '{jobs.folder}/input'")
+    jobs.finish("files", "files.sql", "CREATE STREAMING TABLE of_files AS SELECT v FROM STREAM dropped_files;", *ONCE)
+    assert "rewinding the source FileStreamSource[" in jobs.refusal("files", "start")
+
+
+def test_a_compacted_topic_is_refused_unless_a_mirror_goes_to_its_start(binary, start, tmp_path):
+    jobs = RewoundJobs(binary, start(cwd=tmp_path, settings={"log.cleaner.backoff.ms": 100}), tmp_path)
+    jobs.create("keys", **{"cleanup.policy": "compact", "segment.ms": "1000", "min.cleanable.dirty.ratio": "0"})
+    jobs.send_keyed("keys", [(0, "a", {"n": 1}, 1000)])
+    jobs.finish("keys", "copy.sql", copy(jobs, "keys"), *ONCE)
+    jobs.ok("mirror", "--name", "mirror", "--available-now", "keys", tmp_path / "mirror")
+    jobs.wait("mirror", state="done")
+    assert jobs.plan("keys", "start")
+
+    # Each record begins a segment.
+    for n in 2, 3:
+        jobs.send_keyed("keys", [(0, "a", {"n": n}, n * 100_000)])
+    wait_for("the compaction", lambda: jobs.values("kafka.keys", "n") == [2, 3])
+    assert "keys-0 may have been compacted since it was read: it has no record at offset 0" in jobs.refusal("keys", "start")
+    jobs.rewind("mirror", "start")
+    jobs.ok("jobs", "start", "mirror")
+    jobs.wait("mirror", state="done")
+    assert jobs.values("mirror", "n") == [3]
