@@ -9,7 +9,7 @@ mod columns;
 mod extract;
 mod flat;
 mod infer;
-mod lenient;
+pub(crate) mod lenient;
 mod options;
 mod paths;
 mod reader;

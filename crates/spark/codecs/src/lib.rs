@@ -4,6 +4,7 @@
 pub mod avro;
 pub mod columns;
 pub mod csv;
+pub mod debezium;
 pub mod failures;
 pub mod file_errors;
 #[cfg(test)]

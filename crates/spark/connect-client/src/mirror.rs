@@ -16,6 +16,12 @@ use crate::{Column, QueriesError, SparkSession, proto};
 
 const EMPTY_TOPIC_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The option of a topic's table that gives Debezium's changes as rows.
+const DEBEZIUM: &str = "debezium";
+
+/// A batch of such changes is held in memory.
+const CHANGES_PER_BATCH_MAX: u32 = 250_000;
+
 pub struct Planned {
     pub query: WriteStreamOperationStart,
     /// The line for the user once it has started.
@@ -55,8 +61,16 @@ pub async fn plan(
         }
     }
 
-    let query = query(mirror, read_options(mirror, &existing, upserts), upserts);
-    let summary = format!("Mirroring {topic} to {path}{}", if upserts { ", the latest value of each key" } else { "" });
+    let is_captured = is_captured(mirror, session, &existing).await?;
+    let upserts = if is_captured && existing.is_empty() { mirror.upsert != Some(false) } else { upserts };
+    let query = query(mirror, read_options(mirror, &existing, upserts, is_captured), upserts);
+    let what = match (is_captured, upserts) {
+        (true, true) => ", the rows of the table that Debezium captures",
+        (true, false) => ", the changes that Debezium captures",
+        (false, true) => ", the latest value of each key",
+        (false, false) => "",
+    };
+    let summary = format!("Mirroring {topic} to {path}{what}");
     Ok(Some(Planned { query, summary }))
 }
 
@@ -82,9 +96,40 @@ fn checkpoint(mirror: &Mirror) -> String {
     format!("{}/_checkpoint/{}", mirror.path, mirror.topic)
 }
 
+fn has_changes(columns: &[Column]) -> bool {
+    columns.iter().any(|column| column.name == "_source" && column.type_name.contains("key_change:"))
+}
+
+/// Whether the records are read as Debezium's. A table keeps its form. For a new one the topic decides, unless the command
+/// asks for the records as they are.
+async fn is_captured(mirror: &Mirror, session: &SparkSession, existing: &[Column]) -> anyhow::Result<bool> {
+    let given = mirror.options.iter().rfind(|(key, _)| key.eq_ignore_ascii_case(DEBEZIUM));
+    let given = given.map(|(_, value)| value.to_lowercase());
+    let wanted = match given.as_deref() {
+        None | Some("auto") => None,
+        Some("true") => Some(true),
+        Some("false") => Some(false),
+        Some(other) => bail!("the option `{DEBEZIUM}` is true, false or auto, not {other}"),
+    };
+    match wanted {
+        Some(wanted) if existing.is_empty() || wanted == has_changes(existing) => return Ok(wanted),
+        Some(wanted) => bail!("{} has the other form; {DEBEZIUM}={wanted} needs another path", mirror.path),
+        None if !existing.is_empty() || (given.is_none() && mirror.upsert == Some(false)) => return Ok(has_changes(existing)),
+        None => {}
+    }
+    let mut options = read_options(mirror, existing, false, false);
+    options.insert(DEBEZIUM.to_owned(), "auto".to_owned());
+    let columns = session.columns(topic_table(mirror, options)).await?;
+    let has = |name: &String| columns.iter().any(|column| column.name.eq_ignore_ascii_case(name));
+    Ok(has_changes(&columns) && mirror.partition_by.iter().all(has))
+}
+
 /// A table keeps the mode in which it was created.
 async fn upserts(mirror: &Mirror, admin: &Admin, existing: &[Column]) -> anyhow::Result<bool> {
-    let has_keys = existing.iter().any(|column| column.name == "raw_key" && column.type_name == "binary");
+    let has_keys = match has_changes(existing) {
+        true => existing.iter().all(|column| column.name != "_op"),
+        false => existing.iter().any(|column| column.name == "raw_key" && column.type_name == "binary"),
+    };
     match mirror.upsert {
         Some(upserts) if existing.is_empty() => Ok(upserts),
         None if existing.is_empty() => is_compacted(admin, &mirror.topic).await,
@@ -96,10 +141,11 @@ async fn upserts(mirror: &Mirror, admin: &Admin, existing: &[Column]) -> anyhow:
     }
 }
 
-fn read_options(mirror: &Mirror, existing: &[Column], upserts: bool) -> HashMap<String, String> {
+fn read_options(mirror: &Mirror, existing: &[Column], upserts: bool, is_captured: bool) -> HashMap<String, String> {
     let options = [
         ("mode", Some("FAILFAST".to_owned())),
-        ("includeRaw", Some(upserts.to_string())),
+        ("includeRaw", Some((upserts && !is_captured).to_string())),
+        ("maxOffsetsPerTrigger", (upserts && is_captured).then(|| CHANGES_PER_BATCH_MAX.to_string())),
         ("deadLetterTopic", mirror.dead_letter_topic.clone()),
         ("valueSchema", mirror.schema.clone()),
         ("targetSchema", Some(ddl(existing))),
@@ -107,12 +153,19 @@ fn read_options(mirror: &Mirror, existing: &[Column], upserts: bool) -> HashMap<
     ];
     let is_given = |name: &str| mirror.options.iter().any(|(key, _)| key.eq_ignore_ascii_case(name));
     let defaults = options.into_iter().filter(move |(name, _)| !is_given(name));
-    defaults.filter_map(|(name, value)| Some((name.to_owned(), value?))).chain(mirror.options.clone()).collect()
+    let given = mirror.options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case(DEBEZIUM)).cloned();
+    let form = (DEBEZIUM.to_owned(), is_captured.to_string());
+    defaults.filter_map(|(name, value)| Some((name.to_owned(), value?))).chain(given).chain([form]).collect()
+}
+
+fn topic_table(mirror: &Mirror, options: HashMap<String, String>) -> proto::Relation {
+    let table = proto::read::NamedTable { unparsed_identifier: format!("kafka.{}", quoted(&mirror.topic)), options };
+    let read = proto::Read { is_streaming: true, read_type: Some(proto::read::ReadType::NamedTable(table)) };
+    proto::Relation { common: None, rel_type: Some(proto::relation::RelType::Read(read)) }
 }
 
 fn query(mirror: &Mirror, options: HashMap<String, String>, upserts: bool) -> WriteStreamOperationStart {
-    let table = proto::read::NamedTable { unparsed_identifier: format!("kafka.{}", quoted(&mirror.topic)), options };
-    let read = proto::Read { is_streaming: true, read_type: Some(proto::read::ReadType::NamedTable(table)) };
+    let input = Some(topic_table(mirror, options));
     let options = [
         ("checkpointLocation", checkpoint(mirror)),
         ("schemaEvolution", true.to_string()),
@@ -120,7 +173,7 @@ fn query(mirror: &Mirror, options: HashMap<String, String>, upserts: bool) -> Wr
         ("latestPerKey", upserts.to_string()),
     ];
     WriteStreamOperationStart {
-        input: Some(proto::Relation { common: None, rel_type: Some(proto::relation::RelType::Read(read)) }),
+        input,
         format: "delta".to_owned(),
         options: options.map(|(key, value)| (key.to_owned(), value)).into(),
         partitioning_column_names: mirror.partition_by.clone(),

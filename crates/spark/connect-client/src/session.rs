@@ -3,7 +3,7 @@
 use andiron_codecs::result_text::{self, TextRow};
 use andiron_plan::proto::config_request::{self, operation};
 use andiron_plan::proto::execute_plan_response::ResponseType;
-use andiron_plan::proto::{self, command::CommandType, plan, relation::RelType};
+use andiron_plan::proto::{self, analyze_plan_request, analyze_plan_response, command::CommandType, plan, relation::RelType};
 use andiron_plan::spec::{DataType, StructField};
 use andiron_values::SparkError;
 use futures::future::BoxFuture;
@@ -102,13 +102,26 @@ impl SparkSession {
         let time_zone = self.caller.config(operation::OpType::Get(config_request::Get { keys })).await?;
         let mut responses = self.caller.execute(plan::OpType::Root(rows)).await?;
         let first = responses.message().await.map_err(|status| self.caller.failure(&status))?;
-        let schema = first.and_then(|response| response.schema);
-        let Some(Ok(DataType::Struct(schema))) = schema.as_ref().map(andiron_plan::connect::data_type_from_proto)
-        else {
-            return Err(failed("the server sent no schema"));
-        };
-        let columns = schema.fields.into_iter().map(column).collect();
+        let columns = columns(first.and_then(|response| response.schema))?;
         Ok(Rows { columns, caller: self.caller.clone(), responses, time_zone: time_zone.unwrap_or_default() })
+    }
+
+    /// The columns of a relation, which may be a stream.
+    pub fn columns(&self, rows: proto::Relation) -> Pending<'_, Vec<Column>> {
+        Box::pin(async move {
+            let plan = Some(proto::Plan { op_type: Some(plan::OpType::Root(rows)) });
+            let request = proto::AnalyzePlanRequest {
+                session_id: self.caller.session_id.clone(),
+                user_context: self.caller.user.clone(),
+                analyze: Some(analyze_plan_request::Analyze::Schema(analyze_plan_request::Schema { plan })),
+                ..Default::default()
+            };
+            let response: proto::AnalyzePlanResponse = self.caller.call("AnalyzePlan", request).await?;
+            match response.result {
+                Some(analyze_plan_response::Result::Schema(result)) => columns(result.schema),
+                _ => columns(None),
+            }
+        })
     }
 
     /// Cancels the statements that are running.
@@ -222,6 +235,13 @@ impl Caller {
 
 fn failed(message: &str) -> QueriesError {
     QueriesError::Failed { class: None, message: message.to_owned() }
+}
+
+fn columns(schema: Option<proto::DataType>) -> Result<Vec<Column>, QueriesError> {
+    match schema.as_ref().map(andiron_plan::connect::data_type_from_proto) {
+        Some(Ok(DataType::Struct(schema))) => Ok(schema.fields.into_iter().map(column).collect()),
+        _ => Err(failed("the server sent no schema")),
+    }
 }
 
 fn column(field: StructField) -> Column {

@@ -1,6 +1,7 @@
 //! The trait `Connector`, the smallest connectors, access to Kafka, and the files of checkpoints.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests prepare and inspect files"))]
 
+pub mod changes;
 pub mod checkpoint;
 pub mod connector;
 pub mod folders;

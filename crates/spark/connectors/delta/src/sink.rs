@@ -148,12 +148,22 @@ impl DeltaSink {
     async fn mirror(&mut self, batch: &Batch<'_>, write: &DeltaWrite) -> Result<Option<i64>, SparkError> {
         let incoming = batch.rows.schema()?;
         let mut known = self.fitted.take().filter(|(last, _)| *last == incoming).map(|(_, table)| table);
-        let changes = match &self.deleted {
+        let changes = match self.deleted.as_ref().filter(|_| !upsert::is_captured(batch.rows)) {
             Some(deleted) => Some(transaction::rerun_after_conflict(|| Changes::of(batch, deleted)).await?),
             None => None,
         };
         let (sink, changes) = (&*self, changes.as_ref());
         let attempt = |known: Option<StructType>| async move {
+            if let (Some(deleted), None) = (&sink.deleted, changes) {
+                // Here a column that the table has lost would be left out without an error.
+                let now = sink.state().await?.map(|state| state.schema()).transpose()?;
+                let table = match known.filter(|known| Some(known) == now.as_ref()) {
+                    Some(table) => table,
+                    None => Box::pin(sink.fit(batch, write)).await?,
+                };
+                let rows = upsert::write_captured(batch, (&sink.log, &sink.path), deleted, write.txn.clone());
+                return Ok((Box::pin(rows).await?, table));
+            }
             if let Some(table) = known {
                 let written = match changes {
                     Some(changes) => changes.write(batch.session, &sink.path, &table, write.txn.clone()).await,

@@ -2,6 +2,7 @@
 //! streamed and distributed like one that the user wrote.
 
 mod column;
+pub mod debezium;
 mod format;
 mod query;
 pub mod sampled;
@@ -76,12 +77,29 @@ async fn table_query(session: &dyn ConnectorSession, read: NamedRead<'_>) -> Res
 
     let topic = find_topic(&*connect(session, &options).await?, table).await?;
     let sample = sample(session, &topic, &options).await?;
+    if debezium::is_wanted(&topic, &sample, &options)? {
+        options.set(debezium::OPTION, "true");
+        let records = records(&topic, options.clone(), is_streaming);
+        return debezium::table(session, records, (&topic, &sample), &options, is_latest).await;
+    }
     sampled::apply(session.conf(), table, &mut options)?;
     let target = Target::of(&mut options)?;
     let decoded =
         |part| format::decoded(&Column::new(part, &topic, &sample, &options), target.as_ref(), session.conf());
     let (key, value) = (decoded(Part::Key)?, decoded(Part::Value)?);
 
+    let records = records(&topic, options.clone(), is_streaming);
+    let records = if is_latest { query::latest_per_key(records)? } else { records };
+    let rows = query::decoded(records, key, value, options.bool("includeRaw")?.unwrap_or(false));
+    let schema = session.resolve(&rows).await?.schema()?;
+    Ok(match target {
+        Some(target) => target.flattened(rows, &schema),
+        None => query::flattened(rows, &schema),
+    })
+}
+
+/// The read of the Kafka source.
+fn records(topic: &str, mut options: Options, is_streaming: bool) -> Relation {
     options.set("subscribe", topic);
     options.set("includeHeaders", "true");
     // The calls have this option. On the source it would also apply to those of the user's query.
@@ -92,14 +110,7 @@ async fn table_query(session: &dyn ConnectorSession, read: NamedRead<'_>) -> Res
         is_streaming,
         ..ReadSource::default()
     };
-    let records = RelationNode::ReadSource(source).into();
-    let records = if is_latest { query::latest_per_key(records)? } else { records };
-    let rows = query::decoded(records, key, value, options.bool("includeRaw")?.unwrap_or(false));
-    let schema = session.resolve(&rows).await?.schema()?;
-    Ok(match target {
-        Some(target) => target.flattened(rows, &schema),
-        None => query::flattened(rows, &schema),
-    })
+    RelationNode::ReadSource(source).into()
 }
 
 /// The properties of the client with which a table of these options reads.

@@ -25,7 +25,7 @@ const HASH: &str = "unhex(sha2(raw_key, 256))";
 
 pub(super) struct DeletedKeys {
     path: String,
-    log: Log,
+    pub(super) log: Log,
 }
 
 impl DeletedKeys {
@@ -79,9 +79,13 @@ impl DeletedKeys {
             vec![expression(HASH)?.alias("key_hash"), Expr::attribute(["partition"]), Expr::attribute(["timestamp"])];
         let condition = expression(&format!("{is_tombstone} AND raw_key IS NOT NULL"))?;
         let rows = session.resolved_over(changes.clone(), |rows| projected(filtered(rows, condition), columns)).await?;
+        self.append(session, &rows).await
+    }
+
+    pub(super) async fn append(&self, session: &dyn ConnectorSession, rows: &Resolved) -> Result<(), SparkError> {
         let write = super::append(&self.path);
         if let Some(prepared) = prepare_at(session, &self.log, &rows.schema()?, &write).await? {
-            prepared.run(WriteInput::new(session, &rows).await?).await?;
+            prepared.run(WriteInput::new(session, rows).await?).await?;
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! The sink's option `latestPerKey`: the rows of a topic's table are merged by key, and a tombstone deletes its key.
 
+use andiron_connectors::changes::{self, Upserts};
 use andiron_connectors::connector::{Batch, ConnectorSession, TargetTable};
 use andiron_connectors::latest_per_key;
 use andiron_plan::spec::{
@@ -12,8 +13,10 @@ use andiron_values::{SparkError, types};
 
 use super::deleted::DeletedKeys;
 use crate::Txn;
+use crate::log::Log;
 use crate::merge::{self, StoredSource};
-use crate::replace::filtered;
+use crate::replace::{self, filtered};
+use crate::scan::Scan;
 
 pub(super) const OPTION: &str = "latestPerKey";
 
@@ -25,16 +28,62 @@ pub(super) fn check(rows: &Resolved, mode: SaveMode) -> Result<(), SparkError> {
         return Err(SparkError::unsupported(format!("the option `{OPTION}` in complete mode")));
     }
     let columns = rows.schema()?;
-    match ["raw_key", RAW_VALUE, "partition", "offset", "timestamp"].iter().find(|name| columns.field(name).is_none()) {
+    let needed: &[&str] = match is_captured(rows) {
+        true => &[changes::OP, "_key", "_unavailable"],
+        false => &["raw_key", RAW_VALUE, "partition", "offset", "timestamp"],
+    };
+    match needed.iter().find(|name| columns.field(name).is_none()) {
         None => Ok(()),
         Some(name) => Err(SparkError::illegal_argument(format!(
-            "the option `{OPTION}` needs the column {name}; read the table of a topic with `includeRaw`"
+            "the option `{OPTION}` needs the column {name}; read the table of a topic with `includeRaw` or `debezium`"
         ))),
     }
 }
 
+/// Whether the rows are the changes of a database table.
+pub(super) fn is_captured(rows: &Resolved) -> bool {
+    rows.schema().is_ok_and(|columns| changes::has_source(&columns))
+}
+
 fn stored_names(rows: &Resolved) -> impl Iterator<Item = &String> {
-    rows.columns.iter().map(|column| &column.name).filter(|name| *name != RAW_VALUE)
+    let omitted = if is_captured(rows) { changes::OP } else { RAW_VALUE };
+    rows.columns.iter().map(|column| &column.name).filter(move |name| *name != omitted)
+}
+
+/// Applies the changes of a database table to a table that has their columns. Returns the number of changed rows.
+pub(super) async fn write_captured(
+    batch: &Batch<'_>,
+    (log, path): (&Log, &str),
+    deleted: &DeletedKeys,
+    txn: Option<Txn>,
+) -> Result<Option<i64>, SparkError> {
+    let session = batch.session;
+    let scan = async |log: &Log| match log.open().await? {
+        Some(table) => replace::rows(session, &table, None, Scan::default()).await.map(Some),
+        None => Ok(None),
+    };
+    // These scans are no reads of the transactions below.
+    let upserts = crate::track_reads(async {
+        let table = scan(log).await?.ok_or_else(|| SparkError::illegal_argument(format!("the table {path} is gone")))?;
+        Box::pin(Upserts::of(batch, table, scan(&deleted.log).await?)).await
+    });
+    let Some(upserts) = upserts.await? else { return Ok(Some(0)) };
+    if let Some(rows) = &upserts.deleted {
+        deleted.append(session, rows).await?;
+    }
+    merged(session, path, &upserts.statement, upserts.rows.clone(), txn).await
+}
+
+async fn merged(
+    session: &dyn ConnectorSession,
+    path: &str,
+    statement: &MergeIntoTable,
+    rows: Resolved,
+    txn: Option<Txn>,
+) -> Result<Option<i64>, SparkError> {
+    let target = TargetTable { path: path.to_owned(), alias: "t".to_owned(), ..TargetTable::default() };
+    let counts = merge::merge_rows(session, &target, statement, rows, txn).await?;
+    Ok(counts.and_then(|counts| i64::try_from(counts.inserted + counts.updated + counts.deleted).ok()))
 }
 
 fn with_stored_columns(input: Relation, rows: &Resolved, others: Option<Expr>) -> Relation {
@@ -107,8 +156,6 @@ impl Changes {
             not_matched_by_source: Vec::new(),
             with_schema_evolution: false,
         };
-        let target = TargetTable { path: path.to_owned(), alias: "t".to_owned(), ..TargetTable::default() };
-        let counts = merge::merge_rows(session, &target, &statement, rows, txn).await?;
-        Ok(counts.and_then(|counts| i64::try_from(counts.inserted + counts.updated + counts.deleted).ok()))
+        merged(session, path, &statement, rows, txn).await
     }
 }

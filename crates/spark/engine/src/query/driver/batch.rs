@@ -120,8 +120,13 @@ impl Driver {
                 continue;
             };
 
-            let rows = planned.source.rows(&self.start_session, start.as_deref(), end);
-            let mut rows = self.progress.time("getBatch", rows).await?;
+            let mut rows = match self.evolution.as_mut().and_then(|evolution| evolution.read_ahead.take()) {
+                Some(rows) => rows,
+                None => {
+                    let rows = planned.source.rows(&self.start_session, start.as_deref(), end);
+                    self.progress.time("getBatch", rows).await?
+                }
+            };
             if let (Some(letters), Some(batch)) = (&mut planned.dead_letters, self.batch) {
                 rows = self
                     .progress
@@ -140,8 +145,10 @@ impl Driver {
         start: &[OffsetText],
         end: &[OffsetText],
     ) -> Result<SinkRows, SparkError> {
+        let start = if self.current.is_sent { end } else { start };
+        Box::pin(self.read_ahead(start, end)).await?;
         self.begin_batch(batch).await?;
-        let tables = self.source_tables(if self.current.is_sent { end } else { start }, end).await?;
+        let tables = self.source_tables(start, end).await?;
         self.progress.time("addBatch", self.state.run(tables, self.batch_time_ms, self.real_time.is_some())).await
     }
 

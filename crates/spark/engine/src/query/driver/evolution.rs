@@ -1,15 +1,17 @@
 //! The writer's option `schemaEvolution`: a query is resolved again when a subject that it reads has a new version.
 //! A mirror is also resolved again before its first batch, and each time with the columns that its table has.
+//! One of Debezium's records is resolved again when a batch has new columns, since JSON has no subject.
 
-use andiron_connectors::connector::Connector;
+use andiron_connectors::connector::{BoundedRows, Connector};
 use andiron_functions::scalar::bound::{Binding, BoundCall};
 use andiron_functions::scalar::dead_letters::DECODERS;
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_plan::spec::{DataType, Relation, RelationNode, WriteStreamStart};
 use andiron_planner::Resolved;
 use andiron_resolver::ResolverSession;
+use andiron_streaming::machine::OffsetText;
 use andiron_topics::dead_letters::{self, Check};
-use andiron_topics::table::TARGET_SCHEMA;
+use andiron_topics::table::{TARGET_SCHEMA, debezium};
 use andiron_traversal::{Traverse as _, TraversePlan as _};
 use andiron_values::{Options, SparkError};
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -29,6 +31,8 @@ pub(in crate::query) struct Evolution {
     calls: Vec<BoundCall>,
     /// The latest version for each call that the plan is known to cover. None until a mirror has its table's columns.
     versions: Option<Vec<Option<Value>>>,
+    /// The rows of the batch, if they were read for their columns.
+    pub(super) read_ahead: Option<BoundedRows>,
 }
 
 impl Evolution {
@@ -52,7 +56,7 @@ impl Evolution {
         });
         let calls = versioned_calls(rows, is_mirror)?;
         let versions = (!is_mirror).then(|| calls.iter().map(|call| call.binding.latest_version.clone()).collect());
-        Ok(Some(Self { relation: start.input.clone(), is_mirror, calls, versions }))
+        Ok(Some(Self { relation: start.input.clone(), is_mirror, calls, versions, read_ahead: None }))
     }
 
     /// Asks the registry.
@@ -85,6 +89,25 @@ fn versioned_calls(rows: &Resolved, is_mirror: bool) -> Result<Vec<BoundCall>, S
 }
 
 impl Driver {
+    /// Finds the columns that Debezium's records have in a batch.
+    pub(super) async fn read_ahead(&mut self, start: &[OffsetText], end: &[OffsetText]) -> Result<(), SparkError> {
+        let (Some(evolution), [planned], [start], [Some(end)]) = (&mut self.evolution, &mut self.sources[..], start, end) else {
+            return Ok(());
+        };
+        let RelationNode::ReadTable { options, .. } = &mut evolution.relation.node else { return Ok(()) };
+        if !evolution.is_mirror || planned.leaf.read.options.get(debezium::OPTION) != Some("true") {
+            return Ok(());
+        }
+        let rows = planned.source.rows(&self.start_session, start.as_deref(), end).await?;
+        if let Some(columns) = debezium::columns_after(&self.start_session, &planned.leaf.read.options, &rows).await? {
+            options.retain(|(key, _)| key != debezium::SEEN_COLUMNS);
+            options.push((debezium::SEEN_COLUMNS.to_owned(), columns));
+            evolution.versions = None;
+        }
+        evolution.read_ahead = Some(rows);
+        Ok(())
+    }
+
     /// Must follow the choice of a batch's offsets: by then the schemas of all its records are registered.
     pub(super) async fn evolve(&mut self) -> Result<(), SparkError> {
         let (Some(evolution), session) = (&mut self.evolution, &self.start_session) else { return Ok(()) };

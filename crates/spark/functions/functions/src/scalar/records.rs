@@ -9,7 +9,7 @@ use andiron_codecs::kernel::BoundKernel;
 use andiron_codecs::protobuf::{self, Choices, ToProtobuf};
 use andiron_codecs::records::Mode;
 use andiron_codecs::registry::{RegistryClients, SchemaRegistry, Subject, option};
-use andiron_codecs::{json_schema, lossless};
+use andiron_codecs::{debezium, json_schema, lossless};
 use andiron_schemas::json_schema::DataSchema;
 use andiron_values::datetime::TimeSettings;
 use andiron_values::{Options, SparkError, types, units};
@@ -169,6 +169,11 @@ impl<'a> Binder<'a> {
             name.clone_into(&mut read.corrupt_record_column);
         }
         let registry = self.registry(options)?;
+        if options.get(debezium::OPTION).is_some() {
+            let reader = debezium::Reader::new(&andiron_plan::types::schema_from_text(text)?, registry, options)?;
+            let returns = reader.returns().clone();
+            return Ok((Arc::new(reader), returns));
+        }
         if options.bool(lossless::OPTION)? == Some(true) {
             let reader = lossless::Reader::new(&andiron_plan::types::schema_from_text(text)?, registry, options, read)?;
             let returns = reader.returns().clone();

@@ -1,0 +1,181 @@
+//! Converts a value to the type of its column, if that loses nothing and can mean only one thing.
+
+use andiron_plan::spec::DataType as SparkType;
+use andiron_values::{Options, SparkError, types};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+
+use super::schema::{Schema, date, timestamp, variable_decimal};
+use super::value::{Value, decimal_text, significand, unscaled};
+
+const PLACEHOLDER: &str = "__debezium_unavailable_value";
+/// In an array of UUIDs it is the UUID of that name.
+const PLACEHOLDER_UUID: &str = "b68a35a7-17ad-35b3-af2a-ae46edb4545a";
+
+/// Java prints a double with at most so many digits.
+const DOUBLE_DIGITS_MAX: usize = 18;
+
+/// Connect's JSON has these doubles as text.
+pub(super) const NOT_FINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
+
+#[derive(Debug)]
+pub(super) struct Rules {
+    /// The placeholder as text, in base64, as the JSON of an hstore, and as a UUID.
+    placeholders: [String; 4],
+    /// The unit of timestamps that are numbers without a schema.
+    unit_ns: Option<i128>,
+    /// Whether decimals that are text without a schema are in base64.
+    has_precise_decimals: Option<bool>,
+}
+
+fn choice<T: Copy>(options: &Options, name: &str, values: &[(&str, T)]) -> Result<Option<T>, SparkError> {
+    let Some(given) = options.get(name) else { return Ok(None) };
+    let found = values.iter().find(|(word, _)| word.eq_ignore_ascii_case(given)).map(|(_, value)| Some(*value));
+    let words = Vec::from_iter(values.iter().map(|(word, _)| *word)).join(", ");
+    found.ok_or_else(|| SparkError::illegal_argument(format!("the option `{name}` is one of {words}, not {given}")))
+}
+
+impl Rules {
+    pub(super) fn parse(options: &Options) -> Result<Self, SparkError> {
+        let text = options.get("unavailable.value.placeholder").unwrap_or(PLACEHOLDER);
+        if text.is_empty() || text.starts_with("hex:") {
+            return Err(SparkError::unsupported("an `unavailable.value.placeholder` that is empty or in hex"));
+        }
+        let hstore = serde_json::json!({text: text}).to_string();
+        let units = [("milliseconds", 1_000_000), ("microseconds", 1000), ("nanoseconds", 1)];
+        let modes = [("precise", true), ("string", false), ("double", false)];
+        Ok(Self {
+            placeholders: [text.to_owned(), BASE64_STANDARD.encode(text), hstore, PLACEHOLDER_UUID.to_owned()],
+            unit_ns: choice(options, "timestampUnit", &units)?,
+            has_precise_decimals: choice(options, "decimal.handling.mode", &modes)?,
+        })
+    }
+
+    /// Whether Debezium has written this instead of a large value that did not change.
+    pub(super) fn is_placeholder(&self, value: &Value) -> bool {
+        let bytes = self.placeholders[0].as_bytes();
+        match value {
+            Value::Text(text) => self.placeholders[..3].contains(text),
+            Value::Bytes(own) => own == bytes,
+            Value::List(values) => match &values[..] {
+                [Value::Text(text)] => self.placeholders.contains(text),
+                [only] => self.is_placeholder(only),
+                _ => values.len() == bytes.len() && values.iter().zip(bytes).all(|(it, byte)| *it == Value::Int((*byte).into())),
+            },
+            Value::Object(entries) => matches!(&entries[..], [(key, _)] if key.as_bytes() == bytes),
+            _ => false,
+        }
+    }
+
+    /// The error continues a sentence about the column.
+    pub(super) fn fit(&self, value: Value, schema: Option<&Schema>, to: &SparkType) -> Result<Value, String> {
+        let value = match schema {
+            Some(schema) => schema.meaning(value).ok_or("has a value that does not match its schema")?,
+            None => value,
+        };
+        self.converted(value, schema.is_some(), to)
+    }
+
+    fn converted(&self, value: Value, has_schema: bool, to: &SparkType) -> Result<Value, String> {
+        let inner = |value, to: &SparkType| self.converted(value, has_schema, to);
+        match (value, to) {
+            (value @ Value::Null, _) | (value @ Value::Text(_), SparkType::String) => Ok(value),
+            (Value::List(values), SparkType::Array { element, .. }) => {
+                Ok(Value::List(values.into_iter().map(|value| inner(value, element)).collect::<Result<_, _>>()?))
+            }
+            (Value::Object(entries), SparkType::Map { key, value: of, .. }) if **key == SparkType::String => {
+                let entry = |(name, value)| Ok(Value::List(vec![Value::Text(name), inner(value, of)?]));
+                Ok(Value::List(entries.into_iter().map(entry).collect::<Result<_, String>>()?))
+            }
+            (Value::Object(entries), SparkType::Struct(of)) => {
+                let mut cells = vec![Value::Null; of.fields.len()];
+                for (name, value) in entries.into_iter().filter(|(_, value)| *value != Value::Null) {
+                    let at = of.fields.iter().position(|field| field.name.eq_ignore_ascii_case(&name));
+                    let at = at.filter(|at| cells[*at] == Value::Null).ok_or_else(|| format!("has no field for {name}"))?;
+                    cells[at] = inner(value, &of.fields[at].data_type)?;
+                }
+                Ok(Value::List(cells))
+            }
+            (Value::Int(_), SparkType::Timestamp | SparkType::TimestampNtz) if self.unit_ns.is_none() => {
+                Err("has a number for a timestamp; give its unit in the option `timestampUnit`".to_owned())
+            }
+            (Value::Text(text), SparkType::Decimal { scale, .. }) if !has_schema => {
+                let number = significand(&text).filter(|_| self.has_precise_decimals != Some(true)).map(|_| text.clone());
+                let bytes = BASE64_STANDARD.decode(&text).ok().filter(|_| self.has_precise_decimals != Some(false));
+                match (number, bytes.and_then(|bytes| decimal_text(&bytes, (*scale).into()))) {
+                    (Some(_), Some(_)) => Err(format!("has {text}, which may be digits or base64; set the option `decimal.handling.mode`")),
+                    (Some(number), None) | (None, Some(number)) => inner(Value::Number(number), to),
+                    (None, None) => Err(misfit(&Value::Text(text), to)),
+                }
+            }
+            (value, _) => self.scalar(&value, has_schema, to).ok_or_else(|| misfit(&value, to)),
+        }
+    }
+
+    fn scalar(&self, value: &Value, has_schema: bool, to: &SparkType) -> Option<Value> {
+        let digits = || match value {
+            Value::Int(number) => Some(number.to_string()),
+            Value::Float(number) => Some(number.to_string()),
+            Value::Number(text) | Value::Text(text) => Some(text.clone()),
+            _ => None,
+        };
+        let integer = |bits: u32| {
+            let number = match value {
+                Value::Int(number) => *number,
+                _ => i64::try_from(unscaled(&digits()?, 19, 0)?).ok()?,
+            };
+            matches!(number >> (bits - 1), 0 | -1).then_some(Value::Int(number))
+        };
+        match (to, value) {
+            (SparkType::Boolean, Value::Bool(_)) | (SparkType::Binary, Value::Bytes(_)) | (SparkType::Date, Value::Date(_)) => Some(value.clone()),
+            (SparkType::Binary, Value::Text(_)) if !has_schema => value.bytes().map(Value::Bytes),
+            (SparkType::Byte, _) => integer(8),
+            (SparkType::Short, _) => integer(16),
+            (SparkType::Integer, _) => integer(32),
+            (SparkType::Long, _) => integer(64),
+            (SparkType::Double, _) => double(value).map(Value::Float),
+            (SparkType::Float, _) => {
+                let wide = double(value)?;
+                let narrow = wide as f32;
+                let is_kept = wide.is_nan() || f64::from(narrow) == wide || narrow.to_string().parse() == Ok(wide);
+                is_kept.then_some(Value::Float(narrow.into()))
+            }
+            (SparkType::Decimal { .. }, Value::Object(_)) => self.scalar(&variable_decimal(value)?, has_schema, to),
+            (SparkType::Decimal { precision, scale }, _) => unscaled(&digits()?, *precision, *scale).map(Value::Unscaled),
+            (SparkType::String, Value::Bool(_) | Value::Date(_) | Value::Timestamp { .. }) => {
+                Some(Value::Text(value.to_json().to_string().trim_matches('"').to_owned()))
+            }
+            (SparkType::String, _) => digits().map(Value::Text),
+            (SparkType::Date, _) => self.scalar(&date(value)?, has_schema, to),
+            (SparkType::Timestamp | SparkType::TimestampNtz, Value::Timestamp { ns, has_zone }) => {
+                // Debezium's number for a local time is that of the same time in UTC.
+                let is_kept = ns % 1000 == 0 && (!has_zone || *to == SparkType::Timestamp);
+                i64::try_from(ns / 1000).ok().filter(|_| is_kept).map(Value::Int)
+            }
+            (SparkType::Timestamp | SparkType::TimestampNtz, _) => {
+                let time = timestamp(value, self.unit_ns.unwrap_or(1), *to == SparkType::Timestamp)?;
+                self.scalar(&time, has_schema, to)
+            }
+            _ => None,
+        }
+    }
+}
+
+fn double(value: &Value) -> Option<f64> {
+    match value {
+        Value::Float(number) => Some(*number),
+        Value::Int(number) => Some(*number as f64).filter(|double| *double as i128 == i128::from(*number)),
+        Value::Text(text) if NOT_FINITE.contains(&text.as_str()) => text.parse().ok(),
+        Value::Number(text) | Value::Text(text) => {
+            let is_short = significand(text)?.0.trim_start_matches('-').len() <= DOUBLE_DIGITS_MAX;
+            text.parse().ok().filter(|double: &f64| is_short && double.is_finite())
+        }
+        _ => None,
+    }
+}
+
+fn misfit(value: &Value, to: &SparkType) -> String {
+    let name = types::to_arrow(to).map(|of| types::type_name(&of)).unwrap_or_default();
+    let shown = if let Value::Number(text) = value { text.clone() } else { value.to_json().to_string() };
+    format!("has the type {name}, which cannot hold {shown:.100}")
+}

@@ -1,0 +1,190 @@
+//! Parses keys and values, and finds the change in an envelope or in a row that Connect has unwrapped.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use andiron_registry_client::dead_letter::Reason;
+use andiron_schemas::avro::DataSchema;
+use andiron_values::SparkError;
+
+use super::avro;
+use super::schema::Schema;
+use super::value::Value;
+use crate::input::{DecodeError, Input};
+use crate::registry::{SchemaRegistry, framed_id};
+
+/// The field that `ExtractNewRecordState` adds in its mode `rewrite`.
+const DELETED: &str = "__deleted";
+
+pub(super) enum Rejection {
+    Record(Reason, String),
+    /// It fails the query.
+    Registry(SparkError),
+}
+
+impl From<DecodeError> for Rejection {
+    fn from(error: DecodeError) -> Self {
+        Self::Record(error.reason(), error.to_string())
+    }
+}
+
+fn malformed(why: &str) -> Rejection {
+    Rejection::Record(Reason::Malformed, why.to_owned())
+}
+
+/// A key or a value, and its schema if it has one.
+type Payload = (Value, Option<Arc<Schema>>);
+
+pub(super) struct Parser {
+    registry: Option<Arc<SchemaRegistry>>,
+    by_id: HashMap<i32, Result<Arc<Schema>, String>>,
+    /// The text of the last record of JSON up to its payload, which most records share, and its schema.
+    last: Option<(Vec<u8>, Arc<Schema>)>,
+}
+
+pub(super) struct Change {
+    /// r, c, u, d or t.
+    pub(super) op: &'static str,
+    /// The row after the change, or before a delete.
+    row: Value,
+    pub(super) schema: Option<Arc<Schema>>,
+    /// The place in the database's log.
+    pub(super) position: Option<i64>,
+    pub(super) committed_us: Option<i64>,
+    pub(super) captured_ns: Option<i64>,
+}
+
+impl Parser {
+    pub(super) fn new(registry: Option<Arc<SchemaRegistry>>) -> Self {
+        Self { registry, by_id: HashMap::new(), last: None }
+    }
+
+    pub(super) fn key(&mut self, record: &[u8]) -> Result<Value, Rejection> {
+        let (key, schema) = match (self.payload(record), str::from_utf8(record)) {
+            // Connect's converter of strings writes `Struct{id=1}`.
+            (Err(_), Ok(text)) if !text.starts_with(['\0', '{']) => (Value::Text(text.to_owned()), None),
+            (payload, _) => payload?,
+        };
+        let key = match schema {
+            Some(schema) => schema.meaning(key).ok_or_else(|| malformed("the key does not match its schema"))?,
+            None => key,
+        };
+        let values = match key {
+            Value::Null => return Ok(Value::Null),
+            Value::Object(fields) => fields.into_iter().map(|(_, value)| value).collect(),
+            single => vec![single],
+        };
+        Ok(Value::Text(Value::List(values).to_json().to_string()))
+    }
+
+    pub(super) fn change(&mut self, record: &[u8]) -> Result<Change, Rejection> {
+        let (mut value, schema) = self.payload(record)?;
+        if let Some(deleted) = value.remove(DELETED) {
+            let op = match deleted.to_json().to_string().trim_matches('"') {
+                "true" => "d",
+                "false" => "u",
+                _ => return Err(malformed("the field __deleted is neither true nor false")),
+            };
+            return Ok(Change { op, row: value, schema, position: None, committed_us: None, captured_ns: None });
+        }
+
+        let op = ["r", "c", "u", "d", "t"].into_iter().find(|op| value.text("op") == Some(op));
+        let (Some(op), Some(source)) = (op, value.remove("source").filter(|it| it.text("connector").is_some())) else {
+            return Err(malformed("the record is no change of Debezium with `op` and `source`, or with `__deleted`"));
+        };
+        let side = if op == "d" { "before" } else { "after" };
+        let (row, position) = (value.remove(side).unwrap_or_default(), position(&source));
+        match (op, &row) {
+            ("t", _) if position.is_none() => return Err(malformed("the truncation has no position in the log")),
+            ("t", _) | ("d", Value::Null) | (_, Value::Object(_)) => {}
+            _ => return Err(malformed(&format!("the field `{side}` is not a row"))),
+        }
+        Ok(Change {
+            op,
+            row,
+            schema: schema.and_then(|schema| schema.field(side).cloned()),
+            position,
+            committed_us: source.integer("ts_us").or_else(|| source.integer("ts_ms")?.checked_mul(1000)),
+            captured_ns: value.integer("ts_ns"),
+        })
+    }
+
+    fn payload(&mut self, record: &[u8]) -> Result<Payload, Rejection> {
+        if record.first() == Some(&0) {
+            let mut input = Input::of_bytes(record, Input::free_elements());
+            let schema = self.registered(framed_id(&mut input)?)?;
+            return Ok((avro::read(&schema, &mut input, 0)?, Some(schema)));
+        }
+        if let Some(payload) = self.after_known_schema(record) {
+            return Ok(payload);
+        }
+        let mut value = Value::parse(record).ok_or_else(|| malformed("the record is not valid JSON"))?;
+        let is_wrapped = matches!(&value, Value::Object(fields) if fields.len() == 2) && value.get("payload").is_some();
+        let schema = match value.get("schema").filter(|_| is_wrapped) {
+            Some(Value::Null) => None,
+            Some(schema @ Value::Object(_)) => Some(Schema::of_json(schema).ok_or_else(|| malformed("the schema is not one of Connect"))?),
+            _ => return Ok((value, None)),
+        };
+        if let Some(schema) = &schema {
+            const KEY: &[u8] = br#""payload":"#;
+            let start = memchr::memmem::find(record, KEY).map(|at| &record[..at + KEY.len()]);
+            let is_whole = |start: &&[u8]| Value::parse(&[start, &b"0}"[..]].concat()).is_some_and(|it| it.get("schema").is_some());
+            self.last = start.filter(is_whole).map(|start| (start.to_vec(), Arc::clone(schema)));
+        }
+        Ok((value.remove("payload").unwrap_or_default(), schema))
+    }
+
+    fn after_known_schema(&self, record: &[u8]) -> Option<Payload> {
+        let (start, schema) = self.last.as_ref()?;
+        let payload = Value::parse(record.strip_prefix(&start[..])?.strip_suffix(b"}")?)?;
+        Some((payload, Some(Arc::clone(schema))))
+    }
+
+    fn registered(&mut self, id: i32) -> Result<Arc<Schema>, Rejection> {
+        let unknown = |why: &str| Rejection::Record(Reason::UnknownSchema, why.to_owned());
+        let registry = self.registry.as_ref().ok_or_else(|| unknown("the record has a schema id, and there is no registry"))?;
+        if let std::collections::hash_map::Entry::Vacant(entry) = self.by_id.entry(id) {
+            entry.insert(registry.by_id::<DataSchema>(id).map_err(Rejection::Registry)?.and_then(|avro| {
+                let schema = Value::parse(avro.text.as_bytes()).and_then(|json| Schema::of_avro(&json, "", &mut HashMap::new()));
+                schema.ok_or_else(|| format!("the schema with the id {id} is not one of Connect"))
+            }));
+        }
+        self.by_id[&id].clone().map_err(|why| unknown(&why))
+    }
+}
+
+/// PostgreSQL's LSN, or the number of MySQL's binlog file before the offset in it.
+fn position(source: &Value) -> Option<i64> {
+    if let Some(Value::Int(lsn)) = source.get("lsn") {
+        return Some(*lsn);
+    }
+    let file: i64 = source.text("file")?.rsplit_once('.')?.1.parse().ok()?;
+    file.checked_mul(1 << 38)?.checked_add(source.integer("pos")?)
+}
+
+impl Change {
+    /// The names, values and schemas of the row's fields.
+    pub(super) fn take_fields(&mut self) -> Vec<(String, Value, Option<Arc<Schema>>)> {
+        let Value::Object(fields) = std::mem::take(&mut self.row) else { return Vec::new() };
+        let of = |at: usize, name: &str| {
+            let schema = self.schema.as_ref()?;
+            let in_place = schema.fields().get(at).filter(|(own, _)| own == name).map(|(_, of)| of);
+            in_place.or_else(|| schema.field(name)).cloned()
+        };
+        let field = |(at, (name, value)): (usize, (String, Value))| {
+            let schema = of(at, &name);
+            (name, value, schema)
+        };
+        fields.into_iter().enumerate().map(field).collect()
+    }
+
+    /// What a repeated record of a table without a key has in common with the first.
+    pub(super) fn identity(&self) -> Result<Value, Rejection> {
+        let position = self.position.unwrap_or_default();
+        match self.op {
+            "t" => Ok(Value::Null),
+            "r" | "c" => Ok(Value::Text(format!("{} {position} {}", self.op, self.row.to_json()))),
+            _ => Err(malformed("an update, a delete or an unwrapped row needs a key; set Debezium's message.key.columns")),
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! Plans the MERGE for a batch of changes, and what later batches must know of it.
+//!
+//! That is in a second table, whose `_op` is `d` for a deleted key, `m` for the large values of a key that has changed, and
+//! `t` or `r` for the [`Horizon`]. It is written first, so a batch that runs again ignores its own rows there.
+
+use std::collections::HashMap;
+
+use andiron_plan::spec::{
+    ChangedTable, DataType, Expr, Join, JoinCriteria, JoinKind, MergeAction, MergeActionKind, MergeIntoTable,
+    Relation, RelationNode, StructType,
+};
+use andiron_plan::sql::expression;
+use andiron_planner::Resolved;
+use andiron_values::SparkError;
+use datafusion::execution::memory_pool::MemoryReservation;
+
+use super::fold::{Change, Fold, Horizon, Op, Row};
+use super::rows::Rows;
+use super::{KEY, OP, SOURCE, filtered, is_superseded, literal, may_be_unavailable, projected, quoted};
+use crate::connector::{Batch, ConnectorSession};
+
+/// A deleted key is not kept itself.
+const KEY_HASH: &str = "unhex(sha2(_key, 256))";
+
+/// They keep the microseconds, which the default formats cut off.
+const JSON_OPTIONS: &str = r#"map('timestampFormat', "yyyy-MM-dd'T'HH:mm:ss.SSSSSSXXX",
+    'timestampNTZFormat', "yyyy-MM-dd'T'HH:mm:ss.SSSSSS", 'ignoreNullFields', 'false')"#;
+
+pub struct Upserts {
+    /// Its target has the alias `t`.
+    pub statement: MergeIntoTable,
+    /// Its source.
+    pub rows: Resolved,
+    /// To append to the table of deleted keys before the MERGE.
+    pub deleted: Option<Resolved>,
+    _memory: MemoryReservation,
+}
+
+impl Upserts {
+    /// `table` has the rows before the batch, and `deleted` the deleted keys. None if the batch changes nothing.
+    pub async fn of(batch: &Batch<'_>, table: Resolved, deleted: Option<Resolved>) -> Result<Option<Self>, SparkError> {
+        let (session, tag) = (batch.session, literal(&format!("{} {}", batch.query_id, batch.id)));
+        let mut rows = Rows::new(session, &table.schema()?)?;
+        let mut changes = rows.read(batch.rows.clone()).await?;
+        if changes.is_empty() {
+            return Ok(None);
+        }
+        let keys = selected(session, rows.all()?, "true", &[KEY]).await?;
+        let deleted = match deleted {
+            Some(all) => Some(selected(session, all, &format!("batch <> {tag}"), &["*"]).await?),
+            None => None,
+        };
+        let mut stored = Stored { session, table, deleted, keys, rows };
+
+        let mut horizon = stored.horizon().await?;
+        let marks: Vec<_> = changes.iter().filter(|change| horizon.advance(change)).cloned().collect();
+        changes.retain(|change| !horizon.supersedes(change));
+        let fold = stored.folded(changes, &horizon).await?;
+
+        let rows = stored.rows;
+        let (merged, deleted) = outcome(fold, &marks, rows.position(SOURCE)?);
+        if merged.is_empty() && deleted.is_empty() {
+            return Ok(None);
+        }
+        let old_row = format!("if(_op = 'm', to_json(struct({}), {JSON_OPTIONS}), NULL) AS old_row", {
+            Vec::from_iter(large_columns(&rows.columns).fields.iter().map(|column| quoted(&column.name))).join(", ")
+        });
+        let columns = [&format!("if(_op = 'd', {KEY_HASH}, NULL) AS key_hash"), OP, SOURCE, &old_row, &format!("{tag} AS batch")];
+        let deleted = match deleted.is_empty() {
+            true => None,
+            false => Some(selected(session, rows.assembled(&deleted)?, "true", &columns).await?),
+        };
+        let statement = statement(&rows.columns, Some(&horizon).filter(|_| !marks.is_empty()))?;
+        let mut source = rows.assembled(&merged)?;
+        source.columns.iter_mut().for_each(|column| column.qualifiers = vec!["s".to_owned()]);
+        Ok(Some(Self { statement, rows: source, deleted, _memory: rows.memory }))
+    }
+}
+
+/// What earlier batches have left.
+struct Stored<'a> {
+    session: &'a dyn ConnectorSession,
+    table: Resolved,
+    deleted: Option<Resolved>,
+    /// The column `_key` of the batch.
+    keys: Resolved,
+    rows: Rows<'a>,
+}
+
+impl Stored<'_> {
+    async fn horizon(&mut self) -> Result<Horizon, SparkError> {
+        let mut horizon = Horizon::default();
+        if let Some(deleted) = self.deleted.clone() {
+            for mark in self.rows.read(selected(self.session, deleted, "_op IN ('t', 'r')", &[OP, SOURCE]).await?).await? {
+                horizon.advance(&mark);
+            }
+        }
+        Ok(horizon)
+    }
+
+    async fn folded(&mut self, mut changes: Vec<Change>, horizon: &Horizon) -> Result<Fold, SparkError> {
+        let has_large_values = changes.iter().any(|it| !it.row.unavailable.is_empty() || it.row.key_change.is_some());
+        let mut fold = Fold::default();
+        for relation in self.states(has_large_values).await? {
+            let states = self.rows.read(relation).await?;
+            states.into_iter().filter(|state| !horizon.supersedes(state)).for_each(|state| fold.restore(state));
+        }
+
+        // Within a partition the offset decides, whatever the timestamps are.
+        changes.sort_by_key(|change| (change.source.partition, change.source.offset));
+        let mut times = HashMap::new();
+        let mut timed = Vec::from_iter(changes.into_iter().map(|change| {
+            let time = times.entry(change.source.partition).or_insert(i64::MIN);
+            *time = change.source.timestamp_us.max(*time);
+            (*time, change)
+        }));
+        timed.sort_by_key(|(time, _)| *time);
+        for (_, change) in timed {
+            fold.apply(change, &|place, column| self.rows.is_null(place, column));
+        }
+
+        while let Some(missing) = fold.follow_key_changes(&|place, column| self.rows.is_null(place, column))
+            && let Some(deleted) = self.deleted.clone()
+        {
+            let condition = format!("_op = 'm' AND _source.position BETWEEN {}L AND {}L", missing.start(), missing.end());
+            let schema = literal(&andiron_plan::types::to_json(&DataType::Struct(large_columns(&self.rows.columns))));
+            let parsed = format!("from_json(old_row, {schema}, {JSON_OPTIONS}) AS old_row");
+            let moves = selected(self.session, deleted, &condition, &[&parsed, SOURCE]).await?;
+            let moves = self.rows.read(selected(self.session, moves, "true", &["old_row.*", SOURCE]).await?).await?;
+            if !moves.into_iter().fold(false, |any, old| fold.restore_move(old) | any) {
+                break;
+            }
+        }
+        Ok(fold)
+    }
+
+    /// The deletes and rows of the batch's keys. With large values, also the rows that wait for those of their old key.
+    async fn states(&self, has_large_values: bool) -> Result<Vec<Resolved>, SparkError> {
+        let (session, mut relations) = (self.session, Vec::new());
+        if let Some(deleted) = self.deleted.clone() {
+            let joined = join(session, [deleted, self.keys.clone()], JoinKind::Inner, &format!("key_hash = {KEY_HASH}")).await?;
+            relations.push(selected(session, joined, "true", &[KEY, OP, SOURCE]).await?);
+        }
+        let columns: &[&str] = if has_large_values { &["*"] } else { &[KEY, SOURCE] };
+        let sides = [
+            selected(session, self.table.clone(), "true", columns).await?,
+            selected(session, self.keys.clone(), "true", &["_key AS _op"]).await?,
+        ];
+        relations.push(join(session, sides, JoinKind::LeftSemi, "_key = _op").await?);
+        if has_large_values {
+            let waits = "_source.key_change IS NOT NULL AND _unavailable IS NOT NULL";
+            relations.push(selected(session, self.table.clone(), waits, columns).await?);
+        }
+        Ok(relations)
+    }
+}
+
+/// They include `_unavailable`.
+fn large_columns(columns: &StructType) -> StructType {
+    let is_kept = |name: &str| name != KEY && name != OP;
+    StructType::new(columns.fields.iter().filter(|it| may_be_unavailable(it) && is_kept(&it.name)).cloned())
+}
+
+async fn selected(session: &dyn ConnectorSession, rows: Resolved, condition: &str, columns: &[&str]) -> Result<Resolved, SparkError> {
+    let (condition, columns) = (expression(condition)?, columns.iter().map(|sql| expression(sql)).collect::<Result<_, _>>()?);
+    session.resolved_over(rows, |rows| projected(filtered(rows, condition), columns)).await
+}
+
+async fn join(session: &dyn ConnectorSession, sides: [Resolved; 2], kind: JoinKind, on: &str) -> Result<Resolved, SparkError> {
+    let criteria = JoinCriteria::On(expression(on)?);
+    let joined = |[left, right]: [Relation; 2]| {
+        RelationNode::Join(Join { left: Box::new(left), right: Box::new(right), kind, criteria, is_lateral: false }).into()
+    };
+    session.resolved_over_all(sides, joined).await
+}
+
+type Output = Vec<(&'static str, Row)>;
+
+/// The source of the MERGE, in which `c` adds a row whatever its key, and the rows for the table of deleted keys.
+fn outcome(fold: Fold, marks: &[Change], source_column: usize) -> (Output, Output) {
+    let mark = |it: &Change| (if it.op == Op::Truncate { "t" } else { "r" }, it.row.clone());
+    let (mut merged, mut deleted) = (Vec::new(), Vec::from_iter(marks.iter().map(mark)));
+    for Change { op, row, .. } in fold.keys.into_values().filter(|state| state.is_changed).map(|state| state.last) {
+        if matches!(op, Op::Delete | Op::Tombstone) {
+            deleted.push(("d", row.clone()));
+            merged.push(("d", row));
+        } else {
+            merged.push(("u", row));
+        }
+    }
+    for copies in fold.keyless.into_values() {
+        merged.extend(copies.added.first().filter(|_| copies.replaces).map(|row| ("d", row.clone())));
+        merged.extend(copies.added.into_iter().map(|row| ("c", row)));
+    }
+    for mut old in fold.moves.into_values().filter(|old| old.is_new) {
+        old.row.others.push((source_column, old.delete));
+        deleted.push(("m", old.row));
+    }
+    (merged, deleted)
+}
+
+/// With a horizon it also deletes the rows before that.
+fn statement(columns: &StructType, horizon: Option<&Horizon>) -> Result<MergeIntoTable, SparkError> {
+    let stored = columns.fields.iter().filter(|column| column.name != OP);
+    let assignments: Vec<_> = stored.map(|it| ["t", "s"].map(|side| Expr::attribute([side, &it.name])).into()).collect();
+    let when = |condition: &str, kind| expression(condition).map(|it| MergeAction { condition: Some(it), kind });
+    let mark = |change: &Option<Change>| {
+        let source = change.as_ref().map(|change| &change.source);
+        let [committed, position, timestamp] =
+            [source.and_then(|it| it.committed_us), source.and_then(|it| it.position), source.map(|it| it.timestamp_us)]
+                .map(|number| number.map_or_else(|| "CAST(NULL AS BIGINT)".to_owned(), |number| format!("{number}L")));
+        format!(
+            "named_struct('committed_at', timestamp_micros({committed}), 'position', {position}, \
+            'timestamp', timestamp_micros({timestamp}))"
+        )
+    };
+    let is_gone = horizon.map(|horizon| is_superseded(&mark(&horizon.truncation), &mark(&horizon.snapshot)));
+    Ok(MergeIntoTable {
+        target: ChangedTable::default(),
+        source: RelationNode::CachedRemoteRelation { relation_id: String::new() }.into(),
+        condition: expression("t._key = if(s._op = 'c', NULL, s._key)")?,
+        matched: vec![
+            when("s._op = 'd'", MergeActionKind::Delete)?,
+            MergeAction { condition: None, kind: MergeActionKind::Update(assignments.clone()) },
+        ],
+        not_matched: vec![when("s._op <> 'd'", MergeActionKind::Insert(assignments))?],
+        not_matched_by_source: is_gone.iter().map(|it| when(it, MergeActionKind::Delete)).collect::<Result<_, _>>()?,
+        with_schema_evolution: false,
+    })
+}
