@@ -114,7 +114,9 @@ async fn is_captured(mirror: &Mirror, session: &SparkSession, existing: &[Column
     match wanted {
         Some(wanted) if existing.is_empty() || wanted == has_changes(existing) => return Ok(wanted),
         Some(wanted) => bail!("{} has the other form; {DEBEZIUM}={wanted} needs another path", mirror.path),
-        None if !existing.is_empty() || (given.is_none() && mirror.upsert == Some(false)) => return Ok(has_changes(existing)),
+        None if !existing.is_empty() || (given.is_none() && mirror.upsert == Some(false)) => {
+            return Ok(has_changes(existing));
+        }
         None => {}
     }
     let mut options = read_options(mirror, existing, false, false);

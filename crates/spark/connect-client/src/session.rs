@@ -3,7 +3,9 @@
 use andiron_codecs::result_text::{self, TextRow};
 use andiron_plan::proto::config_request::{self, operation};
 use andiron_plan::proto::execute_plan_response::ResponseType;
-use andiron_plan::proto::{self, analyze_plan_request, analyze_plan_response, command::CommandType, plan, relation::RelType};
+use andiron_plan::proto::{
+    self, analyze_plan_request, analyze_plan_response, command::CommandType, plan, relation::RelType,
+};
 use andiron_plan::spec::{DataType, StructField};
 use andiron_values::SparkError;
 use futures::future::BoxFuture;

@@ -25,7 +25,9 @@ pub(super) fn of(values: Vec<Value>, to: &DataType) -> Result<ArrayRef, SparkErr
     Ok(match to {
         DataType::Boolean => Arc::new(array!(BooleanArray, Value::Bool(it) => *it)),
         DataType::Float32 | DataType::Float64 => cast(&array!(Float64Array, Value::Float(it) => *it), to)?,
-        DataType::Decimal128(..) => Arc::new(array!(Decimal128Array, Value::Unscaled(it) => *it).with_data_type(to.clone())),
+        DataType::Decimal128(..) => {
+            Arc::new(array!(Decimal128Array, Value::Unscaled(it) => *it).with_data_type(to.clone()))
+        }
         DataType::Utf8View => Arc::new(array!(StringViewArray, Value::Text(it) => it)),
         DataType::BinaryView => Arc::new(array!(BinaryViewArray, Value::Bytes(it) => it)),
         DataType::Date32 => Arc::new(array!(Date32Array, Value::Date(it) => *it)),
@@ -35,7 +37,9 @@ pub(super) fn of(values: Vec<Value>, to: &DataType) -> Result<ArrayRef, SparkErr
             let elements = of(lists.into_iter().flatten().collect(), inner.data_type())?;
             match to {
                 DataType::List(_) => Arc::new(ListArray::try_new(Arc::clone(inner), offsets, elements, nulls)?),
-                _ => Arc::new(MapArray::try_new(Arc::clone(inner), offsets, elements.as_struct().clone(), nulls, false)?),
+                _ => {
+                    Arc::new(MapArray::try_new(Arc::clone(inner), offsets, elements.as_struct().clone(), nulls, false)?)
+                }
             }
         }
         DataType::Struct(fields) => {

@@ -60,7 +60,10 @@ impl Rules {
             Value::List(values) => match &values[..] {
                 [Value::Text(text)] => self.placeholders.contains(text),
                 [only] => self.is_placeholder(only),
-                _ => values.len() == bytes.len() && values.iter().zip(bytes).all(|(it, byte)| *it == Value::Int((*byte).into())),
+                _ => {
+                    values.len() == bytes.len()
+                        && values.iter().zip(bytes).all(|(it, byte)| *it == Value::Int((*byte).into()))
+                }
             },
             Value::Object(entries) => matches!(&entries[..], [(key, _)] if key.as_bytes() == bytes),
             _ => false,
@@ -91,7 +94,8 @@ impl Rules {
                 let mut cells = vec![Value::Null; of.fields.len()];
                 for (name, value) in entries.into_iter().filter(|(_, value)| *value != Value::Null) {
                     let at = of.fields.iter().position(|field| field.name.eq_ignore_ascii_case(&name));
-                    let at = at.filter(|at| cells[*at] == Value::Null).ok_or_else(|| format!("has no field for {name}"))?;
+                    let at =
+                        at.filter(|at| cells[*at] == Value::Null).ok_or_else(|| format!("has no field for {name}"))?;
                     cells[at] = inner(value, &of.fields[at].data_type)?;
                 }
                 Ok(Value::List(cells))
@@ -100,10 +104,13 @@ impl Rules {
                 Err("has a number for a timestamp; give its unit in the option `timestampUnit`".to_owned())
             }
             (Value::Text(text), SparkType::Decimal { scale, .. }) if !has_schema => {
-                let number = significand(&text).filter(|_| self.has_precise_decimals != Some(true)).map(|_| text.clone());
+                let number =
+                    significand(&text).filter(|_| self.has_precise_decimals != Some(true)).map(|_| text.clone());
                 let bytes = BASE64_STANDARD.decode(&text).ok().filter(|_| self.has_precise_decimals != Some(false));
                 match (number, bytes.and_then(|bytes| decimal_text(&bytes, (*scale).into()))) {
-                    (Some(_), Some(_)) => Err(format!("has {text}, which may be digits or base64; set the option `decimal.handling.mode`")),
+                    (Some(_), Some(_)) => Err(format!(
+                        "has {text}, which may be digits or base64; set the option `decimal.handling.mode`"
+                    )),
                     (Some(number), None) | (None, Some(number)) => inner(Value::Number(number), to),
                     (None, None) => Err(misfit(&Value::Text(text), to)),
                 }
@@ -127,7 +134,9 @@ impl Rules {
             matches!(number >> (bits - 1), 0 | -1).then_some(Value::Int(number))
         };
         match (to, value) {
-            (SparkType::Boolean, Value::Bool(_)) | (SparkType::Binary, Value::Bytes(_)) | (SparkType::Date, Value::Date(_)) => Some(value.clone()),
+            (SparkType::Boolean, Value::Bool(_))
+            | (SparkType::Binary, Value::Bytes(_))
+            | (SparkType::Date, Value::Date(_)) => Some(value.clone()),
             (SparkType::Binary, Value::Text(_)) if !has_schema => value.bytes().map(Value::Bytes),
             (SparkType::Byte, _) => integer(8),
             (SparkType::Short, _) => integer(16),
@@ -141,7 +150,9 @@ impl Rules {
                 is_kept.then_some(Value::Float(narrow.into()))
             }
             (SparkType::Decimal { .. }, Value::Object(_)) => self.scalar(&variable_decimal(value)?, has_schema, to),
-            (SparkType::Decimal { precision, scale }, _) => unscaled(&digits()?, *precision, *scale).map(Value::Unscaled),
+            (SparkType::Decimal { precision, scale }, _) => {
+                unscaled(&digits()?, *precision, *scale).map(Value::Unscaled)
+            }
             (SparkType::String, Value::Bool(_) | Value::Date(_) | Value::Timestamp { .. }) => {
                 Some(Value::Text(value.to_json().to_string().trim_matches('"').to_owned()))
             }

@@ -122,13 +122,17 @@ impl Parser {
         let is_wrapped = matches!(&value, Value::Object(fields) if fields.len() == 2) && value.get("payload").is_some();
         let schema = match value.get("schema").filter(|_| is_wrapped) {
             Some(Value::Null) => None,
-            Some(schema @ Value::Object(_)) => Some(Schema::of_json(schema).ok_or_else(|| malformed("the schema is not one of Connect"))?),
+            Some(schema @ Value::Object(_)) => {
+                Some(Schema::of_json(schema).ok_or_else(|| malformed("the schema is not one of Connect"))?)
+            }
             _ => return Ok((value, None)),
         };
         if let Some(schema) = &schema {
             const KEY: &[u8] = br#""payload":"#;
             let start = memchr::memmem::find(record, KEY).map(|at| &record[..at + KEY.len()]);
-            let is_whole = |start: &&[u8]| Value::parse(&[start, &b"0}"[..]].concat()).is_some_and(|it| it.get("schema").is_some());
+            let is_whole = |start: &&[u8]| {
+                Value::parse(&[start, &b"0}"[..]].concat()).is_some_and(|it| it.get("schema").is_some())
+            };
             self.last = start.filter(is_whole).map(|start| (start.to_vec(), Arc::clone(schema)));
         }
         Ok((value.remove("payload").unwrap_or_default(), schema))
@@ -142,10 +146,12 @@ impl Parser {
 
     fn registered(&mut self, id: i32) -> Result<Arc<Schema>, Rejection> {
         let unknown = |why: &str| Rejection::Record(Reason::UnknownSchema, why.to_owned());
-        let registry = self.registry.as_ref().ok_or_else(|| unknown("the record has a schema id, and there is no registry"))?;
+        let registry =
+            self.registry.as_ref().ok_or_else(|| unknown("the record has a schema id, and there is no registry"))?;
         if let std::collections::hash_map::Entry::Vacant(entry) = self.by_id.entry(id) {
             entry.insert(registry.by_id::<DataSchema>(id).map_err(Rejection::Registry)?.and_then(|avro| {
-                let schema = Value::parse(avro.text.as_bytes()).and_then(|json| Schema::of_avro(&json, "", &mut HashMap::new()));
+                let schema =
+                    Value::parse(avro.text.as_bytes()).and_then(|json| Schema::of_avro(&json, "", &mut HashMap::new()));
                 schema.ok_or_else(|| format!("the schema with the id {id} is not one of Connect"))
             }));
         }
@@ -184,7 +190,9 @@ impl Change {
         match self.op {
             "t" => Ok(Value::Null),
             "r" | "c" => Ok(Value::Text(format!("{} {position} {}", self.op, self.row.to_json()))),
-            _ => Err(malformed("an update, a delete or an unwrapped row needs a key; set Debezium's message.key.columns")),
+            _ => Err(malformed(
+                "an update, a delete or an unwrapped row needs a key; set Debezium's message.key.columns",
+            )),
         }
     }
 }

@@ -38,17 +38,28 @@ pub(super) enum Kind {
     Map(Arc<Schema>),
     Struct(Vec<(String, Arc<Schema>)>),
     /// Avro's union of null and another type.
-    Optional { null_index: i64, of: Arc<Schema> },
+    Optional {
+        null_index: i64,
+        of: Arc<Schema>,
+    },
 }
 
 #[derive(Debug, Clone, Copy)]
 enum Logical {
-    Decimal { precision: Option<i64>, scale: i64 },
+    Decimal {
+        precision: Option<i64>,
+        scale: i64,
+    },
     VariableDecimal,
     Date,
-    Time { unit_ns: i128 },
+    Time {
+        unit_ns: i128,
+    },
     /// A number of units, or text.
-    Timestamp { unit_ns: i128, has_zone: bool },
+    Timestamp {
+        unit_ns: i128,
+        has_zone: bool,
+    },
 }
 
 impl Logical {
@@ -57,7 +68,9 @@ impl Logical {
         let prefixes = ["io.debezium.time.", "io.debezium.data.", "org.apache.kafka.connect.data."];
         let name = prefixes.iter().find_map(|prefix| name?.strip_prefix(prefix))?;
         Some(match name {
-            "Decimal" => Self::Decimal { precision: parameter("connect.decimal.precision"), scale: parameter("scale")? },
+            "Decimal" => {
+                Self::Decimal { precision: parameter("connect.decimal.precision"), scale: parameter("scale")? }
+            }
             "VariableScaleDecimal" => Self::VariableDecimal,
             "Date" | "IsoDate" => Self::Date,
             "Time" | "IsoTime" => Self::Time { unit_ns: 1_000_000 },
@@ -137,7 +150,9 @@ impl Schema {
             }
             (_, Some("array"), _) => Kind::Array(Self::of_avro(json.get("items")?, namespace, named)?),
             (_, Some("map"), _) => Kind::Map(Self::of_avro(json.get("values")?, namespace, named)?),
-            (_, Some("int"), _) => scalar(json.text("connect.type").filter(|it| matches!(*it, "int8" | "int16")).unwrap_or("int"))?,
+            (_, Some("int"), _) => {
+                scalar(json.text("connect.type").filter(|it| matches!(*it, "int8" | "int16")).unwrap_or("int"))?
+            }
             (_, of, _) => scalar(of?)?,
         };
         let logical = Logical::named(json.text("connect.name").or(name.as_deref()), json.get("connect.parameters"));
@@ -163,7 +178,9 @@ impl Schema {
     pub(super) fn spark_type(&self) -> SparkType {
         match (self.logical, &self.kind) {
             (Some(Logical::Decimal { precision, scale }), _) => match precision.unwrap_or(38).max(scale) {
-                precision @ 1..=38 if scale >= 0 => SparkType::Decimal { precision: precision as u8, scale: scale as i8 },
+                precision @ 1..=38 if scale >= 0 => {
+                    SparkType::Decimal { precision: precision as u8, scale: scale as i8 }
+                }
                 _ => SparkType::String,
             },
             (Some(Logical::VariableDecimal | Logical::Time { .. }), _) | (None, Kind::Null) => SparkType::String,
@@ -192,14 +209,18 @@ impl Schema {
             (Some(Logical::Decimal { scale, .. }), _, value) => Value::Number(decimal_text(&value.bytes()?, scale)?),
             (Some(Logical::VariableDecimal), _, value) => variable_decimal(&value)?,
             (Some(Logical::Date), _, value) => date(&value)?,
-            (Some(Logical::Time { unit_ns }), _, Value::Int(units)) => Value::Text(time_text(i128::from(units) * unit_ns)),
+            (Some(Logical::Time { unit_ns }), _, Value::Int(units)) => {
+                Value::Text(time_text(i128::from(units) * unit_ns))
+            }
             (Some(Logical::Time { .. }), _, Value::Text(text)) => Value::Text(text.trim_end_matches('Z').to_owned()),
             (Some(Logical::Timestamp { unit_ns, has_zone }), _, value) => timestamp(&value, unit_ns, has_zone)?,
             (None, Kind::Scalar(Boolean), value @ Value::Bool(_))
             | (None, Kind::Scalar(Byte | Short | Integer | Long | Float | Double), value @ Value::Int(_))
             | (None, Kind::Scalar(Float | Double), value @ Value::Float(_))
             | (None, Kind::Scalar(SparkType::String), value @ Value::Text(_)) => value,
-            (None, Kind::Scalar(Float), Value::Number(text) | Value::Text(text)) => Value::Float(text.parse::<f32>().ok()?.into()),
+            (None, Kind::Scalar(Float), Value::Number(text) | Value::Text(text)) => {
+                Value::Float(text.parse::<f32>().ok()?.into())
+            }
             (None, Kind::Scalar(Double), Value::Number(text) | Value::Text(text)) => Value::Float(text.parse().ok()?),
             (None, Kind::Scalar(Binary), value) => Value::Bytes(value.bytes()?),
             (None, Kind::Array(of), Value::List(values)) => {
@@ -257,7 +278,8 @@ pub(super) fn timestamp(value: &Value, unit_ns: i128, has_zone: bool) -> Option<
             let fraction = text.split_once('.').map_or("", |(_, rest)| rest);
             let digits = fraction.bytes().take_while(u8::is_ascii_digit).chain(std::iter::repeat(b'0')).take(9);
             let fraction_ns = digits.fold(0, |high, digit| high * 10 + i128::from(digit - b'0'));
-            (has_zone || us == local_us).then_some((i128::from(us) * 1000).div_euclid(SECOND_NS) * SECOND_NS + fraction_ns)?
+            (has_zone || us == local_us)
+                .then_some((i128::from(us) * 1000).div_euclid(SECOND_NS) * SECOND_NS + fraction_ns)?
         }
         _ => return None,
     };

@@ -33,7 +33,10 @@ pub(super) enum Value {
     /// Days since 1970.
     Date(i32),
     /// Nanoseconds since 1970, in UTC if it has a zone.
-    Timestamp { ns: i128, has_zone: bool },
+    Timestamp {
+        ns: i128,
+        has_zone: bool,
+    },
     /// The value of a DECIMAL column without its point.
     Unscaled(i128),
     List(Vec<Value>),

@@ -54,8 +54,12 @@ fn projected(input: Relation, expressions: Vec<Expr>) -> Relation {
     RelationNode::Project { input: Box::new(input), expressions }.into()
 }
 
-fn with_columns<'a>(input: Relation, columns: impl IntoIterator<Item = (&'a str, String)>) -> Result<Relation, SparkError> {
-    let named = |(name, sql): (&str, String)| Ok(NamedExpr { name: name.to_owned(), expr: expression(&sql)?, metadata: None });
+fn with_columns<'a>(
+    input: Relation,
+    columns: impl IntoIterator<Item = (&'a str, String)>,
+) -> Result<Relation, SparkError> {
+    let named =
+        |(name, sql): (&str, String)| Ok(NamedExpr { name: name.to_owned(), expr: expression(&sql)?, metadata: None });
     let columns = columns.into_iter().map(named).collect::<Result<_, SparkError>>()?;
     Ok(RelationNode::WithColumns { input: Box::new(input), columns }.into())
 }
@@ -99,7 +103,9 @@ pub fn current_rows(changes: Relation, columns: &StructType) -> Result<Relation,
     for column in captured_columns(columns).filter(|column| may_be_unavailable(column)) {
         let (name, text) = (quoted(&column.name), literal(&column.name));
         let is_left_out = format!("array_contains(_unavailable, {text})");
-        let last = format!("max_by(if({is_delete}, NULL, {name}), if({is_left_out} AND NOT {is_delete}, NULL, {place})) {of_key}");
+        let last = format!(
+            "max_by(if({is_delete}, NULL, {name}), if({is_left_out} AND NOT {is_delete}, NULL, {place})) {of_key}"
+        );
         computed.push((&column.name, last));
         unknown.push(format!("if({is_left_out} AND {name} IS NULL, {text}, NULL)"));
     }

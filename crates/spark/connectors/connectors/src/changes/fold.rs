@@ -182,7 +182,9 @@ impl Fold {
 
     /// Returns whether it was not known.
     pub(super) fn restore_move(&mut self, Change { source, row, .. }: Change) -> bool {
-        let Some(position) = source.position.filter(|position| !self.moves.contains_key(position)) else { return false };
+        let Some(position) = source.position.filter(|position| !self.moves.contains_key(position)) else {
+            return false;
+        };
         self.moves.insert(position, Move { delete: row.place, row, is_new: false });
         true
     }

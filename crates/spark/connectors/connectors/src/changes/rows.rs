@@ -6,7 +6,8 @@ use andiron_plan::spec::{DataType as SparkType, RelationNode, StructField, Struc
 use andiron_planner::Resolved;
 use andiron_values::{SparkError, types};
 use arrow::array::{
-    Array, ArrayRef, AsArray as _, Int64Array, ListBuilder, RecordBatch, StringViewArray, StringViewBuilder, StructArray,
+    Array, ArrayRef, AsArray as _, Int64Array, ListBuilder, RecordBatch, StringViewArray, StringViewBuilder,
+    StructArray,
 };
 use arrow::compute::{cast, interleave};
 use arrow::datatypes::{DataType, Int64Type, SchemaRef};
@@ -54,13 +55,15 @@ impl<'a> Rows<'a> {
     /// Runs a relation. The columns that it lacks are null.
     pub(super) async fn read(&mut self, rows: Resolved) -> Result<Vec<Change>, SparkError> {
         let schema = SparkType::Struct(self.columns.clone());
-        let rows = self.session.resolved_over(rows, |rows| RelationNode::ToSchema { input: Box::new(rows), schema }.into());
+        let rows =
+            self.session.resolved_over(rows, |rows| RelationNode::ToSchema { input: Box::new(rows), schema }.into());
         let (mut batches, mut changes) = (self.session.run(&rows.await?).await?, Vec::new());
         while let Some(batch) = batches.try_next().await? {
             let batch = types::conformed(&batch, &self.schema)?;
             let bytes = self.counter.count_batch(&batch) + 2 * batch.num_rows() * size_of::<Change>();
             self.memory.try_grow(bytes).map_err(|error| {
-                SparkError::from(error).with_note("A batch of changes must fit into memory; `maxOffsetsPerTrigger` bounds new batches.")
+                SparkError::from(error)
+                    .with_note("A batch of changes must fit into memory; `maxOffsetsPerTrigger` bounds new batches.")
             })?;
             self.parse(&batch, &mut changes)?;
             self.batches.push(batch);
@@ -75,9 +78,11 @@ impl<'a> Rows<'a> {
         let unavailable = column(UNAVAILABLE)?.as_list_opt::<i32>().ok_or_else(|| missing(UNAVAILABLE))?;
         let source = column(SOURCE)?.as_struct_opt().ok_or_else(|| missing(SOURCE))?;
         let field = |name| source.column_by_name(name).ok_or_else(|| missing(SOURCE));
-        let numbers = |name| Ok::<_, SparkError>(cast(field(name)?, &DataType::Int64)?.as_primitive::<Int64Type>().clone());
+        let numbers =
+            |name| Ok::<_, SparkError>(cast(field(name)?, &DataType::Int64)?.as_primitive::<Int64Type>().clone());
         let [position, committed, captured, snapshot, key_change, partition, offset, timestamp] =
-            ["position", "committed_at", "captured_ns", "snapshot", "key_change", "partition", "offset", "timestamp"].map(numbers);
+            ["position", "committed_at", "captured_ns", "snapshot", "key_change", "partition", "offset", "timestamp"]
+                .map(numbers);
         let (position, committed, captured, snapshot) = (position?, committed?, captured?, snapshot?);
         let (key_change, partition, offset, timestamp) = (key_change?, partition?, offset?, timestamp?);
         let runs = texts(field("run")?)?;

@@ -6,8 +6,8 @@
 use std::collections::HashMap;
 
 use andiron_plan::spec::{
-    ChangedTable, DataType, Expr, Join, JoinCriteria, JoinKind, MergeAction, MergeActionKind, MergeIntoTable,
-    Relation, RelationNode, StructType,
+    ChangedTable, DataType, Expr, Join, JoinCriteria, JoinKind, MergeAction, MergeActionKind, MergeIntoTable, Relation,
+    RelationNode, StructType,
 };
 use andiron_plan::sql::expression;
 use andiron_planner::Resolved;
@@ -65,7 +65,8 @@ impl Upserts {
         let old_row = format!("if(_op = 'm', to_json(struct({}), {JSON_OPTIONS}), NULL) AS old_row", {
             Vec::from_iter(large_columns(&rows.columns).fields.iter().map(|column| quoted(&column.name))).join(", ")
         });
-        let columns = [&format!("if(_op = 'd', {KEY_HASH}, NULL) AS key_hash"), OP, SOURCE, &old_row, &format!("{tag} AS batch")];
+        let columns =
+            [&format!("if(_op = 'd', {KEY_HASH}, NULL) AS key_hash"), OP, SOURCE, &old_row, &format!("{tag} AS batch")];
         let deleted = match deleted.is_empty() {
             true => None,
             false => Some(selected(session, rows.assembled(&deleted)?, "true", &columns).await?),
@@ -91,7 +92,9 @@ impl Stored<'_> {
     async fn horizon(&mut self) -> Result<Horizon, SparkError> {
         let mut horizon = Horizon::default();
         if let Some(deleted) = self.deleted.clone() {
-            for mark in self.rows.read(selected(self.session, deleted, "_op IN ('t', 'r')", &[OP, SOURCE]).await?).await? {
+            for mark in
+                self.rows.read(selected(self.session, deleted, "_op IN ('t', 'r')", &[OP, SOURCE]).await?).await?
+            {
                 horizon.advance(&mark);
             }
         }
@@ -122,7 +125,8 @@ impl Stored<'_> {
         while let Some(missing) = fold.follow_key_changes(&|place, column| self.rows.is_null(place, column))
             && let Some(deleted) = self.deleted.clone()
         {
-            let condition = format!("_op = 'm' AND _source.position BETWEEN {}L AND {}L", missing.start(), missing.end());
+            let condition =
+                format!("_op = 'm' AND _source.position BETWEEN {}L AND {}L", missing.start(), missing.end());
             let schema = literal(&andiron_plan::types::to_json(&DataType::Struct(large_columns(&self.rows.columns))));
             let parsed = format!("from_json(old_row, {schema}, {JSON_OPTIONS}) AS old_row");
             let moves = selected(self.session, deleted, &condition, &[&parsed, SOURCE]).await?;
@@ -138,7 +142,8 @@ impl Stored<'_> {
     async fn states(&self, has_large_values: bool) -> Result<Vec<Resolved>, SparkError> {
         let (session, mut relations) = (self.session, Vec::new());
         if let Some(deleted) = self.deleted.clone() {
-            let joined = join(session, [deleted, self.keys.clone()], JoinKind::Inner, &format!("key_hash = {KEY_HASH}")).await?;
+            let joined =
+                join(session, [deleted, self.keys.clone()], JoinKind::Inner, &format!("key_hash = {KEY_HASH}")).await?;
             relations.push(selected(session, joined, "true", &[KEY, OP, SOURCE]).await?);
         }
         let columns: &[&str] = if has_large_values { &["*"] } else { &[KEY, SOURCE] };
@@ -161,15 +166,27 @@ fn large_columns(columns: &StructType) -> StructType {
     StructType::new(columns.fields.iter().filter(|it| may_be_unavailable(it) && is_kept(&it.name)).cloned())
 }
 
-async fn selected(session: &dyn ConnectorSession, rows: Resolved, condition: &str, columns: &[&str]) -> Result<Resolved, SparkError> {
-    let (condition, columns) = (expression(condition)?, columns.iter().map(|sql| expression(sql)).collect::<Result<_, _>>()?);
+async fn selected(
+    session: &dyn ConnectorSession,
+    rows: Resolved,
+    condition: &str,
+    columns: &[&str],
+) -> Result<Resolved, SparkError> {
+    let (condition, columns) =
+        (expression(condition)?, columns.iter().map(|sql| expression(sql)).collect::<Result<_, _>>()?);
     session.resolved_over(rows, |rows| projected(filtered(rows, condition), columns)).await
 }
 
-async fn join(session: &dyn ConnectorSession, sides: [Resolved; 2], kind: JoinKind, on: &str) -> Result<Resolved, SparkError> {
+async fn join(
+    session: &dyn ConnectorSession,
+    sides: [Resolved; 2],
+    kind: JoinKind,
+    on: &str,
+) -> Result<Resolved, SparkError> {
     let criteria = JoinCriteria::On(expression(on)?);
     let joined = |[left, right]: [Relation; 2]| {
-        RelationNode::Join(Join { left: Box::new(left), right: Box::new(right), kind, criteria, is_lateral: false }).into()
+        RelationNode::Join(Join { left: Box::new(left), right: Box::new(right), kind, criteria, is_lateral: false })
+            .into()
     };
     session.resolved_over_all(sides, joined).await
 }
@@ -202,13 +219,17 @@ fn outcome(fold: Fold, marks: &[Change], source_column: usize) -> (Output, Outpu
 /// With a horizon it also deletes the rows before that.
 fn statement(columns: &StructType, horizon: Option<&Horizon>) -> Result<MergeIntoTable, SparkError> {
     let stored = columns.fields.iter().filter(|column| column.name != OP);
-    let assignments: Vec<_> = stored.map(|it| ["t", "s"].map(|side| Expr::attribute([side, &it.name])).into()).collect();
+    let assignments: Vec<_> =
+        stored.map(|it| ["t", "s"].map(|side| Expr::attribute([side, &it.name])).into()).collect();
     let when = |condition: &str, kind| expression(condition).map(|it| MergeAction { condition: Some(it), kind });
     let mark = |change: &Option<Change>| {
         let source = change.as_ref().map(|change| &change.source);
-        let [committed, position, timestamp] =
-            [source.and_then(|it| it.committed_us), source.and_then(|it| it.position), source.map(|it| it.timestamp_us)]
-                .map(|number| number.map_or_else(|| "CAST(NULL AS BIGINT)".to_owned(), |number| format!("{number}L")));
+        let [committed, position, timestamp] = [
+            source.and_then(|it| it.committed_us),
+            source.and_then(|it| it.position),
+            source.map(|it| it.timestamp_us),
+        ]
+        .map(|number| number.map_or_else(|| "CAST(NULL AS BIGINT)".to_owned(), |number| format!("{number}L")));
         format!(
             "named_struct('committed_at', timestamp_micros({committed}), 'position', {position}, \
             'timestamp', timestamp_micros({timestamp}))"

@@ -64,7 +64,8 @@ pub(super) async fn write_captured(
     };
     // These scans are no reads of the transactions below.
     let upserts = crate::track_reads(async {
-        let table = scan(log).await?.ok_or_else(|| SparkError::illegal_argument(format!("the table {path} is gone")))?;
+        let table =
+            scan(log).await?.ok_or_else(|| SparkError::illegal_argument(format!("the table {path} is gone")))?;
         Box::pin(Upserts::of(batch, table, scan(&deleted.log).await?)).await
     });
     let Some(upserts) = upserts.await? else { return Ok(Some(0)) };

@@ -46,7 +46,8 @@ fn schema_option(options: &Options, name: &str) -> Result<StructType, SparkError
 fn conflict(options: &Options) -> Option<&'static str> {
     let allowed: [(&str, &[&str]); 4] =
         [("includeRaw", &["false"]), ("mode", &["failfast"]), ("valueFormat", &["json", "avro"]), ("avroSchema", &[])];
-    let is_other = |name, values: &[&str]| options.get(name).is_some_and(|it| !values.contains(&it.to_lowercase().as_str()));
+    let is_other =
+        |name, values: &[&str]| options.get(name).is_some_and(|it| !values.contains(&it.to_lowercase().as_str()));
     allowed.into_iter().find(|(name, values)| is_other(name, values)).map(|(name, _)| name)
 }
 
@@ -62,7 +63,9 @@ pub(super) fn is_wanted(topic: &str, sample: &[ConsumerRecord], options: &Option
         (true, _) if !target.fields.is_empty() => return Ok(!is_other_table),
         (true, Some(_)) => return Ok(false),
         (true, None) => {}
-        (false, Some(name)) => return Err(SparkError::unsupported(format!("this value of `{name}` with the option `{OPTION}`"))),
+        (false, Some(name)) => {
+            return Err(SparkError::unsupported(format!("this value of `{name}` with the option `{OPTION}`")));
+        }
         (false, None) if is_other_table => {
             return Err(SparkError::illegal_argument(format!("the table was created without the option `{OPTION}`")));
         }
@@ -110,7 +113,8 @@ pub(super) async fn table(
     let with = |input, added: Vec<Expr>| Ok::<_, SparkError>(project(input, [vec![expression("*")?], added].concat()));
 
     let part = if is_mirror && value.schema.is_none() { debezium::Part::WholeRow } else { debezium::Part::Row };
-    let decoded = [(decoder(&value, value.bytes(), part), "change"), (decoder(&key, key.bytes(), debezium::Part::Key), "id")];
+    let decoded =
+        [(decoder(&value, value.bytes(), part), "change"), (decoder(&key, key.bytes(), debezium::Part::Key), "id")];
     let records = with(records, decoded.map(|(call, name)| call.alias(name)).into())?;
     let keyless = decoder(&value, expression("if(id IS NULL, value, NULL)")?, debezium::Part::Keyless);
     let records = with(records, vec![keyless.alias("keyless")])?;
@@ -133,7 +137,12 @@ pub(super) async fn table(
 }
 
 /// The columns that the table has, and those that are given or in the records.
-fn row_type(value: &Column<'_>, sample: &[ConsumerRecord], options: &Options, is_mirror: bool) -> Result<StructType, SparkError> {
+fn row_type(
+    value: &Column<'_>,
+    sample: &[ConsumerRecord],
+    options: &Options,
+    is_mirror: bool,
+) -> Result<StructType, SparkError> {
     let mut found = schema_option(options, "valueSchema")?;
     if value.schema.is_none() {
         found = schema_option(options, SEEN_COLUMNS)?;
@@ -151,7 +160,10 @@ fn row_type(value: &Column<'_>, sample: &[ConsumerRecord], options: &Options, is
         }
     }
     if let Some(own) = found.fields.iter().find(|it| OWN_COLUMNS.iter().any(|own| own.eq_ignore_ascii_case(&it.name))) {
-        return Err(SparkError::illegal_argument(format!("the column {0} of the database is named value_{0}", own.name)));
+        return Err(SparkError::illegal_argument(format!(
+            "the column {0} of the database is named value_{0}",
+            own.name
+        )));
     }
 
     let found = found.fields.iter().filter(|column| !column.name.is_empty());
@@ -167,7 +179,8 @@ fn united(held: &StructType, incoming: &StructType) -> StructType {
     let mut all = held.clone();
     for (at, new) in incoming.fields.iter().enumerate() {
         let in_place = all.fields.get(at).is_some_and(|own| own.name == new.name).then_some(at);
-        match in_place.or_else(|| all.fields.iter().position(|own| own.name.to_lowercase() == new.name.to_lowercase())) {
+        match in_place.or_else(|| all.fields.iter().position(|own| own.name.to_lowercase() == new.name.to_lowercase()))
+        {
             Some(at) => all.fields[at].data_type = united_type(&all.fields[at].data_type, &new.data_type),
             None => all.fields.push(new.clone()),
         }
@@ -215,7 +228,8 @@ pub async fn columns_after(
     let values = session.resolved_over(session.table(Arc::clone(&rows.table), &[])?, only_values).await?;
 
     let before = schema_option(options, SEEN_COLUMNS)?;
-    let (mut batches, mut columns, mut seen) = (session.run(&values).await?, Columns::new(value.registry()?), before.clone());
+    let (mut batches, mut columns, mut seen) =
+        (session.run(&values).await?, Columns::new(value.registry()?), before.clone());
     while let Some(batch) = batches.try_next().await? {
         for record in batch.column(0).as_binary_view().iter().flatten() {
             if let Some(of) = columns.of(record)?.filter(|of| !of.fields.is_empty() && *of != seen) {

@@ -91,7 +91,9 @@ fn versioned_calls(rows: &Resolved, is_mirror: bool) -> Result<Vec<BoundCall>, S
 impl Driver {
     /// Finds the columns that Debezium's records have in a batch.
     pub(super) async fn read_ahead(&mut self, start: &[OffsetText], end: &[OffsetText]) -> Result<(), SparkError> {
-        let (Some(evolution), [planned], [start], [Some(end)]) = (&mut self.evolution, &mut self.sources[..], start, end) else {
+        let (Some(evolution), [planned], [start], [Some(end)]) =
+            (&mut self.evolution, &mut self.sources[..], start, end)
+        else {
             return Ok(());
         };
         let RelationNode::ReadTable { options, .. } = &mut evolution.relation.node else { return Ok(()) };
