@@ -37,7 +37,7 @@ enum Check {
     Tests(&'static str),
     /// The crash tests of stateful queries whose names begin with this.
     State(&'static str),
-    /// The model of the coordinator and the agents of jobs.
+    /// The tests of the coordinator and the agents of jobs.
     Jobs,
     /// The cluster simulation with this seed. A change of the broker changes what a seed does, so later ones are tried too.
     Seed(u64),
@@ -377,9 +377,7 @@ fn test(tree: &Path, folder: &Path, check: Check, minutes: u32) -> anyhow::Resul
             cargo.args(["--", "--nocapture", &format!("state::crashes::{name}")]);
             cargo
         }
-        Check::Jobs => {
-            crate::verify::command(&["test", "--quiet", "--package", "andiron-jobs", "--test", "it", "model::"])?
-        }
+        Check::Jobs => crate::verify::command(&["test", "--quiet", "--package", "andiron-jobs"])?,
         Check::Acls(_) => {
             crate::verify::command(&["build", "--quiet", "--package", "andiron", "--no-default-features"])?
         }

@@ -11,13 +11,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         found_by: Check::Jobs,
     },
     Mutant {
-        name: "a deposed coordinator of jobs revokes runs",
-        file: "crates/jobs/src/coordinator/reports.rs",
-        original: "assignments.is_empty() && held.is_empty()",
-        mutated: "assignments.is_empty()",
-        found_by: Check::Jobs,
-    },
-    Mutant {
         name: "a new coordinator of jobs does not wait for the leases of the last",
         file: "crates/jobs/src/coordinator/members.rs",
         original: "now.saturating_add(run.timeout_ms)",

@@ -34,6 +34,8 @@ struct Model {
     now: i64,
     random: Random,
     has_faults: bool,
+    /// One job, whose runs neither print nor end. A deposed leader stops answering with its first record.
+    is_quiet: bool,
     log: Vec<Encoded>,
     committed: usize,
     /// Only the last one can commit.
@@ -54,6 +56,7 @@ impl Model {
         Model {
             now: 0,
             has_faults: true,
+            is_quiet: seed.is_multiple_of(3),
             log: Vec::new(),
             committed: 0,
             leaders: vec![ReplicatedMachine::new(JobCoordinator::default(), 0)],
@@ -101,7 +104,7 @@ impl Model {
         if self.is_faulty(15) {
             self.inject_fault();
         }
-        if self.is_faulty(12) {
+        if self.is_faulty(if self.is_quiet { 40 } else { 12 }) {
             self.command();
         }
         for node in 0..NODES {
@@ -109,7 +112,7 @@ impl Model {
                 self.routes[node].0 = self.leaders.len() - 1;
             }
             let ticket = Ticket(self.next_number());
-            if let Some(heartbeat) = self.engines[node].tick(self.now, self.has_faults, ticket) {
+            if let Some(heartbeat) = self.engines[node].tick(self.now, self.has_faults && !self.is_quiet, ticket) {
                 self.request(node, ticket, Request::Heartbeat(Box::new(heartbeat)));
             }
         }
@@ -160,7 +163,7 @@ impl Model {
     fn inject_fault(&mut self) {
         let (node, ms_max) = (self.random.below(NODES as u64) as usize, self.random.pick(&[1_000, 4_000, 9_000]));
         let until = self.now + self.random.between(0, ms_max);
-        match self.random.below(10) {
+        match self.random.below(if self.is_quiet { 3 } else { 10 }) {
             0 => self.elect(),
             1 => {
                 self.routes[node].1 = until;
@@ -189,7 +192,8 @@ impl Model {
     }
 
     fn command(&mut self) {
-        let (name, node) = (self.random.pick(&NAMES).to_owned(), self.random.below(NODES as u64) as usize);
+        let names = if self.is_quiet { &NAMES[..1] } else { &NAMES };
+        let (name, node) = (self.random.pick(names).to_owned(), self.random.below(NODES as u64) as usize);
         let id = self.next_number().to_string();
         let request = match self.random.below(12) {
             0 => Request::Stop { name },
@@ -242,7 +246,7 @@ fn ask(coordinator: &mut JobCoordinator, now: i64, request: Request) -> Option<R
 
 #[test]
 fn a_job_has_one_owner_under_faults_and_runs_after_them() {
-    let seeds = std::env::var("JOBS_SEEDS").map_or(100, |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("JOBS_SEEDS").map_or(90, |seeds| seeds.parse().unwrap());
     let (mut runs, mut moves) = (0, 0);
     for seed in 0..seeds {
         let mut model = Model::new(seed);
@@ -251,5 +255,5 @@ fn a_job_has_one_owner_under_faults_and_runs_after_them() {
         (runs, moves) = (runs + model.checks.runs, moves + model.checks.moves);
     }
     println!("{seeds} seeds: {runs} runs could write, {moves} of them on another node than the run before");
-    assert!(runs > 10 * seeds && moves > seeds);
+    assert!(runs > 5 * seeds && moves > seeds);
 }

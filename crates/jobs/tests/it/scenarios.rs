@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use andiron_jobs::agent::Effect;
 use andiron_jobs::api::{Answer, JobStatus, Request, Response};
+use andiron_jobs::coordinator::{JobEvent, JobEventKind};
 use andiron_jobs::heartbeat::Ending;
 use andiron_jobs::job::{Position, Rewind};
 
@@ -78,7 +79,10 @@ impl Scenario {
                 Vec::new()
             }
         };
-        let events = self.stage.events.drain(..).map(|it| format!("{} on {}: {:?}", it.job, it.node, it.kind));
+        let events = self.stage.events.drain(..).map(|JobEvent { job, node, kind }| match kind {
+            JobEventKind::Assigned { .. } => format!("{job} on {node}: Assigned"),
+            _ => format!("{job} on {node}: {kind:?}"),
+        });
         self.output.extend(events.chain(said));
     }
 

@@ -56,7 +56,9 @@ pub(super) fn check_log(model: &mut Model) {
     for name in NAMES {
         assert_eq!(loaded.job(name), model.coordinator().job(name));
         let request = || Request::Log { name: name.to_owned(), from: 0 };
-        if let Some(log) = ask(model.coordinator(), now, request()) {
+        // Whether a job that is being removed is still there depends on the heartbeats that a leader has got.
+        if loaded.job(name).is_some_and(|job| job.goal != Goal::Remove) {
+            let log = ask(model.coordinator(), now, request()).unwrap();
             assert_eq!(ask(&mut loaded, now, request()), Some(log));
             assert!(ask(&mut loaded, now, Request::Describe { name: name.to_owned() }).is_some(), "no definition");
         }
