@@ -117,7 +117,7 @@ groups:
           summary: "Job {{ $labels.job_name }} does not run; `andiron jobs` says what it waits for"
 
       - alert: AndironRetentionLimitNear
-        expr: max by (cluster, topic, job_name) (andiron_retention_held_bytes / ignoring (job_name) andiron_retention_limit_bytes) > 0.8
+        expr: max by (cluster, topic, job_name) (andiron_retention_held_bytes / ignoring (job_name) group_left () andiron_retention_limit_bytes) > 0.8
         labels: {severity: warning}
         annotations:
           summary: >-

@@ -148,7 +148,7 @@ impl Job {
         self.goal == Goal::Run || self.rewind.is_some()
     }
 
-    /// Holds all records of its topics, until its queries tell where a rewind has left them.
+    /// Holds all records of its topics, as is needed until a rewind reports its positions.
     pub(crate) fn reset_positions(&mut self) {
         let positions = self.queries.values_mut().flat_map(|query| &mut query.positions);
         positions.flat_map(|position| &mut position.offsets).for_each(|(_, offset)| *offset = 0);

@@ -120,7 +120,6 @@ impl Draft<'_> {
             (None | Some(Ending::Stopped), _) => self.event(name, JobEventKind::Stopped),
             (Some(Ending::Done), Some(_)) => {
                 (job.rewound, job.goal, job.failures) = (job.rewind.take().map(|rewind| rewind.id), Goal::Stop, 0);
-                job.reset_positions();
                 self.event(name, JobEventKind::Rewound);
             }
             (Some(Ending::Done), None) => {
