@@ -62,8 +62,9 @@ def test_the_commands_need_the_token_of_spark_connect(binary, broker, tmp_path):
 
 def test_a_job_reads_and_writes_as_its_user_and_stores_no_password(jobs, broker, tmp_path):
     assert "TOPIC_AUTHORIZATION_FAILED" in jobs.error("mirror", "--name", "a", "payroll", "table", *login(tmp_path, "bob"))
-    assert jobs.submit("copy", "copy_job.py", COPY, *login(tmp_path, "alice"))["state"] == "done"
-    wait_for("the copy", lambda: jobs.rows("SELECT id FROM kafka.copy") == [{"id": 1}])
+    jobs.submit("copy", "copy_job.py", COPY, *login(tmp_path, "alice"))
+    jobs.wait("copy", state="done")
+    assert jobs.rows("SELECT id FROM kafka.copy") == [{"id": 1}]
 
     assert jobs.log("copy")[-2] == "[hidden]"
     stored = broker.node.log_bytes("__andiron_jobs", 0)

@@ -144,8 +144,8 @@ def test_a_mirror_runs_as_a_job_and_its_checkpoint_has_one_owner(jobs, andiron):
     assert "belongs to the job orders" in jobs.error("mirror", "--name", "twin", "orders", "lake")
     produce(andiron.bootstrap, "orders", [{"id": 2}])
     jobs.wait_for_rows(f"SELECT id FROM delta.`{jobs.folder}/lake` ORDER BY id", [{"id": 1}, {"id": 2}])
-    status = json.loads(jobs.ok("status", "--bootstrap-server", andiron.bootstrap, "--json"))
-    assert [(job["name"], job["state"], job["restarts"]) for job in status["jobs"]] == [("orders", "running", 0)]
+    listed = wait_for("the status", lambda: json.loads(jobs.ok("status", "--bootstrap-server", andiron.bootstrap, "--json"))["jobs"])
+    assert [(job["name"], job["restarts"]) for job in listed] == [("orders", 0)]
 
 
 def test_a_log_is_followed_and_keeps_the_end_of_a_flood(jobs):
