@@ -88,14 +88,14 @@ impl LogCleaner {
                 // Only durable data is compacted, and no sync round covers these logs.
                 partition.sync(now);
             }
-            match partition.due_for_compaction(self.replicas.cleaned_to(partition), &holds.readers(partition), now()) {
+            match partition.due_for_compaction(self.replicas.cleaned_to(partition), &partition.readers(&holds), now()) {
                 Ok(Some((cleanable, _))) => due.push((cleanable.ratio(), Arc::clone(partition))),
                 Ok(None) => {}
                 Err(error) => self.mark_uncleanable(partition, &error.into()),
             }
         }
         due.sort_by(|(a, _), (b, _)| b.total_cmp(a));
-        let cleaned = due.iter().any(|(_, partition)| self.clean(partition, &holds.readers(partition), now));
+        let cleaned = due.iter().any(|(_, partition)| self.clean(partition, &partition.readers(&holds), now));
         // The holds are too old after a compaction, so the check of retention takes the topics that wait for jobs.
         let snapshot = self.replicas.snapshot();
         let compacted = snapshot.partitions().filter(|it| it.is_compacted() && !it.waits_for_jobs());
@@ -109,7 +109,7 @@ impl LogCleaner {
             if !self.replicas.snapshot().partitions().any(|it| it.is_compacted() && it.waits_for_jobs()) {
                 return Some(Holds::Unknown);
             }
-            self.holds_request.send(&self.replicas, now);
+            self.replicas.request_holds(&self.holds_request, now);
         }
         self.holds_request.take_answer(now)
     }

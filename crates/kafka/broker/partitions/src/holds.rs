@@ -1,5 +1,5 @@
 //! What jobs have yet to read of the topics with `andiron.retention.jobs.bytes`. Each check of retention and each pass of the
-//! cleaner asks the coordinator of jobs anew, if the node has such a topic.
+//! cleaner asks the coordinator of jobs again, if the node has such a topic.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -7,11 +7,9 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use andiron_jobs::api::Hold;
-use andiron_protocol::KafkaUuid as _;
+use andiron_protocol::{KafkaUuid as _, Uuid};
 
 use crate::limits::HOLDS_TIMEOUT_MS;
-use crate::partition::Partition;
-use crate::replicas::ReplicaManager;
 
 /// The positions of all jobs at one moment.
 #[derive(Clone)]
@@ -35,13 +33,13 @@ impl Holds {
     }
 
     /// A position with another topic id is that of another cluster, or of a topic that was deleted.
-    pub(crate) fn readers(&self, partition: &Partition) -> Readers<'_> {
+    pub(crate) fn readers(&self, topic: &str, (id, index): (Uuid, i32)) -> Readers<'_> {
         let Holds::ByTopic(by_topic) = self else { return vec![(0, None)] };
-        let Some(holds) = by_topic.get(&*partition.topic) else { return Vec::new() };
-        let id = partition.id().0.to_kafka();
+        let Some(holds) = by_topic.get(topic) else { return Vec::new() };
+        let id = id.to_kafka();
         let holds = holds.iter().filter(|hold| hold.position.topic_id.as_ref().is_none_or(|other| *other == id));
         let mut readers: Readers<'_> =
-            holds.filter_map(|hold| Some((hold.position.unread(partition.index)?, Some(&*hold.job)))).collect();
+            holds.filter_map(|hold| Some((hold.position.unread(index)?, Some(&*hold.job)))).collect();
         readers.sort_unstable();
         readers
     }
@@ -57,14 +55,14 @@ struct Pending {
 }
 
 impl HoldsRequest {
-    /// Asks the coordinator, unless a request is pending.
-    pub(crate) fn send(&self, replicas: &ReplicaManager, now: i64) {
+    /// Calls `ask`, unless a request is pending.
+    pub(crate) fn send(&self, now: i64, ask: impl FnOnce(HoldsCallback)) {
         let answer = Arc::<OnceLock<Holds>>::default();
         match &mut *self.0.lock() {
             Some(_) => return,
             none => *none = Some(Pending { deadline: now + HOLDS_TIMEOUT_MS, answer: Arc::clone(&answer) }),
         }
-        replicas.request_holds(now, Box::new(move |holds| _ = answer.set(holds)));
+        ask(Box::new(move |holds| _ = answer.set(holds)));
     }
 
     /// Ends the pending request if it is answered or has timed out.

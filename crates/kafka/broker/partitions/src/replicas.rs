@@ -23,7 +23,7 @@ use andiron_metadata::image::{Broker, Image};
 use andiron_storage::{Disk, LogDir, LogError, TopicPartition};
 
 use self::maintenance::Maintenance;
-use crate::holds::{HoldsCallback, HoldsRequest};
+use crate::holds::HoldsRequest;
 use crate::journal::Journals;
 use crate::partition::{Partition, ReplicaListener};
 use crate::sync::{Job, SyncQueue};
@@ -186,9 +186,9 @@ impl ReplicaManager {
         }
     }
 
-    pub(crate) fn request_holds(&self, now: i64, done: HoldsCallback) {
+    pub(crate) fn request_holds(&self, request: &HoldsRequest, now: i64) {
         if let Some(node) = self.listener.upgrade() {
-            node.request_holds(now, done);
+            request.send(now, |done| node.request_holds(now, done));
         }
     }
 

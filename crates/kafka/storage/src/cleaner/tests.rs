@@ -14,6 +14,7 @@ use crate::log::{Log, OpenLog};
 use crate::types::{AppendOrigin, RecoveryInfo};
 
 mod crash_states;
+mod holds;
 mod scenarios;
 
 const START: i64 = 1_700_000_000_000;
@@ -156,7 +157,11 @@ impl Topic {
 
     fn try_clean(&mut self, settings: &CleanerSettings) -> Result<(), CleanError> {
         let cleanable = self.cleanable();
-        let mut job = self.log.begin_clean(&cleanable, self.now)?;
+        self.try_clean_range(&cleanable, settings)
+    }
+
+    fn try_clean_range(&mut self, cleanable: &Cleanable, settings: &CleanerSettings) -> Result<(), CleanError> {
+        let mut job = self.log.begin_clean(cleanable, self.now)?;
         let mut go_on = |_: u64| true;
         job.build_map(settings, &mut go_on)?;
         while let Some(group) = job.clean_next(&mut go_on)? {

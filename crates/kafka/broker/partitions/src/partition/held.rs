@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use andiron_storage::{Held, LogConfig};
 
 use super::Partition;
-use crate::holds::Readers;
+use crate::holds::{Holds, Readers};
 
 /// The bytes that a replica keeps only because a job has yet to read them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +60,10 @@ impl Partition {
     /// Whether the topic has `andiron.retention.jobs.bytes`.
     pub(crate) fn waits_for_jobs(&self) -> bool {
         self.core.lock().log.as_ref().is_some_and(|log| log.config().retention_jobs_bytes > 0)
+    }
+
+    pub(crate) fn readers<'a>(&self, holds: &'a Holds) -> Readers<'a> {
+        holds.readers(&self.topic, self.id())
     }
 
     /// What is held, and how often the limit has cost a job records; `None` if the topic does not wait for jobs.

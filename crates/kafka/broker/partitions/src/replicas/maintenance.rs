@@ -135,7 +135,7 @@ impl ReplicaManager {
         let is_due = |it: &&Arc<Partition>| !(it.waits_for_jobs() || (has_cleaner && it.is_compacted()));
         self.apply_retention_to(snapshot.partitions().filter(is_due), &Holds::Unknown, now);
         if snapshot.partitions().any(|partition| partition.waits_for_jobs()) {
-            self.holds_request.send(self, now);
+            self.request_holds(&self.holds_request, now);
         }
     }
 
@@ -153,7 +153,7 @@ impl ReplicaManager {
 
     /// Applies retention to one log. Returns whether it deleted segments.
     fn delete_expired(&self, partition: &Partition, holds: &Holds, now: i64) -> bool {
-        match partition.apply_retention(&holds.readers(partition), now) {
+        match partition.apply_retention(&partition.readers(holds), now) {
             Ok(None) => false,
             Ok(Some(files)) => {
                 self.remove_files_later(files);
