@@ -3,6 +3,7 @@ modules. Spark Connect runs them in a worker process; the function that goes the
 """
 from __future__ import annotations
 
+import functools
 import os
 import threading
 import traceback
@@ -10,6 +11,19 @@ from multiprocessing.connection import Connection, Listener
 from typing import Any, Callable
 
 Function = Callable[[Any, int], Any]
+
+# The server gives the worker of a job's query a user agent of its own, by which it notes the Delta commits of each batch for a
+# rewind. The thread that runs the function for that worker uses it too.
+JOB_AGENT = "foreachBatch-"
+THREAD = threading.local()
+
+
+@functools.lru_cache(maxsize=None)
+def adapt_user_agent() -> None:
+    from pyspark.sql.connect.client.core import ChannelBuilder
+
+    original = ChannelBuilder.userAgent
+    ChannelBuilder.userAgent = property(lambda self: getattr(THREAD, "agent", None) or original.fget(self))
 
 
 class Caller:
@@ -33,8 +47,11 @@ class Caller:
                 self.answer(connection)
 
     def answer(self, connection: Connection) -> None:
-        relation, session_id, batch_id = connection.recv()
+        relation, session_id, batch_id, agent = connection.recv()
         try:
+            if agent.startswith(JOB_AGENT):
+                adapt_user_agent()
+                THREAD.agent = agent
             self.function(self.session(session_id)._create_remote_dataframe(relation), batch_id)
             failure = None
         except BaseException as error:
@@ -66,7 +83,8 @@ def in_program(session: Any, function: Function) -> Function:
         plan = frame._plan
         relation = getattr(plan, "_relation_id", None) or plan._relationId
         with Client(address, authkey=key) as connection:
-            connection.send((relation, frame.sparkSession._client._session_id, batch_id))
+            client = frame.sparkSession._client
+            connection.send((relation, client._session_id, batch_id, client._builder.userAgent))
             failure = connection.recv()
         if failure is not None:
             raise RuntimeError("\n" + failure)

@@ -111,14 +111,14 @@ def test_flows_and_chained_tables_go_back_together_although_each_step_is_interru
     plan = jobs.plan("chain", middle)
     check([10, 20, -3, 3996, -5, -6])
     assert [query["batch"] for query in plan.values()] == [0] * 4
-    assert "The last 2 offsets of the topic rights are read again" in str(plan)
+    assert re.search("topic rights[^']*2 offsets|2 offsets[^']*rights", str(plan))
     assert [warning for query in plan.values() for warning in query["warnings"]] == ["The records in the topic sent stay, and will be written again"]
 
     assert jobs.rewind("chain", middle) == plan
     check([10, 20, -3])
-    job = jobs.wait("chain", state="stopped")
-    positions = {position["topic"]: sum(offset for _, offset in position["offsets"]) for query in job["queries"] for position in query["positions"]}
-    assert positions == {"lefts": 2, "rights": 1}
+    [begun] = (pathlib.Path(jobs.wait("chain", state="stopped")["queries"][0]["checkpoint"]) / "rewind").glob("*.begun")
+    positions = [position for query in json.loads(begun.read_text())["queries"] for position in query["positions"]]
+    assert {position["topic"]: sum(offset for _, offset in position["offsets"]) for position in positions} == {"lefts": 2, "rights": 1}
     assert sum(line.startswith("Interrupted before") for line in jobs.log("chain")) == 4 * 5 + 2 * 2 + 1
 
     run(10)
@@ -230,8 +230,8 @@ def test_a_script_goes_back_to_an_hourly_point_with_its_state_and_watermark_and_
 
 
 def test_a_mirror_gets_back_its_deleted_keys_and_its_columns(jobs):
-    def run():
-        jobs.ok("mirror", "--name", "mirror", "--available-now", "accounts", jobs.folder / "accounts")
+    def run(schema="v DOUBLE, note STRING"):
+        jobs.ok("mirror", "--name", "mirror", "--available-now", "--schema", schema, "accounts", jobs.folder / "accounts")
         return last_batch_ms(jobs.wait("mirror", state="done"))
 
     def contents():
@@ -239,7 +239,7 @@ def test_a_mirror_gets_back_its_deleted_keys_and_its_columns(jobs):
 
     jobs.create("accounts", 2, **{"cleanup.policy": "compact"})
     jobs.send_keyed("accounts", [(0, "a", {"v": 1}, 1000), (0, "b", {"v": 2}, 1001), (1, "c", {"v": 3}, 1002), (1, "d", None, 1003)])
-    middle = run()
+    middle = run("v BIGINT")
     before = contents()
     assert before == ([("a", 1, "bigint"), ("b", 2, "bigint"), ("c", 3, "bigint")], [1])
     jobs.send_keyed("accounts", [(0, "a", {"v": 1.5, "note": "x"}, 2000), (0, "b", None, 2001), (1, "e", {"v": 5}, 2002)])

@@ -43,6 +43,10 @@ fn obstacle(message: String) -> SparkError {
     SparkError::plain(Exception::Spark, message)
 }
 
+fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 fn time_text(time_ms: i64) -> String {
     let time = chrono::DateTime::from_timestamp_millis(time_ms);
     time.map_or_else(|| time_ms.to_string(), |time| time.to_rfc3339_opts(chrono::SecondsFormat::Millis, true))

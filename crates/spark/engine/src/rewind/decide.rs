@@ -132,9 +132,9 @@ fn outline(history: &History<'_>, target: &Target) -> Result<QueryRewind, SparkE
     let again = "and will be written again";
     shown.warnings.extend(match (&query.sink_topic, path_in(&query.sink, "FileSink")) {
         _ if path_in(&query.sink, "DeltaSink").is_some() => None,
-        _ if query.sink == FOREACH_BATCH => {
-            Some(format!("What foreachBatch has done outside Delta tables stays, {again}"))
-        }
+        _ if query.sink == FOREACH_BATCH => Some(format!(
+            "What foreachBatch has written elsewhere than in Delta tables, or from other threads, stays, {again}"
+        )),
         (Some(topic), _) => Some(format!("The records in the topic {topic} stay, {again}")),
         (_, Some(path)) => Some(format!("The files in {path} stay, and their rows will be written again")),
         _ => Some(format!("The rows in {} stay, {again}", query.sink)),

@@ -11,6 +11,7 @@ use andiron_values::SparkError;
 use andiron_values::conf::Settings;
 use serde::{Deserialize, Serialize};
 
+use super::counted;
 use super::history::{History, Target};
 use crate::Session;
 
@@ -104,9 +105,9 @@ impl Source {
         }
         let mut moved = Move::default();
         for (topic, (offsets, count)) in by_topic {
-            moved
-                .changes
-                .extend((count > 0).then(|| format!("The last {count} offsets of the topic {topic} are read again")));
+            moved.changes.extend(
+                (count > 0).then(|| format!("The topic {topic} goes back by {}", counted(count as usize, "offset"))),
+            );
             moved.positions.push(Position {
                 topic: topic.to_owned(),
                 topic_id: topics::topic_id(from, topic).or_else(|| topics::topic_id(until, topic)),

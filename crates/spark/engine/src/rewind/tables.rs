@@ -4,8 +4,8 @@ use andiron_delta::rewind::{self as delta, Cut, FoundTable, TableChange, TableRe
 use andiron_values::SparkError;
 
 use super::history::{History, Target};
-use super::obstacle;
 use super::sources::path_in;
+use super::{counted, obstacle};
 use crate::Session;
 
 pub(super) const FOREACH_BATCH: &str = "ForeachBatchSink";
@@ -147,17 +147,15 @@ impl Table {
     /// None if no row or column changes.
     pub fn describe(&self, change: &TableChange) -> Option<String> {
         let TableChange { undone, kept_commits, removed_files, restored_files, changes_columns } = change;
-        let mut text = format!(
-            "In the table {}, {} commits from version {} on are undone: {removed_files} files are removed and {restored_files} restored",
-            self.path,
-            undone.len(),
-            undone.first()?
-        );
+        let (path, first, commits) = (&self.path, undone.first()?, counted(undone.len(), "commit"));
+        let (removed, restored) = (counted(*removed_files, "file"), counted(*restored_files, "file"));
+        let mut text =
+            format!("The table {path} loses {commits} from version {first} on: {removed} removed, {restored} restored");
         if *changes_columns {
             text += "; it gets its earlier columns";
         }
         if *kept_commits > 0 {
-            text += &format!("; the rows of {kept_commits} later commits stay");
+            text += &format!("; the rows of {} stay", counted(*kept_commits, "later commit"));
         }
         Some(text)
     }
