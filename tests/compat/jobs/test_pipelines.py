@@ -78,7 +78,7 @@ def test_errors_name_their_line_and_what_to_do(jobs, andiron):
         ("CREATE STREAMING TABLE t AS\nSELECT ) FROM", "p.sql:3: Syntax error at or near ')'. (line 4, pos 7)"),
         (f"CREATE STREAMING TABLE t AS SELECT di {read}", "p.sql:3: A column, variable, or function parameter with name `di`"),
         ("CREATE STREAMING TABLE t AS SELECT * FROM STREAM kafka.fev", "did you mean few?"),
-        (f"CREATE STREAMING TABLE t AS SELECT count(*) AS n {read}", "p.sql:3: Append output mode"),
+        (f"CREATE STREAMING TABLE t AS SELECT count(*) AS n {read}", "p.sql:3: Invalid streaming output mode"),
         ("CREATE MATERIALIZED VIEW v AS SELECT 1", "not supported: CREATE MATERIALIZED VIEW"),
         (f"CREATE STREAMING TABLE t USING parquet AS SELECT id {read}", "always a Delta table"),
         (f"CREATE STREAMING TABLE t PARTITIONED BY (day) AS SELECT id {read}", "DELTA_PARTITION_COLUMN_NOT_FOUND"),
@@ -86,6 +86,9 @@ def test_errors_name_their_line_and_what_to_do(jobs, andiron):
         (f"CREATE FLOW f AS INSERT INTO kafka.few BY NAME SELECT id {read}", "kafka.few reads kafka.few"),
         (f"CREATE FLOW f AS INSERT INTO kafka.out BY NAME SELECT id, 'a' AS value {read}", "no place for the column `id`"),
         (f"SET pipelines.trigger.interval = soon; CREATE STREAMING TABLE t AS SELECT id {read}", "but not 'soon'"),
+        (f"CREATE FLOW f AS INSERT INTO kafka.out BY NAME SELECT id, id AS headers {read}", "DATATYPE_MISMATCH"),
+        (f"CREATE STREAMING TABLE t (id BIGINT) AS SELECT id, id {read}", "COLUMN_ALREADY_EXISTS"),
+        ("CREATE STREAMING TABLE a LOCATION 'x'; CREATE STREAMING TABLE b LOCATION 'x/'", "a and b have the same LOCATION"),
         ("SET spark.sql.warehouse.dir = other", "before the first CREATE"),
     ]:
         error = jobs.refused("wrong", "p.sql", f"-- a comment\nCREATE STREAMING TABLE fine AS SELECT id {read};\n{statement}")
@@ -161,6 +164,17 @@ def test_a_changed_file_adds_columns_and_flows_or_leaves_the_earlier_version_run
     assert detail["description"] == "all" and "team" in str(detail["properties"])
 
 
+def test_a_query_that_does_not_fit_the_state_of_its_flow_leaves_that_to_the_earlier_version(jobs, andiron):
+    text = """CREATE STREAMING TABLE windows AS SELECT {} AS id FROM STREAM kafka.ticks
+              WATERMARK timestamp_seconds(at) AS time DELAY OF INTERVAL 0 SECONDS GROUP BY window(time, '10 seconds'){}"""
+    produce(andiron.bootstrap, "ticks", [{"at": 1}, {"at": 11}])
+    jobs.submit("windows", "p.sql", text.format("sum(at)", ""))
+    wait_for_ids(jobs, "windows", [1])
+    assert "STATE_STORE_KEY_SCHEMA_NOT_COMPATIBLE" in jobs.refused("windows", "p.sql", text.format("sum(at)", ", at"))
+    produce(andiron.bootstrap, "ticks", [{"at": 12}, {"at": 21}])
+    wait_for_ids(jobs, "windows", [1, 23])
+
+
 def test_a_flow_does_not_begin_where_it_would_repeat_or_miss_rows(jobs, andiron, tmp_path):
     produce(andiron.bootstrap, "ids", [{"id": 1}])
     settings = ["--conf", f"spark.sql.warehouse.dir={tmp_path}/lake", "--conf", f"spark.sql.streaming.checkpointLocation={tmp_path}/checkpoints"]
@@ -197,7 +211,9 @@ def test_stream_and_watermark_make_a_streaming_dataframe(spark, andiron):
     counts.writeStream.format("memory").queryName("counts").trigger(availableNow=True).start().awaitTermination()
     assert spark.table("counts").collect() == [(2,)]
     spark.range(1).createOrReplaceTempView("stream")
-    assert spark.sql("SELECT s.id FROM stream AS s JOIN stream USING (id)").collect() == [(0,)]
+    assert spark.sql("SELECT s.id FROM stream AS s, stream WHERE s.id = stream.id").collect() == [(0,)]
+    if spark.version < "4.1":
+        assert spark.sql("SELECT s.id FROM stream s").collect() == [(0,)]
 
 
 @pytest.mark.wide

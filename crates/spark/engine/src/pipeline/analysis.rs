@@ -227,6 +227,7 @@ impl Analyser {
     ) -> Result<(Admitted, Prepared), SparkError> {
         let rows = resolve::stored(session, &flow.query).await?;
         let columns = rows.schema()?;
+        andiron_files::check_names(columns.fields.iter().map(|field| field.name.as_str()), false)?;
         let topics =
             topics.iter().filter_map(|topic| Some((topic.clone(), self.sampled.get(topic)?.clone()))).collect();
         let record = FlowRecord { sources: history::sources(&rows), topics };
@@ -236,6 +237,7 @@ impl Analyser {
             Some(_) => (flow.query.clone(), andiron_delta::NAME, StreamTarget::Table(flow.target.parts()), Vec::new()),
             None => {
                 let records = topic::records(session, flow, &columns)?;
+                resolve::stored(session, &records).await?;
                 (records, TOPICS, StreamTarget::None, topic::sink_options(session, &self.job, flow))
             }
         };

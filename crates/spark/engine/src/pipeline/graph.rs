@@ -84,9 +84,17 @@ fn check_names(datasets: &[Dataset], flows: &[Flow]) -> Result<(), SparkError> {
         let message = format!("The name {name} is already defined at {}.", first.place);
         Err(second.error(&format!("PIPELINE_DUPLICATE_IDENTIFIERS.{kind}"), "42710", message))
     };
-    for (at, Dataset { name, context, .. }) in datasets.iter().enumerate() {
+    let mut locations = BTreeMap::new();
+    for (at, Dataset { name, kind, context }) in datasets.iter().enumerate() {
         if let Some(first) = datasets[..at].iter().find(|first| first.name == *name) {
             return duplicate("OUTPUT", name, &first.context, context);
+        }
+        if let Kind::Table(create) = kind
+            && let Some(location) = &create.location
+            && let Some(first) = locations.insert(location.trim_end_matches('/'), name)
+        {
+            let message = format!("The tables {first} and {name} have the same LOCATION.");
+            return Err(context.error("PIPELINE_DUPLICATE_IDENTIFIERS.OUTPUT", "42710", message));
         }
     }
     for (at, Flow { name, target, context, .. }) in flows.iter().enumerate() {

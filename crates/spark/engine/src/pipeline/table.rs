@@ -141,7 +141,11 @@ impl<'a> Table<'a> {
             if error.class() == Some("DELTA_FAILED_TO_MERGE_FIELDS") { error.with_note(advice) } else { error }
         })?;
 
-        let is_new = |pair: &&(String, String)| pair.0 != clustering::PROPERTY && !details.properties.contains(pair);
+        // Delta stores its own keys in its own spelling.
+        let is_new = |(key, value): &&(String, String)| {
+            let is_same = |held: &str| held == key || held.starts_with("delta.") && held.eq_ignore_ascii_case(key);
+            key != clustering::PROPERTY && !details.properties.iter().any(|held| is_same(&held.0) && held.1 == *value)
+        };
         let comment = comment.clone().filter(|_| *comment != details.comment).map(|text| ("comment".to_owned(), text));
         let properties = properties.iter().filter(is_new).cloned().chain(comment).collect();
         Ok(Change { columns: grown_fields(existing, &nullable_schema(&needed), Growth::Fields), properties })

@@ -6,6 +6,8 @@ use andiron_values::{Exception, Options, SparkError};
 use super::statements::Flow;
 use crate::Session;
 
+const HEADERS: &str = "array<struct<key:string,value:binary>>";
+
 /// The transactional id stays the same over all runs, so that each fences those before it.
 pub(super) fn sink_options(session: &Session, job: &str, flow: &Flow) -> spec::Options {
     let of_client = crate::job::client_properties(session, &Options::new(flow.options.iter().cloned()));
@@ -16,7 +18,6 @@ pub(super) fn sink_options(session: &Session, job: &str, flow: &Flow) -> spec::O
 
 /// The columns of the Kafka sink. Without a column `value`, all but `key` and `headers` are the fields of a JSON object.
 pub(super) fn records(session: &Session, flow: &Flow, columns: &StructType) -> Result<Relation, SparkError> {
-    andiron_files::check_names(columns.fields.iter().map(|field| field.name.as_str()), false)?;
     let invalid = |message: String| Err(SparkError::plain(Exception::Analysis, message));
     let has_value = columns.fields.iter().any(|field| field.name.eq_ignore_ascii_case("value"));
     let (mut expressions, mut fields) = (Vec::new(), Vec::new());
@@ -24,8 +25,8 @@ pub(super) fn records(session: &Session, flow: &Flow, columns: &StructType) -> R
         let (column, name) = (Expr::attribute([&field.name]), field.name.to_lowercase());
         match &*name {
             "key" | "value" => expressions.push(serialized(field).alias(name)),
-            "headers" => expressions.push(column.alias(name)),
-            "partition" if has_value => expressions.push(column.alias(name)),
+            "headers" => expressions.push(cast(column, andiron_plan::types::from_ddl(HEADERS)?).alias(name)),
+            "partition" if has_value => expressions.push(cast(column, DataType::Integer).alias(name)),
             _ if has_value => {
                 return invalid(format!(
                     "A record has no place for the column `{}`: beside `value` it has only `key`, `headers` and \
@@ -64,6 +65,10 @@ fn serialized(field: &StructField) -> Expr {
     match field.data_type {
         DataType::Binary => column,
         DataType::Struct(_) | DataType::Array { .. } | DataType::Map { .. } => Expr::function("to_json", vec![column]),
-        _ => Expr::Cast { expr: Box::new(column), data_type: DataType::String, mode: CastMode::Session },
+        _ => cast(column, DataType::String),
     }
+}
+
+fn cast(column: Expr, data_type: DataType) -> Expr {
+    Expr::Cast { expr: Box::new(column), data_type, mode: CastMode::Session }
 }

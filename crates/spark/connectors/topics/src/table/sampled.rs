@@ -10,7 +10,7 @@ use andiron_values::conf::Conf;
 use andiron_values::{Options, SparkError};
 
 use super::column::{Column, Part};
-use super::{connect, find_topic, format, sample, table_options};
+use super::{connect, debezium, find_topic, format, sample, table_options};
 
 const HINTS: &str = "schemaHints";
 
@@ -53,6 +53,10 @@ pub async fn types(
     let topic = find_topic(&*connect(session, &options).await?, read.table).await?;
     let sample = sample(session, &topic, &options).await?;
     let lacks_values = options.integer("sampleSize")? != Some(0) && sample.iter().all(|record| record.value.is_none());
+    // The columns of changes come from their records alone.
+    if debezium::is_wanted(&topic, &sample, &options)? {
+        return Ok((!lacks_values).then(StructType::default));
+    }
 
     let mut types = StructType::default();
     for part in [Part::Value, Part::Key] {
