@@ -110,7 +110,7 @@ impl Pipeline {
                 return Ok(false);
             }
             let [shortest, longest] = [EMPTY_TOPIC_POLL_MS_MIN, EMPTY_TOPIC_POLL_MS_MAX].map(Duration::from_millis);
-            tokio::time::sleep((since.elapsed() / 4).clamp(shortest, longest)).await;
+            tokio::time::sleep((since.elapsed() / 10).clamp(shortest, longest)).await;
         }
     }
 }

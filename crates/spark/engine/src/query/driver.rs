@@ -39,6 +39,9 @@ use crate::rewind::Recorder;
 /// How often a query that waits for records asks its sources for their offsets, to find new partitions and topics.
 const IDLE_CHECK_INTERVAL_MS: i64 = 3_000;
 
+/// The same for a job's query that has had no batch for as long. A node may have many, and records still wake it at once.
+const QUIET_CHECK_INTERVAL_MS: i64 = 30_000;
+
 /// A streaming leaf of the plan and the source that reads its rows.
 pub(super) struct PlannedSource {
     pub leaf: Arc<StreamingSource>,
@@ -323,8 +326,15 @@ impl Driver {
         let delay_ms = self.start_session.conf().value(settings::POLLING_DELAY_MS);
         let polling_delay = Duration::from_millis(delay_ms.max(0).unsigned_abs());
         // All queries check at the same moments, so that the threads wake once for them.
-        let interval_ms = IDLE_CHECK_INTERVAL_MS.max(delay_ms);
-        let check_ms = Trigger::ProcessingTime { interval_ms }.next_after(now).min(self.progress.idle_event_due_ms());
+        let next_check =
+            |interval_ms: i64| Trigger::ProcessingTime { interval_ms: interval_ms.max(delay_ms) }.next_after(now);
+        let is_quiet = self.job.is_some()
+            && self.progress.last_report_ms().is_some_and(|last_ms| now - last_ms >= QUIET_CHECK_INTERVAL_MS)
+            && self.session.upgrade().is_some_and(|session| !session.queries().listeners().is_open());
+        let check_ms = match is_quiet {
+            true => next_check(QUIET_CHECK_INTERVAL_MS),
+            false => next_check(IDLE_CHECK_INTERVAL_MS).min(self.progress.idle_event_due_ms()),
+        };
         let timeout = remaining(self.batch_due_ms.map_or(check_ms, |due_ms| due_ms.min(check_ms)));
         self.wait_for_data(polling_delay, timeout).await;
     }

@@ -122,6 +122,11 @@ impl ProgressReporter {
         self.stats = stats;
     }
 
+    /// When the last trigger with a report began.
+    pub fn last_report_ms(&self) -> Option<i64> {
+        self.last_trigger_ms
+    }
+
     /// Whether the run has reported any progress.
     pub fn has_reported(&self) -> bool {
         self.last_trigger_ms.is_some()
