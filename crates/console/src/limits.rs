@@ -37,6 +37,9 @@ pub(crate) const REASONS_MAX: usize = 1_000;
 /// A longer reason and origin were not written by a query.
 pub(crate) const REASON_BYTES_MAX: usize = 1_000;
 
+/// The longest string of Kafka's protocol.
+pub(crate) const SETTING_BYTES_MAX: usize = i16::MAX as usize;
+
 /// What one request may read.
 pub(crate) struct Budget {
     pub(crate) records_default: usize,

@@ -126,15 +126,15 @@ def test_queries_need_the_token_or_else_loopback(broker, start):
 
 
 @pytest.mark.spark
-def test_jobs_need_a_super_user_on_loopback_and_a_node_that_runs_them(broker, start, tmp_path):
+def test_jobs_need_a_super_user_on_loopback_and_a_node_that_runs_them(broker, new_cluster):
     def access(api):
         return api.get("session")["jobs"], outcomes(api, JOBS)
 
     assert access(logged_in(broker.local, "alice")) == ("allowed", {"ok", "not_found", "conflict"})
     assert access(logged_in(broker.url, "alice")) == access(logged_in(broker.local, "bob")) == ("forbidden", {"spark_forbidden"})
-    for setting, state in ("andiron.jobs.enable=false", "off"), ("spark.connect.grpc.binding.port=", "absent"):
+    for state, settings in ("off", {"andiron.jobs.enable": "false", "spark.connect.grpc.binding.port": 0}), ("absent", {}):
         api = Api(new_url())
-        start(overrides=[f"{LISTENERS}={api.url}", setting], folder=tmp_path / state)
+        new_cluster(roles=["broker,controller"], settings={LISTENERS: api.url, **settings}).start()
         assert access(api) == (state, {"spark_forbidden"}) and api.get("graph")["jobsError"] is None
 
 

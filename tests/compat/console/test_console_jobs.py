@@ -69,12 +69,24 @@ def add_letters(bootstrap, topic, *letters):
     for origin, partition, offset, reason in letters:
         fields = {"topic": origin, "partition": partition, "offset": offset, "timestamp": -1, "reason": reason, "message": "why", "query.id": "q",
                   "batch.id": 0}
-        producer.produce(topic, f"record {offset}", "key", headers={"own": "1", **{f"andiron.dead.letter.{k}": str(v) for k, v in fields.items()}})
+        headers = {"own": "1", **{f"andiron.dead.letter.{name}": str(value) for name, value in fields.items()}}
+        producer.produce(topic, f"record {offset}", str(offset), headers=headers)
     assert producer.flush(60) == 0
 
 
 def values(api, topic):
     return [record["value"]["text"] for record in api.read_all(topic=topic, from_="oldest")]
+
+
+def wait_for_values(api, topic, *offsets):
+    """Records show a moment after their transaction is committed."""
+    wait_for(f"the records of {topic}", lambda: len(values(api, topic)) >= len(offsets))
+    assert values(api, topic) == [f"record {offset}" for offset in offsets]
+
+
+def create(api, topic, **parameters):
+    assert api.post("topics", topic=topic, **parameters) == {}
+    wait_for(topic, lambda: isinstance(api.get("records", topic=topic), dict))
 
 
 def test_the_pages_of_jobs_start_no_engine(andiron, api):
@@ -114,7 +126,7 @@ def test_a_mirror_is_drawn_once_also_when_stopped_and_is_rewound(andiron, api, j
     produce(andiron.bootstrap, "orders", [{"id": 1}])
     mirror(jobs, "orders")
     has_ids(1)
-    (query,) = api.get("job", job="orders")["queries"]
+    (query,) = wait_for("the run", lambda: [query for query in api.get("job", job="orders")["queries"] if query["runId"]])
     assert api.get("query", runId=query["runId"])["query"]["job"] == "orders" and api.post("query/stop", runId=query["runId"]) == "conflict"
     assert api.get("job/definition", job="orders")["mirror"]["schema"] == "id INT"
     written = ("job orders", f"table {tmp_path}/orders", None)
@@ -141,7 +153,7 @@ def test_pages_warn_from_four_fifths_of_what_retention_keeps_for_a_job(andiron, 
         pages = api.get("overview"), api.get("topic", topic="held"), api.get("job", job="held")
         return [column(page["retention"], "topic", "partition", "partitions", "job", "limitBytes") for page in pages]
 
-    api.post("topics", topic="held", settings={LIMIT: "10000"})
+    create(api, "held", settings={LIMIT: "10000"})
     produce(andiron.bootstrap, "held", [{"id": 1}])
     mirror(jobs, "held")
     jobs.ok("jobs", "stop", "held")
@@ -153,7 +165,7 @@ def test_pages_warn_from_four_fifths_of_what_retention_keeps_for_a_job(andiron, 
 
 
 def test_a_topic_is_created_or_refused_by_the_broker(api):
-    assert api.post("topics", topic="new", partitions=3, replicationFactor=1, settings={"cleanup.policy": "compact"}) == {}
+    create(api, "new", partitions=3, replicationFactor=1, settings={"cleanup.policy": "compact"})
     topic = api.get("topic", topic="new")
     assert len(topic["partitions"]) == 3 and ("cleanup.policy", "compact") in column(topic["settings"], "name", "value")
     assert api.post("topics", topic="new") == "conflict"
@@ -169,7 +181,7 @@ def test_letters_are_previewed_and_replayed_once_between_the_console_and_the_com
         return column(result["sent"], "topic", "records"), column(result["unsendable"], "offset", "remedy")
 
     for topic, settings in ("origin", {}), ("keyed", {"cleanup.policy": "compact"}), ("letters", {}):
-        api.post("topics", topic=topic, settings=settings)
+        create(api, topic, settings=settings)
     add_letters(andiron.bootstrap, "letters", ("origin", 0, 1, "malformed"), ("origin", 0, 1, "malformed"), ("keyed", 0, 2, "malformed"),
                 ("origin", 7, 3, "malformed"), ("gone\n", 0, 4, "malformed"), ("origin", 0, 5, "wrong-type"), ("origin", 0, 6, "malformed"))
     unsendable = [("2", "force"), ("3", "to"), ("4", None)]
@@ -179,14 +191,16 @@ def test_letters_are_previewed_and_replayed_once_between_the_console_and_the_com
 
     assert subprocess.run([binary, "dead-letters", "replay", "letters", "--reason=wrong-type", "--bootstrap-server", andiron.bootstrap], timeout=120).returncode == 0
     assert replay(execute=True) == ([("origin", "2")], unsendable)
-    assert replay(execute=True) == ([], unsendable) and values(api, "origin") == ["record 5", "record 1", "record 6"]
+    assert replay(execute=True) == ([], unsendable)
+    wait_for_values(api, "origin", 5, 1, 6)
     assert column(api.read_all(topic="origin")[0]["headers"], "key") == ["own"]
 
     # One of two replays at a time may fence the other.
     with concurrent.futures.ThreadPoolExecutor() as threads:
         list(threads.map(lambda _: Api(api.url).post("dead-letters/replay", topic="letters", to="keyed", force=True, execute=True), range(2)))
     replay(to="keyed", force=True, execute=True)
-    assert (values(api, "keyed"), replay()) == (["record 2", "record 3", "record 4"], ([], []))
+    wait_for_values(api, "keyed", 2, 3, 4)
+    wait_for("an empty preview", lambda: replay() == ([], []))
 
 
 def test_a_user_with_acls_gets_nothing_of_jobs_and_replays_only_where_it_may_write(binary, tmp_path):
@@ -199,7 +213,9 @@ def test_a_user_with_acls_gets_nothing_of_jobs_and_replays_only_where_it_may_wri
         broker.start().create("theirs")
         broker.tool("kafka-acls", "--add", "--allow-principal=User:bob", "--topic=own", "--resource-pattern-type=prefixed")
         bob = logged_in(url, "bob")
-        assert [bob.post("topics", topic=topic) for topic in ("own", "own.dlq", "other")] == [{}, {}, "forbidden"]
+        for topic in "own", "own.dlq":
+            create(bob, topic)
+        assert bob.post("topics", topic="other") == "forbidden"
 
         add_letters(broker.bootstrap, "own.dlq", ("theirs", 0, 1, "malformed"), ("own", 0, 2, "malformed"))
         for resource in "--group=andiron-replay-own", "--transactional-id=andiron-replay-own":
@@ -208,7 +224,8 @@ def test_a_user_with_acls_gets_nothing_of_jobs_and_replays_only_where_it_may_wri
         assert bob.post("dead-letters/replay", topic="own.dlq", to="theirs", execute=True) == "forbidden"
         assert "lacks the permission Write" in bob.post("dead-letters/replay", topic="own.dlq", execute=True)["unsendable"][0]["reason"]
         alice = logged_in(url, "alice")
-        assert (values(alice, "own"), values(alice, "theirs")) == (["record 2"], [])
+        wait_for_values(alice, "own", 2)
+        assert values(alice, "theirs") == []
 
         jobs = Jobs(binary, f"sc://localhost:{port}", tmp_path)
         jobs.submit("private", "a.py", "print('salary')", *login(tmp_path, "alice"))
@@ -226,14 +243,15 @@ def test_the_jobs_of_another_node_are_shown_and_wait_for_it(binary, new_cluster,
         node.properties["spark.connect.grpc.binding.port"] = port
     api, jobs = Api(with_http(cluster)[1]), Jobs(binary, f"sc://localhost:{ports[0]}", tmp_path)
     cluster.start()
-    assert api.post("topics", topic="orders", partitions=3, replicationFactor=3) == {}
+    create(api, "orders", partitions=3, replicationFactor=3)
     produce(cluster.bootstrap, "orders", [{"id": 1}])
     mirror(jobs, "orders")
 
     job = wait_for_state(api, "orders", "running")
     assert (job["job"]["node"], column(job["queries"], "runId")) == (1, [None])
     assert flows(api) == [("job orders", f"table {tmp_path}/orders", None), ("topic orders", "job orders", None)]
-    assert "Running" in column(api.get("job/log", job="orders")["lines"], "text") and api.post("job/rewind", job="orders", to=0) == "conflict"
+    wait_for("the log", lambda: "Running" in column(api.get("job/log", job="orders")["lines"], "text"))
+    assert api.post("job/rewind", job="orders", to=0) == "conflict"
 
     add_letters(cluster.bootstrap, "letters", *(("orders", partition, 9, "malformed") for partition in range(3)))
     assert column(api.post("dead-letters/replay", topic="letters", execute=True)["sent"], "records") == ["3"]

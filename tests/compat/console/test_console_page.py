@@ -15,7 +15,8 @@ from confluent_kafka.serialization import SerializationContext
 from job_commands import Jobs
 from nodes import wait_for
 from server import Andiron, free_port
-from test_console_jobs import add_letters
+from test_console_api import Api
+from test_console_jobs import add_letters, wait_for_values
 from test_registry_security import sasl_listener
 
 pytestmark = pytest.mark.kafka
@@ -370,6 +371,7 @@ def test_a_failing_job_leads_from_the_overview_to_its_log_and_is_removed(binary,
     broken.touch()
     click(page, "Start job")
     expect(log).to_contain_text(f"ValueError: {MARKUP}")
+    picture(page, "job")
     for tab, text in ("Program", "import os"), ("Settings", "spark.note"), ("Queries", "no query"):
         click(page.get_by_label("Tabs"), tab, "link")
         shows(page, text, MARKUP)
@@ -390,6 +392,8 @@ def test_the_query_of_a_job_leads_to_the_job_which_is_rewound_after_a_dry_run(bi
     click(page, "job lake", "link")
     click(page.get_by_label("Tabs"), "Queries", "link")
     column(page, "queries", 1).get_by_role("link").click()
+    shows(page, "Last batch")
+    picture(page, "query-of-job")
     click(page, "Stop it with its job", "link")
     click(page, "Stop job")
     click(page.get_by_role("dialog"), "Stop job")
@@ -402,6 +406,8 @@ def test_the_query_of_a_job_leads_to_the_job_which_is_rewound_after_a_dry_run(bi
     field(page, "Rewind to").select_option("The start")
     expect(page.get_by_role("button", name="Rewind the job")).to_have_count(0)
     click(page, "Dry run")
+    shows(page, "Nothing has changed yet.")
+    picture(page, "rewind")
     click(page, "Rewind the job")
     shows(page, "The job is rewound and stopped.")
     assert jobs.rows(f"SELECT * FROM delta.`{tmp_path}/table`") == []
@@ -429,8 +435,8 @@ def test_a_topic_is_created_and_gets_replayed_letters_after_a_preview(open_page,
     shows(page, "Nothing has been sent yet.", f"there is no topic {MARKUP}")
     click(page, "Replay 1 record")
     shows(page, "Sent 1 record.")
-    visit(page, "topics", id="created")
-    expect(column(page, "records", 5)).to_have_text(["record 0"])
+    picture(page, "replay")
+    wait_for_values(Api(server.url), "created", 0)
 
 
 def test_sql_from_a_link_runs_only_on_request(page):

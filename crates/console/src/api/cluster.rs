@@ -14,8 +14,9 @@ use super::groups::GroupRow;
 use super::{NoParameters, OfTopic, retention};
 use crate::call::{Call, check_topic_name};
 use crate::inventory::{self, PerPartition};
+use crate::limits::SETTING_BYTES_MAX;
 use crate::rates::Counter;
-use crate::reply::{Outcome, object};
+use crate::reply::{self, Outcome, object};
 use crate::{ApiError, Code, Exact};
 
 #[derive(Deserialize)]
@@ -187,6 +188,11 @@ pub(super) async fn topic(call: &Call<'_>, OfTopic { topic: name }: OfTopic) -> 
 pub(super) async fn create_topic(call: &Call<'_>, creation: Creation) -> Outcome {
     let Creation { topic: name, partitions, replication_factor, settings } = creation;
     check_topic_name(&name)?;
+    if settings.iter().any(|(name, value)| name.len().max(value.len()) > SETTING_BYTES_MAX) {
+        return Err(ApiError::invalid(format!(
+            "a setting's name and value have at most {SETTING_BYTES_MAX} bytes each"
+        )));
+    }
     if !call.may(Operation::Create, Resource::Cluster) {
         call.require(Operation::Create, Resource::Topic(&name))?;
     }
@@ -201,7 +207,7 @@ pub(super) async fn create_topic(call: &Call<'_>, creation: Creation) -> Outcome
     let created = call.client.admin().create_topics(std::slice::from_ref(&topic), false).await?.pop();
     created.ok_or_else(|| ApiError::unavailable("the broker's response lacks the topic"))?.result?;
     call.log_change("create topic", &topic.name);
-    crate::reply::json(json!({}))
+    reply::json(json!({}))
 }
 
 /// The broker has left out the values of sensitive settings.
