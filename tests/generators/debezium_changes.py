@@ -4,6 +4,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import random
+import time
 import zlib
 from collections.abc import Callable
 from typing import Any
@@ -59,7 +60,7 @@ class Table:
         self.rows: list[Row] = []
         self.events: list[Event] = []
         self.records: list[dict[str, Any]] = []
-        self.lsn, self.now_ms, self.run = 1000, 1_700_000_000_000, 0
+        self.lsn, self.now_ms, self.run = 1000, int(time.time() * 1000) - 60_000, 0
 
     def send(self, event: Event) -> None:
         self.now_ms += 1

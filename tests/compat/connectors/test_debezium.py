@@ -46,8 +46,9 @@ def register(topic, part, text):
 
 
 def recorded(server, form, table):
-    """A topic with the records, whose schemas have new ids."""
+    """A topic with the records, whose schemas have new ids. Retention would delete them for their timestamps."""
     topic = Topic(server, PARTITIONS)
+    topic.run("kafka-configs", "--alter", "--topic", topic.name, "--add-config", "retention.ms=-1")
 
     def data(record, part):
         data = debezium_recording.decoded(record[part])
@@ -103,7 +104,7 @@ TYPES = {
     "time6": column("string", "01:02:03.000004"), "zoned_time": column("string", "23:02:03Z"),
     "stamp3": column("timestamp_ntz", "2024-02-29 01:02:03.456", LAST, FIRST), "stamp6": column("timestamp_ntz", "1900-01-02 03:04:05.000006", LAST, FIRST),
     "zoned": column("timestamp", "2024-02-28 23:02:03.000004", LAST, FIRST), "span": column("bigint", "86402000000"),
-    "doc": column("string", '{"a": [1]}'), "uid": column("string", UUID), "mood": column("string", "sad"), "ints": column("array<int>", "[1, NULL]"),
+    "doc": column("string", '{"a": [1]}'), "uid": column("string", UUID), "mood": column("string", "sad"), "ints": column("array<int>", "[1, null]"),
     "texts": column("array<string>", "[x, ]"), "decimals": column("array<decimal(4,2)>", "[1.50]"), "days": column("array<date>", "[2024-01-01]"),
     "bits": column("binary", "05"), "address": column("string", "10.0.0.1"),
 }
@@ -261,7 +262,7 @@ def test_records_that_do_not_fit_are_dead_letters(andiron, spark, tmp_path):
     bad = {"cannot hold 1.255": ('{"id": 1}', change("u", 3, id=1, price="1.255")), "digits or base64": ('{"id": 1}', change("u", 4, id=1, price="1234")),
            "the column id has the type BIGINT": ('{"id": 1}', change("u", 5, id="one")), "needs a key": (None, change("d", 6, id=1)),
            "not valid JSON": ('{"id": 1}', "{"), "no change of Debezium": ('{"id": 1}', '{"id": 1}'), "only in case": ('{"id": 1}', change("u", 7, id=1, ID=2)),
-           "does not know the schema id": ('{"id": 1}', b"\0\0\1\0\0")}
+           "does not know the schema id": ('{"id": 1}', bytes(5))}
     topic.send([*good, *bad.values()])
     assert "10 records, 8 of them to" in mirror(topic, tmp_path / "table", "--option", "schemaHints=price DECIMAL(6,2)")
     assert sorted(map(tuple, mirrored(spark, tmp_path / "table").select("id", "price", "value__key", "note", "_unavailable").collect())) == [
