@@ -96,7 +96,8 @@ class Table:
     def values(self) -> Row:
         number = self.draw.randrange(1000)
         drawn = {"n": number if self.columns["n"] == "int32" else number << 40, "added": f"added {number}",
-                 "note": self.draw.choice([None, "short", f"large {number}", f"large {number}"]), "tags": self.draw.choice([None, ["large", str(number)]])}
+                 "note": self.draw.choice([None, "short", f"large {number}", f"large {number}"]),
+                 "tags": self.draw.choice([None, ["large", str(number)]])}
         return {name: value for name, value in drawn.items() if name in self.columns}
 
     def alter(self) -> None:

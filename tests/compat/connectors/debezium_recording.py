@@ -82,7 +82,8 @@ CREATE TABLE finished AS SELECT 1 AS n;
 
 def forms(registry: str) -> dict[str, dict[str, str]]:
     plain = converters(JSON, schemas_enable="false")
-    unwrap = {"transforms": "u", "transforms.u.type": "io.debezium.transforms.ExtractNewRecordState", "transforms.u.delete.tombstone.handling.mode": "rewrite"}
+    unwrap = {"transforms": "u", "transforms.u.type": "io.debezium.transforms.ExtractNewRecordState",
+              "transforms.u.delete.tombstone.handling.mode": "rewrite"}
     return {"schemas": {}, "avro": converters(AVRO, schema_registry_url=registry), "plain": plain,
             "strings": {"decimal.handling.mode": "string", "time.precision.mode": "isostring", "tombstones.on.delete": "false"},
             "doubles": {"decimal.handling.mode": "double", "time.precision.mode": "connect"}, "unwrapped": unwrap}

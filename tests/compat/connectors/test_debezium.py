@@ -23,6 +23,7 @@ from pyspark.errors import PySparkException
 from samples import sample
 from schema_samples import rest
 from server import engine_pid, free_port
+from test_rewind import last_batch_ms
 
 pytestmark = pytest.mark.spark
 
@@ -102,7 +103,8 @@ TYPES = {
     "cash": column("decimal(38,2)", "12.34"), "padded": column("string", "ab "), "words": column("string", 'Größe "XL"'),
     "bytes": column("binary", "00FF"), "day": column("date", "1969-12-31", LAST[:10], FIRST[:10]), "time3": column("string", "23:59:58.123"),
     "time6": column("string", "01:02:03.000004"), "zoned_time": column("string", "23:02:03Z"),
-    "stamp3": column("timestamp_ntz", "2024-02-29 01:02:03.456", LAST, FIRST), "stamp6": column("timestamp_ntz", "1900-01-02 03:04:05.000006", LAST, FIRST),
+    "stamp3": column("timestamp_ntz", "2024-02-29 01:02:03.456", LAST, FIRST),
+    "stamp6": column("timestamp_ntz", "1900-01-02 03:04:05.000006", LAST, FIRST),
     "zoned": column("timestamp", "2024-02-28 23:02:03.000004", LAST, FIRST), "span": column("bigint", "86402000000"),
     "doc": column("string", '{"a": [1]}'), "uid": column("string", UUID), "mood": column("string", "sad"), "ints": column("array<int>", "[1, null]"),
     "texts": column("array<string>", "[x, ]"), "decimals": column("array<decimal(4,2)>", "[1.50]"), "days": column("array<date>", "[2024-01-01]"),
@@ -144,7 +146,8 @@ def test_other_modes_and_hints_give_the_same_values(andiron, spark):
 
 def expected_rows(form, table):
     """What the statements of the recording leave."""
-    large = {"t": "t" * 2100, "b": bytearray(b"b" * 2100), "j": f'"{"j" * 2100}"', "ts": ["s"] * 300, "ns": [1] * 600, "ls": [2] * 300, "us": [UUID] * 150}
+    large = {"t": "t" * 2100, "b": bytearray(b"b" * 2100), "j": f'"{"j" * 2100}"', "ts": ["s"] * 300,
+             "ns": [1] * 600, "ls": [2] * 300, "us": [UUID] * 150}
     large |= {"b": "YmJi" * 700} if form == "plain" else {}
     changed = {"n": 5_000_000_000, "price": Decimal("12345678.1234"), "added": date(2024, 1, 1)}
     return ordered({
@@ -157,10 +160,10 @@ def expected_rows(form, table):
 
 CASES = [(form, table) for form in ["schemas", "avro", "plain", "strings"] for table in ["toasted", "whole", "altered", "keyless"]
          if table != "altered" or form in ["schemas", "avro"]]
+CHOSEN = [("avro", "toasted"), ("plain", "toasted"), ("schemas", "whole"), ("avro", "altered"), ("schemas", "keyless")]
 
 
-@pytest.mark.parametrize("case", sample(CASES, [("avro", "toasted"), ("plain", "toasted"), ("schemas", "whole"), ("avro", "altered"), ("schemas", "keyless")]),
-                         ids="-".join)
+@pytest.mark.parametrize("case", sample(CASES, CHOSEN), ids="-".join)
 @pytest.mark.parametrize("batch_size", sample([1000, 3], [1000]))
 def test_a_mirror_has_the_rows_that_the_recorded_statements_left(andiron, spark, tmp_path, case, batch_size):
     topic = recorded(andiron, *case)
@@ -252,6 +255,27 @@ def test_a_running_mirror_follows_a_column_that_no_sample_has(andiron, spark, tm
             process.send_signal(signal.SIGINT)
 
 
+@pytest.mark.wide
+def test_a_rewound_mirror_forgets_later_deletes_and_truncations(andiron, binary, spark, tmp_path):
+    (topic, table), jobs, times, models = generated(andiron, "schemas", 1), Jobs(binary, andiron.remote, tmp_path), [], []
+    for step in [table.snapshot, table.truncate]:
+        table.change(20)
+        step()
+        table.change(20)
+        flush(topic, table)
+        jobs.ok("mirror", topic.name, tmp_path / "table", "--name", topic.name, "--available-now")
+        times.append(last_batch_ms(jobs.wait(topic.name, state="done")))
+        models.append(ordered(map(dict, table.rows)))
+    for time_ms, model in [(times[0], models[0]), ("start", [])]:
+        jobs.ok("jobs", "rewind", topic.name, "--to", time_ms, "--execute")
+        assert rows(mirrored(spark, tmp_path / "table")) == model
+        assert not mirrored(spark, tmp_path / "table/_deleted_keys").where("_op = 't'").collect()
+        jobs.ok("jobs", "start", topic.name)
+        jobs.wait(topic.name, state="done")
+        assert rows(mirrored(spark, tmp_path / "table")) == models[1]
+    jobs.remove_all()
+
+
 def change(op, lsn, **row):
     return json.dumps({"op": op, "before" if op == "d" else "after": row, "source": {"connector": "postgresql", "lsn": lsn, "ts_ms": lsn}})
 
@@ -259,9 +283,11 @@ def change(op, lsn, **row):
 def test_records_that_do_not_fit_are_dead_letters(andiron, spark, tmp_path):
     topic = Topic(andiron)
     good = [('{"id": 1}', change("c", 1, id=1, price="12.50", _key="own")), ('{"id": 2}', change("u", 2, id=2, price="BOI=", note=PLACEHOLDER))]
-    bad = {"cannot hold 1.255": ('{"id": 1}', change("u", 3, id=1, price="1.255")), "digits or base64": ('{"id": 1}', change("u", 4, id=1, price="1234")),
+    bad = {"cannot hold 1.255": ('{"id": 1}', change("u", 3, id=1, price="1.255")),
+           "digits or base64": ('{"id": 1}', change("u", 4, id=1, price="1234")),
            "the column id has the type BIGINT": ('{"id": 1}', change("u", 5, id="one")), "needs a key": (None, change("d", 6, id=1)),
-           "not valid JSON": ('{"id": 1}', "{"), "no change of Debezium": ('{"id": 1}', '{"id": 1}'), "only in case": ('{"id": 1}', change("u", 7, id=1, ID=2)),
+           "not valid JSON": ('{"id": 1}', "{"), "no change of Debezium": ('{"id": 1}', '{"id": 1}'),
+           "only in case": ('{"id": 1}', change("u", 7, id=1, ID=2)),
            "does not know the schema id": ('{"id": 1}', bytes(5))}
     topic.send([*good, *bad.values()])
     assert "10 records, 8 of them to" in mirror(topic, tmp_path / "table", "--option", "schemaHints=price DECIMAL(6,2)")
@@ -330,5 +356,5 @@ def test_mirrors_equal_their_tables_after_pgbench_and_kills(start, binary, tmp_p
 
         [transactions] = database.sql("SELECT count(*) FROM pgbench_history")
         [counts] = jobs.rows("SELECT count(*) AS records FROM kafka.`shop.public.pgbench_history` WITH (debezium = true) WHERE _op = 'c'")
-        print(load.result(), f"{transactions} transactions, {counts['records']} records of them, equal {time.monotonic() - ended:.0f} s after the load")
+        print(load.result(), f"{transactions} transactions in {counts['records']} records; equal after {time.monotonic() - ended:.0f} s")
         assert int(transactions) > seconds
