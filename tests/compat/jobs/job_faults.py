@@ -30,6 +30,7 @@ SCRIPT = """
     import sys
     from pyspark.sql import SparkSession
 
+    print("PySpark is imported")
     payments = SparkSession.builder.getOrCreate().readStream.table("kafka.payments")
     totals = payments.groupBy("account").agg({"id": "count", "amount": "sum"}).selectExpr("account", "`count(id)` AS n", "`sum(amount)` AS total")
     writer = totals.writeStream.format("delta").outputMode("complete").trigger(processingTime="1 second")
