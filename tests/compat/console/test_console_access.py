@@ -135,6 +135,7 @@ def test_jobs_need_a_super_user_on_loopback_and_a_node_that_runs_them(broker, ne
     for state, settings in ("off", {"andiron.jobs.enable": "false", "spark.connect.grpc.binding.port": 0}), ("absent", {}):
         api = Api(new_url())
         new_cluster(roles=["broker,controller"], settings={LISTENERS: api.url, **settings}).start()
+        wait_for("the console", lambda url=api.url: get(f"{url}/readyz")[0] == 200)
         assert access(api) == (state, {"spark_forbidden"}) and api.get("graph")["jobsError"] is None
 
 

@@ -13,7 +13,8 @@ function Step({ query, batch, time: batchTime, changes, warnings }: QueryRewind)
   return (
     <section class="card plan">
       <strong>
-        {query} goes back to {batch == null ? "its start" : `the end of batch ${batch}, of ${time(batchTime)}`}
+        The query {query} goes back to{" "}
+        {batch == null ? "its start" : `the end of batch ${batch}, of ${time(batchTime)}`}
       </strong>
       {changes.length > 0 && (
         <ul>
