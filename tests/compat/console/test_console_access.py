@@ -19,7 +19,8 @@ LISTS = {f"GET {name}": {} for name in ("overview", "topics", "groups", "subject
 READS = {"GET broker": {"id": 1}, "GET topic": TOPIC, "GET records": TOPIC, "GET records/export": TOPIC, "GET dead-letters/reasons": TOPIC,
          "GET group": GROUP, "GET subject": SUBJECT, "GET subject/diff": {**SUBJECT, "from": 1, "to": 1},
          "POST subject/check": {**SUBJECT, "schema": '"int"'}, "POST dead-letters/replay": TOPIC}
-WRITES = {"POST records": TOPIC, "POST group/reset": {**GROUP, "to": "latest", "execute": True}, "POST group/delete": GROUP, "POST topics": {"topic": "new"}}
+WRITES = {"POST records": TOPIC, "POST group/reset": {**GROUP, "to": "latest", "execute": True}, "POST group/delete": GROUP,
+          "POST topics": {"topic": "new"}}
 JOB = {"job": "none"}
 JOB_WRITES = {"POST job/stop": JOB, "POST job/start": JOB, "POST job/remove": JOB, "POST job/rewind": {**JOB, "to": 0, "execute": True}}
 JOBS = {"GET jobs": {}, "GET job": JOB, "GET job/definition": JOB, "GET job/log": JOB, "GET job/rewind": {**JOB, "id": "none"}, **JOB_WRITES}

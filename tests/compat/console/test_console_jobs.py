@@ -102,7 +102,8 @@ def test_a_script_is_shown_started_and_removed(api, jobs, tmp_path):
     data.write_bytes(b"\xff\x00")
     text = f"import os\nprint('one line')\nif os.path.exists({str(broken)!r}): raise ValueError('wrong')"
     jobs.submit("script", "main.py", text, "--files", data, "--conf", "spark.sql.ansi.enabled=true", arguments=["a b"])
-    assert column(api.get("jobs")["jobs"], "name", "kind", "state", "node", "version", "restarts", "error") == [("script", "python", "done", 1, 1, 0, None)]
+    assert column(api.get("jobs")["jobs"], "name", "kind", "state", "node", "version", "restarts", "error") == [
+        ("script", "python", "done", 1, 1, 0, None)]
     definition = api.get("job/definition", job="script")
     assert (column(definition["files"], "name", "text"), definition["arguments"]) == ([("main.py", text), ("data.bin", None)], ["a b"])
     assert definition["settings"]["spark.sql.ansi.enabled"] == "true"
@@ -169,8 +170,9 @@ def test_a_topic_is_created_or_refused_by_the_broker(api):
     topic = api.get("topic", topic="new")
     assert len(topic["partitions"]) == 3 and ("cleanup.policy", "compact") in column(topic["settings"], "name", "value")
     assert api.post("topics", topic="new") == "conflict"
-    for wrong in [{"topic": "a b"}, {"topic": ""}, {"partitions": 0}, {"partitions": 2**31 - 1}, {"replicationFactor": 2}, {"replicationFactor": 2**15},
-                  {"settings": {"unknown": "1"}}, {"settings": {"retention.ms": "long"}}, {"settings": {"retention.ms": "9" * 100_000}}]:
+    for wrong in [{"topic": "a b"}, {"topic": ""}, {"partitions": 0}, {"partitions": 2**31 - 1}, {"replicationFactor": 2},
+                  {"replicationFactor": 2**15}, {"settings": {"unknown": "1"}}, {"settings": {"retention.ms": "long"}},
+                  {"settings": {"retention.ms": "9" * 100_000}}]:
         assert api.post("topics", **{"topic": "wrong", **wrong}) == "invalid", str(wrong)[:100]
     assert api.get("topic", topic="wrong") == "not_found"
 
@@ -189,7 +191,8 @@ def test_letters_are_previewed_and_replayed_once_between_the_console_and_the_com
     assert [api.post("dead-letters/replay", topic="letters", **wrong) for wrong in ({"reason": "x"}, {"to": "letters"}, {"to": "gone"})] == [
         "invalid", "invalid", "not_found"]
 
-    assert subprocess.run([binary, "dead-letters", "replay", "letters", "--reason=wrong-type", "--bootstrap-server", andiron.bootstrap], timeout=120).returncode == 0
+    command = [binary, "dead-letters", "replay", "letters", "--reason=wrong-type", "--bootstrap-server", andiron.bootstrap]
+    subprocess.run(command, timeout=120, check=True)
     assert replay(execute=True) == ([("origin", "2")], unsendable)
     assert replay(execute=True) == ([], unsendable)
     wait_for_values(api, "origin", 5, 1, 6)

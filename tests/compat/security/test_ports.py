@@ -35,7 +35,8 @@ PARAMETERS = {
     "GET dead-letters/reasons": TOPIC, "GET group": GROUP, "POST group/reset": {**GROUP, "to": "earliest", "execute": True},
     "POST group/delete": {"group": "payroll-old"}, "GET subject": SUBJECT, "GET subject/diff": {**SUBJECT, "from": 1, "to": 1},
     "POST subject/check": {**SUBJECT, "schema": SCHEMA}, "POST query/stop": {"runId": "none"},
-    "POST topics": TOPIC, "POST dead-letters/replay": {"topic": "payroll.dlq"}, "POST job/rewind": {**JOB, "to": 0}, "GET job/rewind": {**JOB, "id": "none"},
+    "POST topics": TOPIC, "POST dead-letters/replay": {"topic": "payroll.dlq"}, "POST job/rewind": {**JOB, "to": 0},
+    "GET job/rewind": {**JOB, "id": "none"},
     **dict.fromkeys(["GET job", "GET job/definition", "GET job/log", "POST job/stop", "POST job/start", "POST job/remove"], JOB)}
 PACKAGES = {"SparkConnectService": "spark.connect", "StreamingQueries": "andiron.queries.v1"}
 
