@@ -59,7 +59,13 @@ impl Runner {
         self.carry_out(effects);
         let tasks = std::mem::take(&mut self.runs).into_values().map(|run| run.task);
         let _ = timeout(LEAVE_MAX, futures::future::join_all(tasks)).await;
-        let _ = timeout(LEAVE_MAX, self.heartbeat()).await;
+        // In a rolling restart the coordinator may have just moved.
+        let tell = async {
+            while !self.heartbeat().await {
+                sleep(HEARTBEAT_RETRY).await;
+            }
+        };
+        let _ = timeout(LEAVE_MAX, tell).await;
     }
 
     /// Returns whether it was answered.
