@@ -1,4 +1,5 @@
 """Retention and compaction that wait for a job, and the metrics and alerts of jobs."""
+import contextlib
 import json
 import re
 import subprocess
@@ -51,6 +52,12 @@ class JobCluster(Cluster):
     def wait_for_holds(self, job, replicas=1, **labels):
         return wait_for(f"the holds of {job}", lambda: len(held := self.metric(HELD, job_name=job, **labels)) == replicas and held)
 
+    def logs(self, topic):
+        """The bytes of each replica of the first partition."""
+        while True:
+            with contextlib.suppress(FileNotFoundError):
+                return [node.log_bytes(topic, 0) for node in self.running()]
+
     def wait_for_log_start(self, topic, offset):
         wait_for(f"{topic} to start at {offset}", lambda: watermarks(self.bootstrap, topic)[0] == offset)
 
@@ -75,7 +82,7 @@ def test_a_stopped_job_loses_nothing_on_any_replica_or_without_its_coordinator(n
     cluster.wait_for_log_start("kept", 3)
 
     cluster.send("kept", range(3, 9))
-    unread = wait_for("the replicas", lambda: len(logs := {node.log_bytes("kept", 0) for node in cluster.running()}) == 1 and logs.pop())
+    unread = wait_for("the replicas", lambda: len(logs := set(cluster.logs("kept"))) == 1 and logs.pop())
     wait_for("the holds", lambda: cluster.metric(HELD, job_name="kept") == [len(unread)] * 3)
     assert cluster.metric("andiron_job_state", job_name="kept", state="stopped") == [1]
     assert cluster.metric("andiron_job_node", job_name="kept") == [1]
@@ -88,11 +95,11 @@ def test_a_stopped_job_loses_nothing_on_any_replica_or_without_its_coordinator(n
     assert cluster.metric(HELD, job_name="kept") == []
 
     cluster.start().wait_for_holds("kept", replicas=3)
-    assert [node.log_bytes("kept", 0) for node in cluster.running()] == [unread] * 3
+    assert cluster.logs("kept") == [unread] * 3
     cluster.jobs.ok("jobs", "start", "kept")
     cluster.has_ids("kept", range(9))
     cluster.jobs.ok("jobs", "remove", "kept")
-    wait_for("the deletion", lambda: not any(node.log_bytes("kept", 0) for node in cluster.running()))
+    wait_for("the deletion", lambda: not any(cluster.logs("kept")))
     wait_for("the gauges", lambda: cluster.metric(HELD) == [0] * 3)
 
 
@@ -220,10 +227,10 @@ def test_compaction_keeps_a_tombstone_until_a_stopped_mirror_has_read_it(single)
     single.mirror_and_stop("table", [1, 2])
     put("a", None)
     for n in range(3, 6):
-        # Each pass of the cleaner sees one more segment.
-        before = sum(single.metric(HELD, topic="table"))
         put("b", n)
-        wait_for("a larger hold", lambda before=before: sum(single.metric(HELD, topic="table", job_name="table")) > before)
+        # The cleaner sees each new segment; that at offset n is the active one.
+        unread = sum((single.nodes[1].log_dir / f"table-0/{offset:020}.log").stat().st_size for offset in range(2, n))
+        wait_for("a larger hold", lambda unread=unread: single.metric(HELD, job_name="table") == [unread])
     assert keys() == "ababbb"
 
     single.jobs.ok("jobs", "start", "table")
