@@ -4,13 +4,17 @@ import pathlib
 import random
 import re
 import shutil
+import subprocess
 
 import pytest
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from job_cluster import JobCluster
 from job_commands import Jobs, produce
+from load import QUICK_CLEANER
 from nodes import wait_for
 from samples import sample
+from stores import Minio
 
 pytestmark = pytest.mark.spark
 
@@ -18,6 +22,9 @@ pytestmark = pytest.mark.spark
 ONCE = ("--conf", "pipelines.trigger.interval=availableNow")
 # Each attempt of a rewind gets one step further than the one before.
 INTERRUPTS = ("--conf", "spark.andiron.rewind.interrupts=true")
+
+# The hour is so long that only the first batch is kept.
+ONE_POINT = ("--conf", "spark.andiron.rewind.hours=1", "--conf", f"spark.andiron.rewind.hourMs={10**15}")
 
 
 class RewoundJobs(Jobs):
@@ -111,7 +118,7 @@ def test_flows_and_chained_tables_go_back_together_although_each_step_is_interru
     plan = jobs.plan("chain", middle)
     check([10, 20, -3, 3996, -5, -6])
     assert [query["batch"] for query in plan.values()] == [0] * 4
-    assert re.search("topic rights[^']*2 offsets|2 offsets[^']*rights", str(plan))
+    assert "The topic rights goes back by 2 offsets" in str(plan)
     assert [warning for query in plan.values() for warning in query["warnings"]] == ["The records in the topic sent stay, and will be written again"]
 
     assert jobs.rewind("chain", middle) == plan
@@ -129,6 +136,25 @@ def test_flows_and_chained_tables_go_back_together_although_each_step_is_interru
     check([])
     run(100)
     check([100, 200, -3, 400, -5, -6])
+
+
+@pytest.mark.parametrize("retained", sample([(1, 100), (100, 1)], [(1, 100)]))
+def test_a_table_and_its_reader_stay_consistent_if_one_goes_further_back_to_its_hourly_point(jobs, retained):
+    def run(factor):
+        return jobs.finish("lag", "lag.sql", f"""
+            SET spark.sql.streaming.minBatchesToRetain = {retained[0]};
+            {copy(jobs, topic, factor)}
+            SET spark.sql.streaming.minBatchesToRetain = {retained[1]};
+            CREATE STREAMING TABLE of_{topic} AS SELECT v FROM STREAM {topic};""", *ONCE, *ONE_POINT)
+
+    topic, times = f"lag{retained[0]}", []
+    for n in 1, 2, 3, 4:
+        jobs.send(topic, [n])
+        times.append(run(1))
+    plan = jobs.rewind("lag", times[1])
+    assert sorted(query["batch"] for query in plan.values()) == ([0, 0] if retained[0] == 1 else [0, 1])
+    run(10)
+    assert jobs.values(topic) == jobs.values(f"of_{topic}") == [1, 20 if retained[0] == 1 else 2, 30, 40]
 
 
 @pytest.mark.parametrize("seed", sample(range(8), [0]))
@@ -259,6 +285,31 @@ def test_a_mirror_gets_back_its_deleted_keys_and_its_columns(jobs):
     assert contents() == after
 
 
+@pytest.mark.wide
+def test_a_mirror_that_ran_before_it_was_a_job_goes_to_its_start(jobs):
+    for n, options in enumerate([[], ["--name", "adopted"]]):
+        jobs.send("adopted", [n])
+        jobs.ok("mirror", *options, "--bootstrap-server", jobs.bootstrap, "--available-now", "adopted", jobs.folder / "adopted")
+    jobs.wait("adopted", state="done")
+    jobs.rewind("adopted", "start")
+    assert jobs.values("adopted", "n") == []
+
+
+def test_a_table_whose_first_commit_is_under_way_is_created_so_that_the_commit_fails(jobs):
+    jobs.send("first", [1])
+    jobs.ok("mirror", "--name", "first", "--available-now", "first", jobs.folder / "first")
+    jobs.wait("first", state="done")
+    first_commit = jobs.folder / "first" / "_delta_log" / f"{0:020}.json"
+    first_commit.unlink()
+    (checkpoint_of(jobs, "first") / "commits" / "0").unlink()
+
+    jobs.rewind("first", "start")
+    assert '"operation":"REWIND"' in first_commit.read_text() and jobs.values("first", "n") == []
+    jobs.ok("jobs", "start", "first")
+    jobs.wait("first", state="done")
+    assert jobs.values("first", "n") == [1]
+
+
 def three_runs(jobs, topic, *options, clauses=""):
     """The times of three batches of one record each."""
     times = []
@@ -328,8 +379,9 @@ def test_a_stream_of_files_is_refused_by_name(jobs):
     assert "rewinding the source FileStreamSource[" in jobs.refusal("files", "start")
 
 
+@pytest.mark.wide
 def test_a_compacted_topic_is_refused_unless_a_mirror_goes_to_its_start(binary, start, tmp_path):
-    jobs = RewoundJobs(binary, start(cwd=tmp_path, settings={"log.cleaner.backoff.ms": 100}), tmp_path)
+    jobs = RewoundJobs(binary, start(cwd=tmp_path, overrides=[f"{key}={value}" for key, value in QUICK_CLEANER.items()]), tmp_path)
     jobs.create("keys", **{"cleanup.policy": "compact", "segment.ms": "1000", "min.cleanable.dirty.ratio": "0"})
     jobs.send_keyed("keys", [(0, "a", {"n": 1}, 1000)])
     jobs.finish("keys", "copy.sql", copy(jobs, "keys"), *ONCE)
@@ -346,3 +398,38 @@ def test_a_compacted_topic_is_refused_unless_a_mirror_goes_to_its_start(binary, 
     jobs.ok("jobs", "start", "mirror")
     jobs.wait("mirror", state="done")
     assert jobs.values("mirror", "n") == [3]
+
+
+@pytest.mark.wide
+def test_a_running_job_on_an_object_store_is_rewound_although_its_node_is_killed(binary, tmp_path):
+    table = f"s3a://{Minio.BUCKET}/moved"
+    statement = f"SELECT v FROM delta.`{table}` ORDER BY v"
+
+    def submit(factor, without=None):
+        side = f"(SELECT n FROM {stream('moved')})"
+        text = f"CREATE STREAMING TABLE moved LOCATION '{table}' AS SELECT n * {factor} AS v FROM {side} a JOIN {side} b USING (n);"
+        cluster.jobs(without).submit("moved", "moved.sql", text, *cluster.job_options, *INTERRUPTS)
+
+    with JobCluster(binary, tmp_path) as cluster:
+        bootstrap = cluster.start().running()[0].bootstrap
+        admin = AdminClient({"bootstrap.servers": bootstrap})
+        admin.create_topics([NewTopic("moved", 1, 3)])["moved"].result(60)
+        produce(bootstrap, "moved", [{"n": 1}, {"n": 2}])
+        submit(1)
+        cluster.wait_for_rows(statement, [(1,), (2,)])
+        _, _, offsets = cluster.minio.signed("GET", f"/{Minio.BUCKET}/moved/_checkpoint/moved/offsets/0")
+        middle = json.loads(offsets.splitlines()[1])["batchTimestampMs"]
+        produce(bootstrap, "moved", [{"n": 2}, {"n": 3}])
+        cluster.wait_for_rows(statement, [(1,), *[(2,)] * 4, (3,)])
+
+        owner = cluster.owner("moved")
+        jobs = cluster.jobs(owner)
+        words = [binary, "jobs", "--remote", jobs.remote, "rewind", "moved", "--to", str(middle), "--execute"]
+        with subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as command:
+            wait_for("the rewind", lambda: any(line.startswith("Rewinding") for line in jobs.log("moved")))
+            cluster.kill_node(owner)
+            command.kill()
+        jobs.wait("moved", state="stopped")
+        assert cluster.rows(statement, owner) == [(1,), (2,)]
+        submit(10, owner)
+        cluster.wait_for_rows(statement, [(1,), (2,), *[(20,)] * 3, (30,)], owner)
