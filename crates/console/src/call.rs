@@ -163,7 +163,8 @@ impl Call<'_> {
         !self.rights.is_unrestricted && !self.session.has_spark_token
     }
 
-    /// A confined user gets the queries that use only its topics, without the texts that can quote other data.
+    /// A confined user gets the queries that use only its topics, without their owners and the texts that can quote other
+    /// data.
     pub(crate) async fn queries(&self) -> Result<Vec<Query>, ApiError> {
         let queries = self.engine()?.queries().await;
         if !self.is_confined() {
@@ -178,6 +179,8 @@ impl Call<'_> {
                 && query.dead_letter_topics.iter().all(|topic| may_read(topic))
         };
         let redacted = |query: Query| Query {
+            user: String::new(),
+            job: None,
             message: String::new(),
             error: query.error.as_ref().map(|_| "The error is shown only with the rights of Spark Connect.".to_owned()),
             last_progress: None,

@@ -17,7 +17,7 @@ pub const CONFINED: &str = "spark.andiron.restriction.confined";
 const BOOTSTRAP_SERVERS: &str = "kafka.bootstrap.servers";
 
 /// The options of a table that name no file, server, topic or subject.
-const CONFINED_OPTIONS: [&str; 27] = [
+const CONFINED_OPTIONS: [&str; 31] = [
     "latestPerKey",
     "valueFormat",
     "keyFormat",
@@ -36,6 +36,10 @@ const CONFINED_OPTIONS: [&str; 27] = [
     "endingOffsetsByTimestamp",
     "dateFormat",
     "timestampFormat",
+    "debezium",
+    "timestampUnit",
+    "decimal.handling.mode",
+    "unavailable.value.placeholder",
     "kafka.isolation.level",
     "kafka.security.protocol",
     "kafka.sasl.mechanism",

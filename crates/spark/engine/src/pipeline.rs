@@ -62,7 +62,7 @@ impl Pipeline {
                     }
                 }
                 if self.ready.is_empty() {
-                    if !self.wait_for_record().await? {
+                    if !self.analyser.has_postponed && !self.wait_for_record().await? {
                         return Ok(());
                     }
                     self.prepare().await?;

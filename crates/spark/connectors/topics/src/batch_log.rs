@@ -46,7 +46,7 @@ pub(crate) struct BatchLog {
 }
 
 /// Ids that differ only in replaced characters share a topic, in which their queries have different keys.
-fn topic_name(transactional_id: &str) -> String {
+pub(crate) fn topic_name(transactional_id: &str) -> String {
     let legal = transactional_id.chars().map(|c| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' });
     TOPIC_PREFIX.chars().chain(legal).take(TOPIC_LENGTH_MAX).collect()
 }

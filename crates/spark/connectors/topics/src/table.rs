@@ -10,13 +10,14 @@ mod target;
 
 use std::sync::Arc;
 
-use andiron_client::{ConsumerRecord, MetadataError, Topics};
+use andiron_client::{ConsumerRecord, Isolation, MetadataError, OffsetSpec, TopicPartition, Topics};
 use andiron_connectors::connector::{ConnectorSession, NamedRead, Namespace, Pending, SourceRead};
 use andiron_connectors::kafka_access::KafkaAccess;
 use andiron_plan::spec::{ReadSource, Relation, RelationNode};
 use andiron_values::{Options, SparkError};
 
-use crate::errors::{reach, topics_failed};
+use crate::batch_log;
+use crate::errors::{client_failed, reach, topics_failed};
 use crate::source::{self, nearest};
 use column::{Column, Part};
 use target::Target;
@@ -79,6 +80,7 @@ async fn table_query(session: &dyn ConnectorSession, read: NamedRead<'_>) -> Res
     let sample = sample(session, &topic, &options).await?;
     if debezium::is_wanted(&topic, &sample, &options)? {
         options.set(debezium::OPTION, "true");
+        sampled::apply_to_changes(session.conf(), table, &mut options)?;
         let records = records(&topic, options.clone(), is_streaming);
         return debezium::table(session, records, (&topic, &sample), &options, is_latest).await;
     }
@@ -123,6 +125,27 @@ pub fn has_value_subject(session: &dyn ConnectorSession, of_server: &Options, of
     let options = table_options(session, of_server, of_read);
     let column = Column::new(Part::Value, topic, &[], &options);
     matches!(column.registry(), Ok(Some(registry)) if matches!(registry.latest_kind(&column.subject), Ok(Some(_))))
+}
+
+/// Whether the transactional id in a sink's options has been used, and the topic has had a record.
+pub async fn may_have_written(
+    session: &dyn ConnectorSession,
+    of_sink: &Options,
+    topic: &str,
+) -> Result<bool, SparkError> {
+    let Some(id) = of_sink.get("kafka.transactional.id") else { return Ok(false) };
+    let access = connect(session, of_sink).await?;
+    let topics = match access.topics(&Topics::Names(vec![batch_log::topic_name(id), topic.to_owned()])).await {
+        Ok(topics) => topics,
+        Err(MetadataError::UnknownTopic { .. } | MetadataError::InvalidTopic { .. }) => return Ok(false),
+        Err(error) => return Err(topics_failed(&*access, &error)),
+    };
+    let partitions = topics.iter().filter(|it| *it.name == *topic).flat_map(|it| it.partitions.iter().zip(0..));
+    let requests = Vec::from_iter(partitions.map(|(_, at)| (TopicPartition::new(topic, at), OffsetSpec::Latest)));
+    let ends = access.list_offsets(&requests, Isolation::ReadUncommitted).await.map_err(|error| {
+        client_failed("org.apache.kafka.common.KafkaException", &format!("Cannot list the offsets of {topic}: {error}"))
+    })?;
+    Ok(ends.iter().any(|end| end.offset > Some(0)))
 }
 
 type Properties = indexmap::IndexMap<String, String>;

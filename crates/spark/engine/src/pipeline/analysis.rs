@@ -35,6 +35,8 @@ pub(super) struct Analyser {
     prepared: BTreeMap<Name, StructType>,
     /// The reads of topics whose columns are unknown until they have a record.
     pub awaited: Vec<(Context, TableRead)>,
+    /// Whether flows of a pipeline that ends are left for an analysis after the prepared ones have run.
+    pub has_postponed: bool,
 }
 
 /// A table or topic.
@@ -59,6 +61,7 @@ impl Analyser {
             sampled: BTreeMap::new(),
             prepared: BTreeMap::new(),
             awaited,
+            has_postponed: false,
         }
     }
 
@@ -79,14 +82,26 @@ impl Analyser {
         }
 
         self.awaited.clear();
-        let (mut unknown, mut steps) = (BTreeSet::new(), Vec::new());
+        self.has_postponed = false;
+        // `growing` has the nodes that may get rows from the flows that this call returns.
+        let (mut unknown, mut growing, mut steps) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
         for (node, target) in graph.nodes.iter().zip(&targets) {
             let mut edges = Vec::new();
             for edge in
                 node.edges.iter().filter(|edge| !self.prepared.contains_key(&edge.flow.name)).collect::<Vec<_>>()
             {
                 let has_inputs = self.has_inputs(session, graph, edge, &unknown).await;
-                edges.extend(has_inputs.map_err(|error| edge.flow.context.locate(error))?.then_some(edge));
+                let has_inputs = has_inputs.map_err(|error| edge.flow.context.locate(error))?;
+                let follows = edge.inputs.iter().any(|(name, _)| growing.contains(name));
+                if follows || has_inputs && !node.is_view() {
+                    growing.insert(&node.dataset.name);
+                }
+                // A flow that ends runs only once, so the readers of this node must not start before this flow.
+                if graph.is_finite && follows && !has_inputs {
+                    unknown.insert(&node.dataset.name);
+                    self.has_postponed = true;
+                }
+                edges.extend(has_inputs.then_some(edge));
             }
             let step = match (&node.dataset.kind, target) {
                 (Kind::View(create), _) if !edges.is_empty() => {
@@ -142,9 +157,9 @@ impl Analyser {
     ) -> Result<bool, SparkError> {
         let mut has_all = true;
         for (name, read) in &edge.inputs {
-            if !name.is_topic() {
-                has_all &= !unknown.contains(name);
-            } else if !self.sample(session, graph, &edge.flow.context, read).await? {
+            if unknown.contains(name) {
+                has_all = false;
+            } else if name.is_topic() && !self.sample(session, graph, &edge.flow.context, read).await? {
                 self.awaited.push((edge.flow.context.clone(), read.clone()));
                 has_all = false;
             }

@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use super::graph::Node;
 use super::statements::Flow;
 use super::table::Table;
+use super::topic;
 use crate::Session;
 
 /// VACUUM skips names that begin with an underscore.
@@ -153,7 +154,8 @@ impl History {
                     ));
                 }
             }
-        } else if let Some(reason) = self.doubt(node, &name, &checkpoint, &record, table.is_some()).await?
+        } else if let Some(reason) =
+            self.doubt(session, (job, node, table.is_some()), flow, &checkpoint, &record).await?
             && session.conf().get(ALLOWS_ROWS).and_then(|text| units::flag(&text)) != Some(true)
             && match table {
                 Some(table) => table.has_rows(session).await?,
@@ -174,15 +176,18 @@ impl History {
     /// Why the rows of the target, if it has any, may be those that a flow without a batch is going to write.
     async fn doubt(
         &self,
-        node: &Node,
-        name: &str,
+        session: &Session,
+        (job, node, is_table): (&str, &Node, bool),
+        flow: &Flow,
         checkpoint: &CheckpointStore,
         record: &FlowRecord,
-        is_table: bool,
     ) -> Result<Option<String>, SparkError> {
-        if self.records.contains_key(name) {
+        if self.record_of(flow).is_some() {
             let exists = catalog::is_file(&checkpoint.root().join("metadata")).await?;
             return Ok((!exists).then(|| format!("its checkpoint {} is gone", checkpoint.root().plain())));
+        }
+        if !is_table && topic::may_have_written(session, job, flow).await? {
+            return Ok(Some(format!("it has run before, but not with the checkpoint {}", checkpoint.root().plain())));
         }
         if self.records.is_empty() {
             return Ok(is_table.then(|| "no flow is known to have written them".to_owned()));

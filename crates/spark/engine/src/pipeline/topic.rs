@@ -16,6 +16,12 @@ pub(super) fn sink_options(session: &Session, job: &str, flow: &Flow) -> spec::O
     properties.chain([("topic".to_owned(), flow.written_target.clone())]).collect()
 }
 
+/// Whether a sink has had the flow's transactional id, and the topic has had records.
+pub(super) async fn may_have_written(session: &Session, job: &str, flow: &Flow) -> Result<bool, SparkError> {
+    let options = Options::new(sink_options(session, job, flow));
+    andiron_topics::table::may_have_written(session.for_connectors(), &options, &flow.written_target).await
+}
+
 /// The columns of the Kafka sink. Without a column `value`, all but `key` and `headers` are the fields of a JSON object.
 pub(super) fn records(session: &Session, flow: &Flow, columns: &StructType) -> Result<Relation, SparkError> {
     let invalid = |message: String| Err(SparkError::plain(Exception::Analysis, message));

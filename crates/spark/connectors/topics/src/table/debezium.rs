@@ -137,7 +137,7 @@ pub(super) async fn table(
 }
 
 /// The columns that the table has, and those that are given or in the records.
-fn row_type(
+pub(super) fn row_type(
     value: &Column<'_>,
     sample: &[ConsumerRecord],
     options: &Options,

@@ -1,6 +1,6 @@
 //! The types that samples have given the keys and values of a topic. A pipeline keeps them, so that its columns do not
 //! depend on the records that the topic has at a restart. They are a struct with the fields `key` and `value`, without a
-//! field whose type is given by an option or by the registry.
+//! field whose type is given by an option or by the registry. The columns of Debezium's changes are in the field `row`.
 
 use andiron_connectors::connector::{ConnectorSession, NamedRead};
 use andiron_connectors::widening::{Growth, grown};
@@ -13,6 +13,7 @@ use super::column::{Column, Part};
 use super::{connect, debezium, find_topic, format, sample, table_options};
 
 const HINTS: &str = "schemaHints";
+const ROW: &str = "row";
 
 fn setting(table: &str) -> String {
     format!("spark.andiron.kafka.sampled.{table}")
@@ -29,17 +30,34 @@ pub(super) fn apply(conf: &Conf, table: &str, options: &mut Options) -> Result<(
     for StructField { name, data_type, .. } in struct_from_text(&types)?.fields {
         let is_given = ["Format", "Schema", "Subject"].iter().any(|it| options.get(&format!("{name}{it}")).is_some());
         match data_type {
-            DataType::Struct(mut kept) => {
-                let hints = Column::new(Part::Value, table, &[], options).hints()?;
-                kept.fields.retain(|field| hints.field(&field.name).is_none());
-                options.set(HINTS, to_json(&DataType::structure(hints.fields.into_iter().chain(kept.fields))));
-            }
+            _ if name == ROW => {}
+            DataType::Struct(kept) => add_hints(table, kept, options)?,
             _ if is_given || name == "value" && options.get(HINTS).is_some() => {}
             DataType::Binary => options.set(format!("{name}Format"), "binary"),
             _ => options.set(format!("{name}Format"), "string"),
         }
     }
     Ok(())
+}
+
+/// [`apply`] for a table with the option `debezium`.
+pub(super) fn apply_to_changes(conf: &Conf, table: &str, options: &mut Options) -> Result<(), SparkError> {
+    let Some(types) = conf.get(&setting(table)).filter(|_| options.get("valueSchema").is_none()) else { return Ok(()) };
+    match struct_from_text(&types)?.field(ROW).map(|row| &row.data_type) {
+        Some(DataType::Struct(kept)) => add_hints(table, kept.clone(), options),
+        _ => Ok(()),
+    }
+}
+
+fn add_hints(table: &str, mut kept: StructType, options: &mut Options) -> Result<(), SparkError> {
+    let hints = Column::new(Part::Value, table, &[], options).hints()?;
+    kept.fields.retain(|field| !has_field(&hints, field));
+    options.set(HINTS, to_json(&DataType::structure(hints.fields.into_iter().chain(kept.fields))));
+    Ok(())
+}
+
+fn has_field(of: &StructType, field: &StructField) -> bool {
+    of.fields.iter().any(|it| it.name.eq_ignore_ascii_case(&field.name))
 }
 
 /// The `earlier` types with the fields of a new sample. None if only a first record can tell the type of the values.
@@ -53,9 +71,16 @@ pub async fn types(
     let topic = find_topic(&*connect(session, &options).await?, read.table).await?;
     let sample = sample(session, &topic, &options).await?;
     let lacks_values = options.integer("sampleSize")? != Some(0) && sample.iter().all(|record| record.value.is_none());
-    // The columns of changes come from their records alone.
     if debezium::is_wanted(&topic, &sample, &options)? {
-        return Ok((!lacks_values).then(StructType::default));
+        let (value, held) = (Column::new(Part::Value, &topic, &[], &options), earlier.field(ROW));
+        if value.schema.is_some() {
+            return Ok(Some(StructType::default()));
+        }
+        let (mut found, hints) = (debezium::row_type(&value, &sample, &options, false)?, value.hints()?);
+        found.fields.retain(|field| !has_field(&hints, field));
+        let found = DataType::Struct(found);
+        let row = held.map(|held| grown(&held.data_type, &found, Growth::Fields)).or((!lacks_values).then_some(found));
+        return Ok(row.map(|row| StructType::new([StructField::new(ROW, row, true)])));
     }
 
     let mut types = StructType::default();
