@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::JobError;
+use crate::error::JobError;
 use crate::limits::{DEFINITION_BYTES_MAX, NAME_CHARS_MAX};
-use crate::record::json_bytes;
 
 /// A program with its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,6 +142,10 @@ impl Definition {
             None => Ok(()),
         }
     }
+}
+
+pub(crate) fn json_bytes(value: &impl Serialize) -> usize {
+    serde_json::to_vec(value).map_or(usize::MAX, |json| json.len())
 }
 
 /// A name is also that of a folder, and part of a session's user.

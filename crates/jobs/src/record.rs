@@ -92,10 +92,6 @@ impl Record {
     }
 }
 
-pub(crate) fn json_bytes(value: &impl Serialize) -> usize {
-    serde_json::to_vec(value).map_or(usize::MAX, |json| json.len())
-}
-
 fn encode(value: Option<&impl Serialize>) -> serde_json::Result<Option<Vec<u8>>> {
     value.map(serde_json::to_vec).transpose()
 }

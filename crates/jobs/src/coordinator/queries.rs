@@ -1,9 +1,9 @@
 //! Stores the queries that a run reports. They decide whether its job can move, and which records it holds.
 
 use super::Draft;
+use crate::definition::json_bytes;
 use crate::job::{Job, Query, shortened};
 use crate::limits::QUERIES_BYTES_MAX;
-use crate::record::json_bytes;
 
 impl Draft<'_> {
     /// Fails the run instead if a checkpoint is that of another job, or the job's record would become too large.
