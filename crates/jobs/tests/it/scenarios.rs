@@ -109,7 +109,11 @@ fn act_in_run(stage: &mut Stage, node: i32, job: &str, words: &[&str]) -> Vec<St
         }
         ["read", checkpoint, offset] => {
             let offsets = vec![(0, offset.parse().unwrap())];
-            agent.set_positions(id, checkpoint, vec![Position { topic: "t".to_owned(), topic_id: None, offsets }]);
+            agent.set_positions(
+                id,
+                checkpoint,
+                vec![Position { topic: "t".to_owned(), topic_id: None, offsets, is_assigned: false }],
+            );
         }
         ["ready", ref checkpoints @ ..] => {
             checkpoints.iter().for_each(|checkpoint| agent.register(id, query(checkpoint)));
