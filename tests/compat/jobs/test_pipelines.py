@@ -127,7 +127,7 @@ def test_tables_and_topics_get_each_row_once_across_kills_and_the_loss_of_all_re
     produce(server.bootstrap, "orders", [{"id": 4, "amount": 4}])
     wait_for_ids(jobs, "again", [1, 2, 3, 4])
     wait_for_ids(jobs, "shop.orders", range(5))
-    expected = [(b"1", b'{"id":1,"amount":1.5}'), (b"0", b'{"id":2,"amount":2.0}'), (b"1", b'{"id":3,"amount":3.0}'), (b"0", b'{"id":4,"amount":4.0}')]
+    expected = [(b"%d" % (each % 2), b'{"id":%d,"amount":%.1f}' % (each, max(each, 1.5))) for each in [1, 2, 3, 4]]
     assert sorted(committed(server.bootstrap, "Large", 4)) == sorted(expected)
 
 
@@ -146,7 +146,7 @@ def test_a_changed_file_adds_columns_and_flows_or_leaves_the_earlier_version_run
         (text("id, name", clauses="PARTITIONED BY (name)"), "CANNOT_UPDATE_PARTITION_COLUMNS"),
         (text("id, name", clauses="LOCATION 'elsewhere'"), "not at elsewhere"),
         (text("id, name", topic="west"), "has the offsets of kafka.east, but its query reads kafka.west"),
-        ("CREATE STREAMING TABLE sales; CREATE FLOW renamed AS INSERT INTO sales BY NAME SELECT id FROM STREAM kafka.east", "already read kafka.east"),
+        ("CREATE STREAMING TABLE sales; CREATE FLOW other AS INSERT INTO sales BY NAME SELECT id FROM STREAM kafka.east", "already read kafka.east"),
     ]:
         assert expected in jobs.refused("sales", "p.sql", changed)
     produce(andiron.bootstrap, "east", [{"id": 2, "name": "b"}])
@@ -220,7 +220,8 @@ def test_stream_and_watermark_make_a_streaming_dataframe(spark, andiron):
 def test_a_pipeline_on_s3_can_move_and_another_server_continues_it(binary, start, andiron, minio, no_cloud, monkeypatch, tmp_path):
     for name, value in minio.variables().items():
         monkeypatch.setenv(name, value)
-    settings = ["--conf", "spark.sql.warehouse.dir=s3a://lake/warehouse", "--conf", f"spark.andiron.kafka.table.kafka.bootstrap.servers={andiron.bootstrap}"]
+    settings = ["--conf", "spark.sql.warehouse.dir=s3a://lake/warehouse",
+                "--conf", f"spark.andiron.kafka.table.kafka.bootstrap.servers={andiron.bootstrap}"]
     text = """CREATE STREAMING TABLE far LOCATION 's3a://lake/far' AS SELECT id FROM STREAM kafka.far;
               CREATE STREAMING TABLE further AS SELECT id FROM STREAM far;
               CREATE FLOW back AS INSERT INTO kafka.back BY NAME SELECT id AS value FROM STREAM further"""

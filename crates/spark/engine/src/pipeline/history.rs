@@ -163,7 +163,7 @@ impl History {
             }
         {
             return refused(format!(
-                "The flow {} would begin anew and could repeat rows that {} has: {reason}. Use another target, or SET \
+                "The flow {} would read from the start and could repeat rows that {} has: {reason}. Use another target, or SET \
                  {ALLOWS_ROWS} = true.",
                 flow.name, flow.target
             ));
