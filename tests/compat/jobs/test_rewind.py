@@ -274,6 +274,9 @@ def test_a_mirror_gets_back_its_deleted_keys_and_its_columns(jobs):
     after = contents()
     assert after == ([("a", 1.5, "double"), ("c", 3, "double"), ("e", 5, "double")], [2])
 
+    jobs.ok("sql", f"ALTER TABLE delta.`{jobs.folder}/accounts` ADD CONSTRAINT short CHECK (note IS NULL OR length(note) < 9)")
+    assert "its earlier columns do not fit" in jobs.refusal("mirror", middle)
+    jobs.ok("sql", f"ALTER TABLE delta.`{jobs.folder}/accounts` DROP CONSTRAINT short")
     [query] = jobs.rewind("mirror", middle).values()
     assert query["warnings"] == ["The dead letters in the topic accounts.dead-letters stay, and will be written again"]
     assert contents() == before

@@ -139,7 +139,7 @@ async fn alternatives(session: &Session, histories: &[History<'_>], to_ms: i64) 
 pub(crate) fn check_complete<'a>(session: &'a Session, checkpoint: &'a CheckpointStore) -> Pending<'a, ()> {
     Box::pin(async move {
         let folder = Folder::new(checkpoint.root().clone());
-        let Some(id) = folder.incomplete().await? else { return Ok(()) };
+        let Some(id) = folder.incomplete(session.job().is_none()).await? else { return Ok(()) };
         match folder.decision(&id).await?.filter(|_| session.conf().get(COMPLETE).as_deref() == Some("true")) {
             Some(decided) => Steps::new(session, &id, false).apply(decided).await.map(drop),
             None => Err(incomplete(&folder)),

@@ -28,7 +28,8 @@ use crate::properties::Properties;
 use crate::reads::{self, Predicate, ReadFiles};
 pub use crate::source::rewound::{StreamRead, skip_versions};
 use crate::transaction::{FileChanges, Transaction, rerun_after_conflict};
-use crate::{features, not_a_table};
+use crate::rules::Rules;
+use crate::{clustering, features, not_a_table};
 
 /// The name of a rewind's commit in the history of a table.
 pub(crate) const OPERATION: &str = "REWIND";
@@ -197,6 +198,8 @@ impl TableRewind {
                 plan.after.metadata[field] = earlier.metadata[field].clone();
             }
             (plan.schema, plan.partition_by) = (plan.after.schema()?, plan.after.partition_by());
+            let checked = check_columns(session, &table, &plan).await;
+            checked.map_err(|error| self.refusal(&format!("its earlier columns do not fit: {}", error.message())))?;
         }
 
         let change = TableChange {
@@ -229,6 +232,16 @@ impl TableRewind {
     fn refusal(&self, reason: &str) -> SparkError {
         obstacle(format!("the table {} cannot go back: {reason}", self.path))
     }
+}
+
+/// Fails if a constraint or the clustering needs a column that the plan lacks.
+async fn check_columns(session: &dyn ConnectorSession, table: &Table, plan: &WritePlan) -> Result<(), SparkError> {
+    if clustering::is_supported(&plan.after) {
+        clustering::check(&clustering::stored(table, &plan.after).await?, &plan.schema, &plan.partition_by)?;
+    }
+    let arrow = plan.arrow_schema()?;
+    let provided = Vec::from_iter(plan.schema.fields.iter().map(|field| field.name.clone()));
+    Rules::new(session, &plan.schema, &arrow, &plan.after.configuration(), &provided, Vec::new()).await.map(drop)
 }
 
 /// The path of a data file or deletion vector that does not exist.

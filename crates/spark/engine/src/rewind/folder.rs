@@ -104,6 +104,12 @@ pub(super) fn first_batch(rewinds: &[Rewound]) -> i64 {
     rewinds.iter().filter(|it| it.batch.is_none()).map(|it| it.closing_batch + 1).max().unwrap_or(0)
 }
 
+/// The batch whose end an entry of the logs stands for. None for the start, and for a batch that was undone.
+pub(super) fn batch_of_entry(entry: i64, rewinds: &[Rewound]) -> Option<i64> {
+    let batch = rewinds.iter().find(|it| it.closing_batch == entry).map_or(Some(entry), |it| it.batch)?;
+    rewinds.iter().all(|it| Some(batch) <= it.batch || batch > it.closing_batch).then_some(batch)
+}
+
 fn malformed(error: CheckpointError) -> SparkError {
     unreadable(&error)
 }
@@ -203,9 +209,13 @@ impl Folder {
         self.store.put_if_absent(&format!("{FOLDER}/{id}{DONE}"), encode(&rewound)?, &[]).await.map(drop)
     }
 
-    /// The id of a rewind that has begun and is not done.
-    pub async fn incomplete(&self) -> Result<Option<String>, SparkError> {
+    /// The id of a rewind that has begun and is not done. A run outside a job first discards the description, so that
+    /// the job's next run knows of untracked batches.
+    pub async fn incomplete(&self, is_outside_job: bool) -> Result<Option<String>, SparkError> {
         let names = self.store.list(FOLDER).await?;
+        if is_outside_job && names.iter().any(|name| DESCRIPTION.rsplit('/').next() == Some(name)) {
+            self.store.discard(DESCRIPTION).await;
+        }
         let mut begun = names.iter().filter_map(|name| name.strip_suffix(BEGUN));
         Ok(begun.find(|id| !names.contains(&format!("{id}{DONE}"))).map(str::to_owned))
     }

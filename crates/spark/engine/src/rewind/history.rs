@@ -7,7 +7,7 @@ use andiron_streaming::machine::OffsetText;
 use andiron_values::SparkError;
 use futures::{StreamExt as _, TryStreamExt as _};
 
-use super::folder::{Description, Folder, Point, Rewound, first_batch};
+use super::folder::{Description, Folder, Point, Rewound, batch_of_entry, first_batch};
 use super::{incomplete, obstacle, time_text};
 use crate::Session;
 
@@ -50,12 +50,6 @@ impl Target {
     }
 }
 
-/// The batch whose end an entry of the logs stands for. None for the start, and for a batch that was undone.
-fn batch_of_entry(entry: i64, rewinds: &[Rewound]) -> Option<i64> {
-    let batch = rewinds.iter().find(|it| it.closing_batch == entry).map_or(Some(entry), |it| it.batch)?;
-    rewinds.iter().all(|it| Some(batch) <= it.batch || batch > it.closing_batch).then_some(batch)
-}
-
 impl<'a> History<'a> {
     pub async fn read(session: &Session, query: &'a Query) -> Result<Self, SparkError> {
         let folder = Folder::at(&query.checkpoint, session.conf())?;
@@ -65,7 +59,7 @@ impl<'a> History<'a> {
             obstacle(format!("the checkpoint {checkpoint} is gone, or the job has not run with it yet"))
         })?;
         description.sources.iter().try_for_each(|source| source.check_kind())?;
-        if folder.incomplete().await?.is_some() {
+        if folder.incomplete(false).await?.is_some() {
             return Err(incomplete(&folder));
         }
 

@@ -11,7 +11,7 @@ use andiron_values::SparkError;
 use andiron_values::conf::{Conf, Settings};
 use parking_lot::Mutex;
 
-use super::folder::{Description, FirstBatch, Folder, first_batch};
+use super::folder::{Description, FirstBatch, Folder, Rewound, batch_of_entry, first_batch};
 use super::sources::Source;
 use crate::Session;
 
@@ -25,6 +25,7 @@ pub(crate) struct Recorder {
     description: Description,
     pub journal: Arc<Journal>,
     first_batch: i64,
+    rewinds: Vec<Rewound>,
     /// Whether the query was rewound to its start, and has committed no batch since.
     pub starts_over: bool,
     hours: i64,
@@ -58,7 +59,7 @@ impl Recorder {
             let last = folder.hourly_points().await?.pop();
             let last = last.filter(|(batch, _)| rewinds.iter().all(|it| it.closing_batch < *batch));
             let last_hour = last.map(|(_, time_ms)| time_ms / hour_ms);
-            Ok(Self { folder, description, journal, first_batch, starts_over, hours, hour_ms, last_hour, is_new: true })
+            Ok(Self { folder, description, journal, first_batch, rewinds, starts_over, hours, hour_ms, last_hour, is_new: true })
         })
     }
 
@@ -107,11 +108,12 @@ impl Recorder {
 
     /// The last point before the period stays, so that all of the period can be reached.
     async fn expire(&self, now_ms: i64) -> Result<(), SparkError> {
-        let points = self.folder.hourly_points().await?;
+        let is_undone = |(batch, _): &(i64, i64)| batch_of_entry(*batch, &self.rewinds).is_none();
+        let (undone, points): (Vec<_>, Vec<_>) = self.folder.hourly_points().await?.into_iter().partition(is_undone);
         let since_ms = now_ms.saturating_sub(self.hours.saturating_mul(self.hour_ms));
         let last_before = points.iter().rposition(|(_, time_ms)| *time_ms <= since_ms).unwrap_or(0);
         let (expired, kept) = points.split_at(if self.hours == 0 { points.len() } else { last_before });
-        self.folder.discard_hourly_points(expired).await;
+        self.folder.discard_hourly_points(&[&undone, expired].concat()).await;
         state::keep_only(self.folder.root(), &Vec::from_iter(kept.iter().map(|(batch, _)| *batch))).await
     }
 }

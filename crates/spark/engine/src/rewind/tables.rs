@@ -103,8 +103,11 @@ impl Tables {
             _ => table.path == path,
         };
         match self.all.iter_mut().find(is_same) {
-            Some(table) if table.writers.iter().any(|known| known.query == writer.query) => {}
-            Some(table) => table.writers.push(writer),
+            Some(table) => match table.writers.iter_mut().find(|known| known.query == writer.query) {
+                // The query has written the table under another spelling of its path.
+                Some(known) => known.first_version = known.first_version.into_iter().chain(writer.first_version).min(),
+                None => table.writers.push(writer),
+            },
             None => {
                 self.all.push(Table {
                     found,

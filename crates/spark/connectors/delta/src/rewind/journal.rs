@@ -99,10 +99,10 @@ impl Journal {
         Ok(())
     }
 
-    /// Whether the query has created the table, or has tried to.
+    /// Whether the query has created the table.
     pub(crate) fn has_created(&self, table: &Table) -> bool {
-        let path = table.log.root().plain();
-        self.tables.lock().iter().any(|known| known.path == path && known.definition.is_some())
+        let is_own = |known: &WrittenTable| table.state().is_ok_and(|state| state.id() == known.id);
+        self.tables.lock().iter().any(|known| is_own(known) && known.definition.is_some())
     }
 
     pub(crate) fn starts_over(&self) -> bool {
