@@ -73,12 +73,15 @@ def test_a_job_reads_and_writes_as_its_user_and_stores_no_password(jobs, broker,
 
 def test_a_job_without_a_user_does_not_get_the_rights_of_the_brokers(jobs):
     assert "give the job a user with --job-config" in jobs.refused("a", "a.py", "pass")
+    assert "give the job a user" in jobs.refused("a", "a.py", "pass", "--conf", "unused.kafka.security.protocol=SSL")
 
 
 def test_a_secret_must_be_a_reference_that_leads_somewhere(jobs, tmp_path):
     for text, reason in [(password("alice"), "is a secret"), ("${vault:alice}", "is a secret"), ("${file:/no/file:alice}", "cannot be read")]:
         error = jobs.refused("a", "a.py", "pass", *login(tmp_path, "alice", text))
         assert reason in error and password("alice") not in error
+    module = jaas("PLAIN", username=f"${{file:{tmp_path}/secrets.properties:alice}}", password="literal")
+    assert "is a secret" in jobs.refused("a", "a.py", "pass", "--conf", f"spark.andiron.kafka.table.kafka.sasl.jaas.config={module}")
 
 
 def test_a_client_that_poses_as_a_node_gets_no_code_run(jobs, broker, tmp_path):

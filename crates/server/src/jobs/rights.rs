@@ -24,6 +24,12 @@ const KEY_FILE: &str = ".andiron-jobs-key";
 /// The secrets of object stores that [`is_secret`] does not know by their names.
 const STORE_SECRETS: [&str; 5] = ["account.key", "azure.sas.", "private.key", "encryption.key", "encryption-key"];
 
+/// As a setting, and as an option of a mirror.
+const PROTOCOL_KEYS: [&str; 2] = ["spark.andiron.kafka.table.kafka.security.protocol", "kafka.security.protocol"];
+
+/// The options of login modules that are secrets.
+const LOGIN_SECRETS: [&str; 2] = ["password", "clientSecret"];
+
 pub(crate) struct JobRights {
     /// The users as which this node logs in to others.
     own_users: Vec<String>,
@@ -68,16 +74,22 @@ impl JobRights {
                 config.node_id
             ));
         }
-        let is_login = |key: &str, value: &str| {
-            key.ends_with("kafka.security.protocol") && !value.eq_ignore_ascii_case("PLAINTEXT")
-        };
-        if is_anonymous_among_users(config) && !definition.configurable().any(|(key, value)| is_login(key, value)) {
+        let (mut values, mut has_user) = (Vec::new(), false);
+        for (key, value) in definition.configurable() {
+            let value = self.resolve_value(config, key, value)?;
+            // The options of a mirror come last, and count before the settings.
+            if PROTOCOL_KEYS.iter().any(|known| known.eq_ignore_ascii_case(key)) {
+                has_user = !value.trim().eq_ignore_ascii_case("PLAINTEXT");
+            }
+            values.push(value);
+        }
+        if is_anonymous_among_users(config) && !has_user {
             return Err(
                 "the job would use the brokers' own listener and rights; give the job a user with --job-config"
                     .to_owned(),
             );
         }
-        definition.configurable().map(|(key, value)| self.resolve_value(config, key, value)).collect()
+        Ok(values)
     }
 
     /// A secret must be a reference, because definitions are stored as text.
@@ -86,14 +98,17 @@ impl JobRights {
         let resolved =
             config.providers.clone().resolve(key, value).map_err(|reason| format!("on node {node}, {reason}"))?;
         let holds_secret = is_secret(key) || STORE_SECRETS.iter().any(|word| key.contains(word));
-        if holds_secret && resolved == value && !value.is_empty() {
+        let login = |text: &str| key.ends_with("sasl.jaas.config").then(|| LoginModule::parse(text).ok()).flatten();
+        let is_literal = login(value).zip(login(&resolved)).is_some_and(|(given, used)| {
+            LOGIN_SECRETS.iter().any(|name| given.option(name).is_some() && given.option(name) == used.option(name))
+        });
+        if is_literal || (holds_secret && resolved == value && !value.is_empty()) {
             return Err(format!(
                 "{key} is a secret, which a job cannot store. Give it as a reference such as ${{file:PATH:KEY}} or ${{env:NAME}}, to \
                  one of the config.providers of node {node}"
             ));
         }
-        let login = key.ends_with("sasl.jaas.config").then(|| LoginModule::parse(&resolved).ok()).flatten();
-        match login.as_ref().and_then(|login| login.option("username")) {
+        match login(&resolved).as_ref().and_then(|login| login.option("username")) {
             Some(user) if self.own_users.iter().any(|own| own == user) => {
                 Err(format!("a job cannot log in as {user}, the user of the node; give it another one"))
             }

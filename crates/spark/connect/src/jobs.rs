@@ -8,9 +8,6 @@ use futures::future::BoxFuture;
 use crate::service_state::ServiceState;
 use crate::session::Caller;
 
-/// Turns a request into its answer, both as JSON.
-pub type JobsHandler = Box<dyn Fn(String) -> BoxFuture<'static, String> + Send + Sync>;
-
 /// The sessions of a server, by user.
 pub struct UserSessions(pub(crate) Arc<ServiceState>);
 

@@ -36,8 +36,9 @@ use andiron_connect_client::messages::Session;
 use andiron_connect_client::v1::ListResponse;
 use andiron_secret::Secret;
 use authentication::Authenticator;
-pub use jobs::{JobsHandler, UserSessions};
+pub use jobs::UserSessions;
 pub use queries::cluster_report;
+pub use service_state::JobsHandler;
 use service_state::{ServiceState, expire_sessions};
 pub use session::recovery::Reporter;
 

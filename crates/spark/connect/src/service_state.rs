@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use andiron_engine::{Engine, SparkError};
 use andiron_plan::proto;
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tonic::{Status, Streaming, codegen::BoxStream};
 use uuid::Uuid;
@@ -11,15 +12,16 @@ use uuid::Uuid;
 use crate::{
     analyze, artifacts, config,
     errors::{all_details, invalid_handle, invalid_plan},
-    execute,
-    jobs::JobsHandler,
-    jvm_errors,
+    execute, jvm_errors,
     limits::{EXPIRY_INTERVAL, OPERATION_DETACHED},
     session::operation::Operation,
     session::recovery::{self, Reporter, RunningCall},
     session::status::status,
     session::{Caller, ConnectSession, Sessions},
 };
+
+/// Turns a request into its answer, both as JSON.
+pub type JobsHandler = Box<dyn Fn(String) -> BoxFuture<'static, String> + Send + Sync>;
 
 /// The state shared by all calls of the service.
 pub(super) struct ServiceState {

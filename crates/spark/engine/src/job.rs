@@ -5,6 +5,7 @@ use std::path::Path;
 pub use andiron_catalog::BUILDER_WAREHOUSE_DIR;
 use andiron_connectors::connector::TopicPosition;
 use andiron_jobs::job::{Position, Query};
+use andiron_resolver::ResolverSession;
 use andiron_store::Location;
 use andiron_values::conf::{Conf, Settings};
 pub use andiron_values::job::JobLease;
@@ -12,7 +13,6 @@ use andiron_values::{Options, SparkError};
 
 pub use andiron_operators::codec::is_shared;
 
-use crate::Session;
 use crate::query_manager::StreamingQuery;
 
 /// How descriptions of sources and sinks begin if a path follows.
@@ -33,9 +33,9 @@ pub trait JobRun: JobLease {
 }
 
 /// The properties of the client with which the session reads the table of a topic with these options.
-pub fn client_properties(session: &Session, options: &Options) -> Vec<(String, String)> {
+pub fn client_properties(session: &ResolverSession, options: &Options) -> Vec<(String, String)> {
     let of_server = &session.shared().table_options;
-    andiron_topics::table::client_properties(session.for_connectors(), of_server, options).into_iter().collect()
+    andiron_topics::table::client_properties(session, of_server, options).into_iter().collect()
 }
 
 /// Returns when the coordinator knows where the query's files are, so that the job will not move away from them.

@@ -107,7 +107,7 @@ impl Drop for RunningCall<'_> {
 /// Reports the session if it has changed.
 pub(crate) fn report(session: &ConnectSession, reporter: &Reporter) {
     let mut recovery = session.recovery.lock();
-    // A job starts anew in the next process.
+    // A job starts again in the next process.
     if recovery.is_closed || session.session.job().is_some() {
         return;
     }

@@ -1,42 +1,30 @@
 //! The connector `delta`: reads and writes in batches and streams, DELETE, UPDATE, MERGE and Delta's own statements.
 //!
 //! This crate writes the data files, directly from the plan's partitions, and the log entries, after checking the
-//! protocol's requirements for writers. It also reads the data files. Delta's kernel replays the log and writes
-//! checkpoints.
+//! protocol's requirements for writers. It also reads the data files. The log and the definition of a table are in
+//! `delta-log`.
 
-mod assign;
 mod cached;
 mod change_feed;
-mod checkpoint;
 mod clause;
 mod clustering;
-mod commit;
 mod compaction;
 mod conflicts;
 mod conversion;
-mod data_file;
 mod dml;
-mod evolution;
-mod features;
 mod feed_reader;
 mod files;
-mod history;
 mod insert;
+mod journal;
 mod limits;
-mod log;
-mod mapping;
 mod merge;
 mod operations;
 mod options;
-mod partition_values;
 mod plan;
-mod properties;
 mod reads;
 mod replace;
 pub mod rewind;
-mod rules;
 mod scan;
-mod schema;
 mod sink;
 mod source;
 mod stats;
@@ -53,6 +41,10 @@ use andiron_connectors::connector::{
     Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, MicroBatchSource, Pending, Replaced,
     SinkWrite, SourceRead, StreamWrite, StreamingSource, TableFormat, TableWrite, WriteCodec, WriteInput, path_missing,
 };
+use andiron_delta_log::{
+    assign, checkpoint, commit, data_file, evolution, features, history, log, mapping, not_a_table, partition_values,
+    properties, rules, schema,
+};
 use andiron_operators::codec::Codec;
 use andiron_plan::spec::{SaveMode, StructType};
 use andiron_planner::Resolved;
@@ -62,8 +54,10 @@ use datafusion::catalog::TableProvider;
 
 pub use self::assign::Assignment;
 use self::history::TimeTravel;
+pub use self::journal::{Journal, WrittenTable};
 use self::log::Log;
 pub use self::reads::track_reads;
+pub use self::source::rewound::{StreamRead, skip_versions};
 pub use self::write::{Prepared, prepare};
 
 /// The connector's name.
@@ -138,11 +132,6 @@ pub async fn write(
         Some(prepared) => prepared.run(rows).await,
         None => Ok(DeltaOutcome::Skipped),
     }
-}
-
-fn not_a_table(path: &str) -> SparkError {
-    SparkError::analysis("DELTA_MISSING_DELTA_TABLE", "42P01", format!("`{path}` is not a Delta table."))
-        .with("tableName", format!("`{path}`"))
 }
 
 impl Connector for Delta {

@@ -1,6 +1,5 @@
 //! Undoes the commits that the queries of a job have made after some batch, by one new commit.
 
-mod journal;
 mod undo;
 
 use std::collections::BTreeMap;
@@ -15,24 +14,19 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-pub(crate) use self::journal::TAG;
-pub use self::journal::{Journal, WrittenTable};
 use self::undo::{Commit, Contents, Scan};
 use crate::commit::{Operation, TableState};
 use crate::data_file::DataFile;
+use crate::journal::OPERATION;
 use crate::log::{self, Log, Table};
 use crate::operations::REMOVED_FILES;
 use crate::operations::restore::without;
 use crate::plan::WritePlan;
 use crate::properties::Properties;
 use crate::reads::{self, Predicate, ReadFiles};
-pub use crate::source::rewound::{StreamRead, skip_versions};
-use crate::transaction::{FileChanges, Transaction, rerun_after_conflict};
 use crate::rules::Rules;
+use crate::transaction::{FileChanges, Transaction, rerun_after_conflict};
 use crate::{clustering, features, not_a_table};
-
-/// The name of a rewind's commit in the history of a table.
-pub(crate) const OPERATION: &str = "REWIND";
 
 pub type Versions = Vec<RangeInclusive<u64>>;
 

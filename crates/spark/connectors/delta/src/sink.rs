@@ -20,7 +20,7 @@ use super::plan::WritePlan;
 use super::reads::{Predicate, ReadFiles};
 use super::transaction::{FileChanges, Transaction};
 use super::write::prepare_at;
-use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, change_feed, options, rewind, transaction};
+use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, change_feed, journal, options, transaction};
 
 pub(super) struct DeltaSink {
     path: String,
@@ -87,7 +87,7 @@ impl DeltaSink {
     pub(super) async fn redefine(&self, session: &dyn ConnectorSession, rows: &Resolved) -> Result<(), SparkError> {
         // A mirror takes its columns from its table.
         let is_mirror = self.widens || self.deleted.is_some();
-        let Some(journal) = rewind::Journal::current().filter(|it| it.starts_over() && !is_mirror) else {
+        let Some(journal) = journal::Journal::current().filter(|it| it.starts_over() && !is_mirror) else {
             return Ok(());
         };
         let Some(table) = self.log.open().await?.filter(|table| journal.has_created(table)) else { return Ok(()) };

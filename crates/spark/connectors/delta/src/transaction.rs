@@ -29,7 +29,7 @@ use super::properties::{
 };
 use super::reads::{self, Predicate, Read, ReadFiles};
 use super::target::NewFiles;
-use super::{Txn, checkpoint, clustering, features, options, rewind};
+use super::{Txn, checkpoint, clustering, features, journal, options};
 
 /// Announces each commit of this process by the id of its table.
 pub(super) static COMMITS: LazyLock<broadcast::Sender<Arc<str>>> = LazyLock::new(|| broadcast::Sender::new(64));
@@ -178,14 +178,14 @@ impl<'a> Transaction<'a> {
         self.reads.push(Read { predicate, files, version: None });
     }
 
-    /// Makes every commit of these queries, and every rewind, a conflict.
+    /// Makes every commit of these queries, and every journal, a conflict.
     pub(super) fn exclude(&mut self, query_ids: Vec<String>) {
         self.excluded = query_ids;
     }
 
     fn excludes(&self, winner: &WinningCommit) -> bool {
-        let is_rewind = winner.info["operation"] == rewind::OPERATION;
-        self.excluded.iter().any(|id| is_rewind || winner.info[rewind::TAG]["queryId"] == id.as_str())
+        let is_rewind = winner.info["operation"] == journal::OPERATION;
+        self.excluded.iter().any(|id| is_rewind || winner.info[journal::TAG]["queryId"] == id.as_str())
     }
 
     /// Commits the files and the plan's changes of schema, properties and protocol. Returns the new version, or none if
@@ -285,7 +285,7 @@ impl<'a> Transaction<'a> {
 
         for attempt in 0..=retries_max {
             self.check_table_exists().await?;
-            if let Some(journal) = rewind::Journal::current() {
+            if let Some(journal) = journal::Journal::current() {
                 Box::pin(journal.note(&self.table, &checker.plan, version)).await?;
             }
             self.session.conf().check_lease().await?;
@@ -364,8 +364,8 @@ impl<'a> Transaction<'a> {
         info["isolationLevel"] = checker.isolation.name().into();
         info["isBlindAppend"] = checker.is_blind_append().into();
         info["txnId"] = self.id.as_str().into();
-        if let Some(journal) = rewind::Journal::current() {
-            info[rewind::TAG] = journal.tag();
+        if let Some(journal) = journal::Journal::current() {
+            info[journal::TAG] = journal.tag();
         }
         if let Some(text) =
             operation.user_metadata.clone().or_else(|| options::user_metadata(self.session, &Options::default()))

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use andiron_connectors::checkpoint::CheckpointStore;
 use andiron_connectors::connector::{MicroBatchSink, MicroBatchSource};
-use andiron_delta::rewind::Journal;
+use andiron_delta::Journal;
 use andiron_planner::resolved::{Resolved, StreamingSource};
 use andiron_resolver::ResolverSession;
 use andiron_stateful::StatefulQuery;

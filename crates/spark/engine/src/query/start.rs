@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use andiron_connectors::checkpoint::CheckpointStore;
 use andiron_connectors::connector::{Capability, Connector, MicroBatchSink, Pending};
-use andiron_delta::rewind::Journal;
+use andiron_delta::Journal;
 use andiron_plan::spec::{self, WriteStreamStart};
 use andiron_planner::resolved::Resolved;
 use andiron_stateful::StatefulQuery;
@@ -175,7 +175,7 @@ async fn prepare(session: &Arc<Session>, start: &WriteStreamStart, rows: Resolve
     let job = session.job().filter(|_| !is_temporary).cloned();
     match (&job, session.conf().job()) {
         (Some(job), _) => crate::job::register(&**job, &query, store.root(), session.conf()).await?,
-        (None, Some(job)) => job.print("WARNING: a query has no checkpointLocation, so each restart begins it anew"),
+        (None, Some(job)) => job.print("WARNING: a query has no checkpointLocation, so it starts over at each restart"),
         (None, None) => {}
     }
     session.queries().register(&query)?;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use andiron_connectors::checkpoint::concurrent;
 use andiron_connectors::connector::Pending;
-use andiron_delta::rewind::skip_versions;
+use andiron_delta::skip_versions;
 use andiron_stateful::rewind as state;
 use andiron_store::Location;
 use andiron_streaming::checkpoint::{CommitMetadata, OffsetSeq, OffsetSeqMetadata};

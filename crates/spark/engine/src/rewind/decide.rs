@@ -1,6 +1,7 @@
 //! Chooses the target of each query, so that none has read what another takes back, and checks that all can go there.
 
-use andiron_delta::rewind::{StreamRead, TableChange};
+use andiron_delta::StreamRead;
+use andiron_delta::rewind::TableChange;
 use andiron_jobs::api::{QueryRewind, RewindPlan};
 use andiron_streaming::machine::OffsetText;
 use andiron_values::SparkError;

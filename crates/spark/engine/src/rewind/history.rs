@@ -1,13 +1,13 @@
 //! The past of one query, without the batches that earlier rewinds have undone.
 
-use andiron_delta::rewind::{Journal, WrittenTable};
+use andiron_delta::{Journal, WrittenTable};
 use andiron_jobs::job::Query;
 use andiron_stateful::rewind as state;
 use andiron_streaming::machine::OffsetText;
 use andiron_values::SparkError;
 use futures::{StreamExt as _, TryStreamExt as _};
 
-use super::folder::{Description, Folder, Point, Rewound, batch_of_entry, first_batch};
+use super::folder::{Description, Folder, Point, batch_of_entry, first_batch};
 use super::{incomplete, obstacle, time_text};
 use crate::Session;
 

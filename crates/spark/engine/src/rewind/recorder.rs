@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use andiron_connectors::checkpoint::CheckpointStore;
 use andiron_connectors::connector::{Pending, StreamingSource};
-use andiron_delta::rewind::Journal;
+use andiron_delta::Journal;
 use andiron_stateful::rewind as state;
 use andiron_values::SparkError;
 use andiron_values::conf::{Conf, Settings};
@@ -59,7 +59,18 @@ impl Recorder {
             let last = folder.hourly_points().await?.pop();
             let last = last.filter(|(batch, _)| rewinds.iter().all(|it| it.closing_batch < *batch));
             let last_hour = last.map(|(_, time_ms)| time_ms / hour_ms);
-            Ok(Self { folder, description, journal, first_batch, rewinds, starts_over, hours, hour_ms, last_hour, is_new: true })
+            Ok(Self {
+                folder,
+                description,
+                journal,
+                first_batch,
+                rewinds,
+                starts_over,
+                hours,
+                hour_ms,
+                last_hour,
+                is_new: true,
+            })
         })
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use andiron_connectors::connector::StreamingSource;
-use andiron_delta::rewind::StreamRead;
+use andiron_delta::StreamRead;
 use andiron_jobs::job::Position;
 use andiron_streaming::kafka;
 use andiron_topics::rewind::{self as topics, Connection};

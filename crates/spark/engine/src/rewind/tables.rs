@@ -1,6 +1,7 @@
 //! The Delta tables that the queries of a job write and read.
 
-use andiron_delta::rewind::{self as delta, Cut, FoundTable, TableChange, TableRewind, WrittenTable};
+use andiron_delta::WrittenTable;
+use andiron_delta::rewind::{self as delta, Cut, FoundTable, TableChange, TableRewind};
 use andiron_values::SparkError;
 
 use super::history::{History, Target};

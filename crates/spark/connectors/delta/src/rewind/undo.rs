@@ -9,10 +9,11 @@ use std::sync::Arc;
 use andiron_values::SparkError;
 use serde_json::Value;
 
-use super::{Cut, OPERATION, TAG, Versions};
+use super::{Cut, Versions};
 use crate::commit::TableState;
 use crate::data_file::DataFile;
 use crate::evolution::has_fields_of;
+use crate::journal::{OPERATION, TAG};
 use crate::log::Table;
 
 /// The fields of the metadata on which data files depend. A rewind leaves the others as they are.

@@ -10,7 +10,7 @@ use super::{Log, Table, commit_name};
 
 impl Log {
     /// A table in memory whose version 0 has these properties and no files.
-    pub(crate) async fn in_memory(name: &str, properties: Value) -> Self {
+    pub async fn in_memory(name: &str, properties: Value) -> Self {
         let bucket = Remote::new("s3a://memory/".parse().unwrap(), Arc::new(InMemory::new()));
         let schema =
             json!({"type": "struct", "fields": [{"name": "n", "type": "long", "nullable": true, "metadata": {}}]});
@@ -25,7 +25,7 @@ impl Log {
     }
 
     /// Commits these actions and returns the content of the commit.
-    pub(crate) async fn write(&self, version: u64, actions: &[Value]) -> Vec<u8> {
+    pub async fn write(&self, version: u64, actions: &[Value]) -> Vec<u8> {
         let content = actions.iter().map(|action| format!("{action}\n")).collect::<String>().into_bytes();
         assert!(self.files().put_if_absent(&commit_name(version), content.clone(), &[]).await.unwrap());
         content
@@ -42,21 +42,21 @@ impl Log {
 }
 
 impl Table {
-    pub(crate) fn sorted_paths(&self) -> Vec<&str> {
+    pub fn sorted_paths(&self) -> Vec<&str> {
         let mut paths: Vec<_> = self.files().unwrap().iter().map(|file| file.path.as_str()).collect();
         paths.sort_unstable();
         paths
     }
 }
 
-pub(crate) fn add(path: &str) -> Value {
+pub fn add(path: &str) -> Value {
     let stats = json!({"numRecords": 2, "minValues": {"n": 5}, "maxValues": {"n": 6}, "nullCount": {"n": 0}});
     json!({"add": {
         "path": path, "partitionValues": {}, "size": 1, "modificationTime": 1, "dataChange": true, "stats": stats.to_string(),
     }})
 }
 
-pub(crate) fn remove(path: &str, time_ms: i64) -> Value {
+pub fn remove(path: &str, time_ms: i64) -> Value {
     json!({"remove": {"path": path, "deletionTimestamp": time_ms, "dataChange": true}})
 }
 

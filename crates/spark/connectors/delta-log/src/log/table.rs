@@ -19,8 +19,8 @@ use crate::not_a_table;
 
 /// A version of a table, or a table that has none yet.
 #[derive(Clone)]
-pub(crate) struct Table {
-    pub(crate) log: Log,
+pub struct Table {
+    pub log: Log,
     url: Url,
     version: Option<u64>,
     state: Option<Arc<TableState>>,
@@ -39,30 +39,30 @@ impl fmt::Debug for Table {
 
 impl Table {
     /// The URL of the table's directory. It ends in a slash, and has no symbolic links.
-    pub(crate) fn table_url(&self) -> &Url {
+    pub fn table_url(&self) -> &Url {
         &self.url
     }
 
-    pub(crate) fn version(&self) -> Option<u64> {
+    pub fn version(&self) -> Option<u64> {
         self.version
     }
 
-    pub(crate) fn state(&self) -> Result<&TableState, SparkError> {
+    pub fn state(&self) -> Result<&TableState, SparkError> {
         self.state.as_deref().ok_or_else(|| self.not_loaded())
     }
 
     /// The active files. In a loaded version those of the newest commit come first.
-    pub(crate) fn files(&self) -> Result<&[Arc<DataFile>], SparkError> {
+    pub fn files(&self) -> Result<&[Arc<DataFile>], SparkError> {
         self.files.as_deref().ok_or_else(|| self.not_loaded())
     }
 
     /// Whether an earlier write has kept the version, so that it was not loaded from the log.
-    pub(crate) fn is_cached(&self) -> bool {
+    pub fn is_cached(&self) -> bool {
         self.version.is_some() && self.snapshot.is_none()
     }
 
     /// Another version of the table.
-    pub(crate) async fn at_version(&self, version: u64) -> Result<Self, SparkError> {
+    pub async fn at_version(&self, version: u64) -> Result<Self, SparkError> {
         if self.version == Some(version) {
             return Ok(self.clone());
         }
@@ -70,13 +70,13 @@ impl Table {
     }
 
     /// The files that were removed at or after a time.
-    pub(crate) async fn removed_files(&self, since_ms: i64) -> Result<Vec<DataFile>, SparkError> {
+    pub async fn removed_files(&self, since_ms: i64) -> Result<Vec<DataFile>, SparkError> {
         let version = self.version.ok_or_else(|| self.not_loaded())?;
         self.with_snapshot(version, move |snapshot, engine| replay::removed_files(&snapshot, engine, since_ms)).await
     }
 
     /// Runs blocking work on the kernel's snapshot of this or another version.
-    pub(crate) async fn with_snapshot<T: Send + 'static>(
+    pub async fn with_snapshot<T: Send + 'static>(
         &self,
         version: u64,
         work: impl FnOnce(Arc<Snapshot>, &dyn Engine) -> DeltaResult<T> + Send + 'static,
@@ -129,7 +129,7 @@ fn snapshot(url: &Url, version: Option<u64>, engine: &dyn Engine) -> DeltaResult
 
 impl Log {
     /// The table without a version. Creates a local directory.
-    pub(crate) fn unloaded(&self) -> Result<Table, SparkError> {
+    pub fn unloaded(&self) -> Result<Table, SparkError> {
         let (log, mut url) = match &self.root {
             Location::Remote(root) => (self.clone(), root.url()),
             Location::Local(root) => {
@@ -147,7 +147,7 @@ impl Log {
     }
 
     /// A version whose definition, and perhaps whose files, are known. The log is not read.
-    pub(crate) fn cached_table(
+    pub fn cached_table(
         &self,
         version: u64,
         state: Arc<TableState>,
@@ -157,14 +157,14 @@ impl Log {
     }
 
     /// The newest version; none if there is no table.
-    pub(crate) async fn open(&self) -> Result<Option<Table>, SparkError> {
+    pub async fn open(&self) -> Result<Option<Table>, SparkError> {
         if self.root.local().is_some_and(|root| !local::is_directory(root)) {
             return Ok(None);
         }
         self.load(None).await
     }
 
-    pub(crate) async fn open_at(&self, version: u64) -> Result<Table, SparkError> {
+    pub async fn open_at(&self, version: u64) -> Result<Table, SparkError> {
         self.load(Some(version)).await?.ok_or_else(|| not_a_table(&self.root.plain()))
     }
 

@@ -9,7 +9,7 @@ use super::mapping::{is_mapped, physical_name};
 use super::schema;
 
 /// Whether each column and field of `found` is in `known`, with its name and type.
-pub(super) fn has_fields_of(known: &StructType, found: &StructType) -> bool {
+pub fn has_fields_of(known: &StructType, found: &StructType) -> bool {
     found
         .fields
         .iter()
@@ -22,7 +22,7 @@ fn holds(known: &DataType, found: &DataType) -> bool {
 
 /// False if the table maps its columns, and between the two versions a column or field was renamed or dropped or the
 /// partitioning has changed.
-pub(super) fn keeps_mapping(old: &TableState, new: &TableState) -> Result<bool, SparkError> {
+pub fn keeps_mapping(old: &TableState, new: &TableState) -> Result<bool, SparkError> {
     if !is_mapped(&new.configuration())? {
         return Ok(!is_mapped(&old.configuration())?);
     }

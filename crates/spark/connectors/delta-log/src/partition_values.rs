@@ -12,10 +12,10 @@ use arrow::datatypes::{DataType, TimeUnit, TimestampMicrosecondType};
 use super::mapping::physical_name;
 
 /// The partition values of one row or file as strings; `None` is null.
-pub(super) type PartitionText = Vec<Option<String>>;
+pub type PartitionText = Vec<Option<String>>;
 
 /// The partition values of each row of a batch.
-pub(super) fn partition_texts(batch: &RecordBatch, columns: &[usize]) -> Result<Vec<PartitionText>, SparkError> {
+pub fn partition_texts(batch: &RecordBatch, columns: &[usize]) -> Result<Vec<PartitionText>, SparkError> {
     let printers = columns.iter().map(|&i| Printer::new(batch.column(i), Zone::UTC, false));
     let printers = printers.collect::<Result<Vec<_>, _>>()?;
 
@@ -48,12 +48,12 @@ fn write_instant(out: &mut String, us: i64) {
 
 /// Whether a file's writer stores partition timestamps without a zone in UTC, as we do. Spark, whose file names have a
 /// dot before `c000`, stores them in the session's time zone.
-pub(super) fn is_utc(path: &str) -> bool {
+pub fn is_utc(path: &str) -> bool {
     path.rsplit('/').next().is_some_and(|name| name.contains("-c000."))
 }
 
 /// Normalizes a file's partition values, so that equal values have equal strings whichever program wrote them.
-pub(super) fn partition_key(
+pub fn partition_key(
     path: &str,
     values: &HashMap<String, Option<String>>,
     schema: &StructType,

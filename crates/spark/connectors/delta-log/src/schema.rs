@@ -5,24 +5,24 @@ use std::collections::HashSet;
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_plan::types::simple_string;
 use andiron_values::SparkError;
-pub(super) use andiron_values::lengths::stored;
+pub use andiron_values::lengths::stored;
 use andiron_values::lengths::{as_strings, noted};
 
 use super::assign::Assignment;
-pub(super) use super::assign::same_name;
+pub use super::assign::same_name;
 
 /// Finds a field, ignoring case unless there is an exact match.
-pub(super) fn field<'a>(schema: &'a StructType, name: &str) -> Option<&'a StructField> {
+pub fn field<'a>(schema: &'a StructType, name: &str) -> Option<&'a StructField> {
     schema.field(name).or_else(|| schema.fields.iter().find(|field| same_name(&field.name, name)))
 }
 
 /// The declared type of a column that contains CHAR or VARCHAR.
-pub(super) fn declared(field: &StructField) -> Option<SparkType> {
+pub fn declared(field: &StructField) -> Option<SparkType> {
     noted(&field.metadata)
 }
 
 /// Refuses duplicate column names, which no Delta table can have.
-pub(super) fn check_names(schema: &StructType) -> Result<(), SparkError> {
+pub fn check_names(schema: &StructType) -> Result<(), SparkError> {
     let mut seen = HashSet::new();
     for field in &schema.fields {
         if !seen.insert(field.name.to_lowercase()) {
@@ -41,7 +41,7 @@ pub(super) fn check_names(schema: &StructType) -> Result<(), SparkError> {
 }
 
 /// Refuses types that Delta cannot store.
-pub(super) fn check_types(schema: &StructType) -> Result<(), SparkError> {
+pub fn check_types(schema: &StructType) -> Result<(), SparkError> {
     fn check(name: &str, data_type: &SparkType) -> Result<(), SparkError> {
         match data_type {
             SparkType::Struct(fields) => {
@@ -68,11 +68,7 @@ pub(super) fn check_types(schema: &StructType) -> Result<(), SparkError> {
 
 /// Adds the columns and nested fields that only the rows have to the table's schema. Existing ones keep the table's
 /// type, to which the rows' type must be assignable.
-pub(super) fn merged(
-    existing: &StructType,
-    incoming: &StructType,
-    assignment: Assignment,
-) -> Result<StructType, SparkError> {
+pub fn merged(existing: &StructType, incoming: &StructType, assignment: Assignment) -> Result<StructType, SparkError> {
     let mut out = existing.clone();
     for new in &incoming.fields {
         let Some(known) = out.fields.iter_mut().find(|known| same_name(&known.name, &new.name)) else {
@@ -124,7 +120,7 @@ fn incompatible_types(name: &str, existing: &SparkType, incoming: &SparkType) ->
 }
 
 /// Delta's error for rows with columns that the table lacks.
-pub(super) fn mismatch(existing: &StructType, incoming: &StructType, overwrite: bool) -> SparkError {
+pub fn mismatch(existing: &StructType, incoming: &StructType, overwrite: bool) -> SparkError {
     let tree = |schema: &StructType| andiron_plan::types::tree_string(schema, None);
     let hint = if overwrite {
         "\nTo overwrite your schema or change partitioning, please set:\n'.option(\"overwriteSchema\", \"true\")'.\n"
@@ -144,14 +140,14 @@ pub(super) fn mismatch(existing: &StructType, incoming: &StructType, overwrite: 
     )
 }
 
-pub(super) fn partition_column_not_found(schema: &StructType, name: &str) -> SparkError {
+pub fn partition_column_not_found(schema: &StructType, name: &str) -> SparkError {
     let names: Vec<_> = schema.fields.iter().map(|f| f.name.as_str()).collect();
     let message = format!("Partition column `{name}` not found in schema [{}]", names.join(", "));
     SparkError::analysis("DELTA_PARTITION_COLUMN_NOT_FOUND", "42703", message).with("columnName", name)
 }
 
 /// Checks the columns of `partitionBy` and returns their names in the schema's spelling.
-pub(super) fn partition_columns(schema: &StructType, requested: &[String]) -> Result<Vec<String>, SparkError> {
+pub fn partition_columns(schema: &StructType, requested: &[String]) -> Result<Vec<String>, SparkError> {
     let columns = requested.iter().map(|name| {
         let found = field(schema, name).ok_or_else(|| partition_column_not_found(schema, name))?;
         if matches!(found.data_type, SparkType::Struct(_) | SparkType::Array { .. } | SparkType::Map { .. }) {

@@ -9,7 +9,7 @@ mod replay;
 mod store;
 mod table;
 #[cfg(test)]
-pub(super) mod tests;
+pub mod tests;
 
 use std::fmt;
 use std::hash::{DefaultHasher, Hasher};
@@ -30,14 +30,14 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use self::cache::LogCache;
-pub(super) use self::file::{DIRECTORY, LogFile, checkpoints, commit_name};
-pub(super) use self::table::Table;
+pub use self::file::{DIRECTORY, LogFile, checkpoints, commit_name};
+pub use self::table::Table;
 
 const INLINE_READ_BYTES_MAX: u64 = 64 * 1024;
 
 /// The log of a table, which need not exist.
 #[derive(Clone)]
-pub(super) struct Log {
+pub struct Log {
     /// The table's directory.
     root: Location,
     /// None for a local log.
@@ -45,20 +45,20 @@ pub(super) struct Log {
 }
 
 /// Distinguishes a log from that of a table that was later created at the same path.
-pub(super) enum LogIdentity {
+pub enum LogIdentity {
     Directory(DirectoryIdentity),
     Commit(CommitDigest),
 }
 
 /// A version and the hash of its commit file, if the log has that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct CommitDigest {
-    pub(super) version: u64,
+pub struct CommitDigest {
+    pub version: u64,
     hash: Option<u64>,
 }
 
 impl CommitDigest {
-    pub(super) fn new(version: u64, content: Option<&[u8]>) -> Self {
+    pub fn new(version: u64, content: Option<&[u8]>) -> Self {
         let hash = content.map(|content| {
             let mut hasher = DefaultHasher::new();
             hasher.write(content);
@@ -70,10 +70,10 @@ impl CommitDigest {
 
 /// The file `_last_checkpoint`.
 #[derive(Deserialize)]
-pub(super) struct LastCheckpoint {
-    pub(super) version: u64,
+pub struct LastCheckpoint {
+    pub version: u64,
     /// The number of its actions.
-    pub(super) size: u64,
+    pub size: u64,
 }
 
 impl fmt::Debug for Log {
@@ -84,12 +84,12 @@ impl fmt::Debug for Log {
 
 impl Log {
     /// The log of the table at a path or URL.
-    pub(super) fn at(path: &str, conf: &Conf) -> Result<Self, SparkError> {
+    pub fn at(path: &str, conf: &Conf) -> Result<Self, SparkError> {
         Ok(Self::new(Location::parse(path, conf)?))
     }
 
     /// [`Log::at`] for a reader or writer.
-    pub(super) fn with_options(path: &str, conf: &Conf, options: &Options) -> Result<Self, SparkError> {
+    pub fn with_options(path: &str, conf: &Conf, options: &Options) -> Result<Self, SparkError> {
         Location::check_options(path, options, "a Delta table")?;
         Self::at(path, conf)
     }
@@ -99,22 +99,22 @@ impl Log {
     }
 
     /// The table's directory.
-    pub(super) fn root(&self) -> Location {
+    pub fn root(&self) -> Location {
         self.root.clone()
     }
 
     /// The table's directory if it is local.
-    pub(super) fn local(&self) -> Option<&Path> {
+    pub fn local(&self) -> Option<&Path> {
         self.root.local()
     }
 
     /// The files of the log, without the cache.
-    pub(super) fn files(&self) -> Store {
+    pub fn files(&self) -> Store {
         Store::new(self.root.join(DIRECTORY))
     }
 
     /// The files whose names sort after `after`, in order.
-    pub(super) async fn list(&self, after: &str) -> Result<Vec<LogFile>, SparkError> {
+    pub async fn list(&self, after: &str) -> Result<Vec<LogFile>, SparkError> {
         let accepts = |name: &str| name.starts_with(|first: char| first.is_ascii_digit());
         let listed = self.files().files(Listing { is_recursive: false, after, accepts }).await?;
         self.cache.iter().for_each(|cache| cache.replace(&listed));
@@ -131,19 +131,16 @@ impl Log {
         Ok(files)
     }
 
-    pub(super) async fn commit_file(&self, version: u64) -> Result<Option<LogFile>, SparkError> {
+    pub async fn commit_file(&self, version: u64) -> Result<Option<LogFile>, SparkError> {
         Ok(self.files().file(&commit_name(version)).await?.as_ref().and_then(LogFile::of))
     }
 
     /// The actions of a commit; none if the log does not have it.
-    pub(super) async fn read_commit(&self, version: u64) -> Result<Option<Vec<Value>>, SparkError> {
+    pub async fn read_commit(&self, version: u64) -> Result<Option<Vec<Value>>, SparkError> {
         Ok(self.read_with_digest(version).await?.map(|(_, actions)| actions))
     }
 
-    pub(super) async fn read_with_digest(
-        &self,
-        version: u64,
-    ) -> Result<Option<(CommitDigest, Vec<Value>)>, SparkError> {
+    pub async fn read_with_digest(&self, version: u64) -> Result<Option<(CommitDigest, Vec<Value>)>, SparkError> {
         let (files, name) = (self.files(), commit_name(version));
         let Some(content) = self.get(&name).await? else { return Ok(None) };
         blocking(move || {
@@ -175,17 +172,17 @@ impl Log {
     }
 
     /// Whether the commit file of a version is still the same.
-    pub(super) async fn has_commit(&self, commit: CommitDigest) -> Result<bool, SparkError> {
+    pub async fn has_commit(&self, commit: CommitDigest) -> Result<bool, SparkError> {
         Ok(CommitDigest::new(commit.version, self.get(&commit_name(commit.version)).await?.as_deref()) == commit)
     }
 
     /// None also if the file is damaged.
-    pub(super) async fn last_checkpoint(&self) -> Result<Option<LastCheckpoint>, SparkError> {
+    pub async fn last_checkpoint(&self) -> Result<Option<LastCheckpoint>, SparkError> {
         Ok(self.get(file::LAST_CHECKPOINT).await?.and_then(|content| serde_json::from_slice(&content).ok()))
     }
 
     /// The first action of each of these commits; null if it is not JSON.
-    pub(super) async fn first_actions(&self, versions: Vec<u64>) -> Result<Vec<Value>, SparkError> {
+    pub async fn first_actions(&self, versions: Vec<u64>) -> Result<Vec<Value>, SparkError> {
         if let Some(root) = self.local() {
             let directory = root.join(DIRECTORY);
             let read = move |version| first_action(&directory.join(commit_name(version)));
@@ -200,13 +197,13 @@ impl Log {
     }
 
     /// Makes the commits durable. On an object store they already are.
-    pub(super) async fn sync(&self) -> Result<(), SparkError> {
+    pub async fn sync(&self) -> Result<(), SparkError> {
         let Some(root) = self.local() else { return Ok(()) };
         durable::sync_all([root.join(DIRECTORY)].into()).await
     }
 
     /// The identity of the log from which a version was just loaded.
-    pub(super) async fn identity(&self, version: u64) -> Result<LogIdentity, SparkError> {
+    pub async fn identity(&self, version: u64) -> Result<LogIdentity, SparkError> {
         if let Some(root) = self.local() {
             return Ok(LogIdentity::Directory(DirectoryIdentity::of(&root.join(DIRECTORY))?));
         }
@@ -221,7 +218,7 @@ impl Log {
         }
     }
 
-    pub(super) async fn has_identity(&self, identity: &LogIdentity) -> Result<bool, SparkError> {
+    pub async fn has_identity(&self, identity: &LogIdentity) -> Result<bool, SparkError> {
         let files = self.files();
         match identity {
             LogIdentity::Directory(opened) => {
@@ -233,7 +230,7 @@ impl Log {
 }
 
 /// The newest version of the table at a path; none if there is no table.
-pub(super) async fn open(path: &str, conf: &Conf) -> Result<Option<Table>, SparkError> {
+pub async fn open(path: &str, conf: &Conf) -> Result<Option<Table>, SparkError> {
     Log::at(path, conf)?.open().await
 }
 

@@ -17,6 +17,9 @@ use crate::plan::WritePlan;
 /// The field of `commitInfo` with the query and the batch.
 pub(crate) const TAG: &str = "andironBatch";
 
+/// The name of a rewind's commit in the history of a table.
+pub(crate) const OPERATION: &str = "REWIND";
+
 tokio::task_local! {
     static JOURNAL: Option<Arc<Journal>>;
 }

@@ -19,7 +19,7 @@ pub(super) const ROW_GROUP_ACTIONS: usize = 2000;
 
 impl Log {
     /// Writes the checkpoint of a snapshot unless it exists, and then `_last_checkpoint`. Blocks.
-    pub(crate) fn write_checkpoint(&self, snapshot: Arc<Snapshot>, engine: &dyn Engine) -> DeltaResult<()> {
+    pub fn write_checkpoint(&self, snapshot: Arc<Snapshot>, engine: &dyn Engine) -> DeltaResult<()> {
         let file = self.files().new_file(&format!("{:020}.checkpoint.parquet", snapshot.version()));
         let checkpoint = snapshot.create_checkpoint_writer(engine)?;
         let actions = checkpoint.checkpoint_data(engine)?;

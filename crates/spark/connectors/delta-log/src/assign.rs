@@ -57,7 +57,7 @@ fn is_wider(from: &SparkType, to: &SparkType) -> bool {
 
 impl Assignment {
     /// Whether values of `from` may be written to a column of `to`. Different nested types are never allowed.
-    pub(super) fn allows(self, from: &SparkType, to: &SparkType) -> bool {
+    pub fn allows(self, from: &SparkType, to: &SparkType) -> bool {
         let is_time = |t: &SparkType| matches!(t, SparkType::Date | SparkType::Timestamp | SparkType::TimestampNtz);
         let is_nested =
             |t: &SparkType| matches!(t, SparkType::Struct(_) | SparkType::Array { .. } | SparkType::Map { .. });
@@ -78,11 +78,7 @@ impl Assignment {
 }
 
 /// Reorders and casts the columns of a batch to match the schema. Missing columns are null.
-pub(super) fn cast_to_schema(
-    batch: &RecordBatch,
-    schema: &SchemaRef,
-    rules: CastRules,
-) -> Result<RecordBatch, SparkError> {
+pub fn cast_to_schema(batch: &RecordBatch, schema: &SchemaRef, rules: CastRules) -> Result<RecordBatch, SparkError> {
     let input_schema = batch.schema();
     let rows = batch.num_rows();
     let columns = fields_by_name(input_schema.fields(), batch.columns(), schema.fields(), rows, rules)?;
@@ -143,7 +139,7 @@ fn cast_by_name(input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<Arr
 }
 
 /// Compares column names as Delta does, ignoring case.
-pub(super) fn same_name(a: &str, b: &str) -> bool {
+pub fn same_name(a: &str, b: &str) -> bool {
     a == b || a.to_lowercase() == b.to_lowercase()
 }
 

@@ -13,14 +13,14 @@ use super::log::{self, Log, LogFile, Table};
 use super::properties::{IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_VERSION, Properties};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum TimeTravel {
+pub enum TimeTravel {
     Version(i64),
     TimestampMs(i64),
 }
 
 impl TimeTravel {
     /// Parses the time travel options or the path's suffix. Also returns the table's path without the suffix.
-    pub(super) async fn of<'p>(
+    pub async fn of<'p>(
         session: &dyn ConnectorSession,
         path: &'p str,
         options: &Options,
@@ -80,7 +80,7 @@ impl TimeTravel {
     }
 
     /// Loads the requested version of a table.
-    pub(super) async fn load(self, session: &dyn ConnectorSession, newest: &Table) -> Result<Table, SparkError> {
+    pub async fn load(self, session: &dyn ConnectorSession, newest: &Table) -> Result<Table, SparkError> {
         let version = match self {
             Self::Version(version) => History::read(session, newest, false).await?.check_version(version)?,
             Self::TimestampMs(time_ms) => History::read(session, newest, true).await?.version_at(time_ms, false)?,
@@ -93,7 +93,7 @@ fn zone(session: &dyn ConnectorSession) -> Result<Zone, SparkError> {
     Zone::of_session(&session.conf().time_zone_name())
 }
 
-pub(super) fn parse_timestamp_ms(session: &dyn ConnectorSession, text: &str) -> Result<i64, SparkError> {
+pub fn parse_timestamp_ms(session: &dyn ConnectorSession, text: &str) -> Result<i64, SparkError> {
     parse_timestamp(text, zone(session)?).map(|us| us.div_euclid(1000)).ok_or_else(|| {
         let message = format!("The provided timestamp ('{text}') cannot be converted to a valid timestamp.");
         SparkError::analysis("DELTA_TIMESTAMP_INVALID", "42816", message)
@@ -101,7 +101,7 @@ pub(super) fn parse_timestamp_ms(session: &dyn ConnectorSession, text: &str) -> 
 }
 
 /// Whether the bounds of a change feed or a stream may be after the last commit.
-pub(super) fn allows_late_start(session: &dyn ConnectorSession) -> bool {
+pub fn allows_late_start(session: &dyn ConnectorSession) -> bool {
     session.conf().value(DELTA_FEED_TIMESTAMP_OUT_OF_RANGE)
 }
 
@@ -115,7 +115,7 @@ fn earliest_loadable(files: &[LogFile]) -> Option<u64> {
 
 /// The definition of a table at a version. One before the oldest checkpoint has that checkpoint's, unless a commit
 /// between them changes it; then it is known only if its own commit sets it.
-pub(super) async fn definition_at(log: &Log, version: u64) -> Result<Option<TableState>, SparkError> {
+pub async fn definition_at(log: &Log, version: u64) -> Result<Option<TableState>, SparkError> {
     let loadable = earliest_loadable(&log.list("").await?).unwrap_or(0).max(version);
     for later in version + 1..=loadable {
         if log.read_commit(later).await?.is_none_or(|actions| TableState::set_by(&actions).is_some()) {
@@ -127,23 +127,23 @@ pub(super) async fn definition_at(log: &Log, version: u64) -> Result<Option<Tabl
 
 /// A version and the time of its commit.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Commit {
-    pub(super) version: u64,
-    pub(super) timestamp_ms: i64,
+pub struct Commit {
+    pub version: u64,
+    pub timestamp_ms: i64,
 }
 
 /// The commits that a table's log still has.
-pub(super) struct History {
-    pub(super) commits: Vec<Commit>,
+pub struct History {
+    pub commits: Vec<Commit>,
     /// The oldest version that can be loaded.
     earliest: u64,
-    pub(super) latest: u64,
+    pub latest: u64,
     zone: Zone,
 }
 
 impl History {
     /// The history up to the table's version. `with_timestamps` also reads in-commit timestamps, one file for each.
-    pub(super) async fn read(
+    pub async fn read(
         session: &dyn ConnectorSession,
         table: &Table,
         with_timestamps: bool,
@@ -153,7 +153,7 @@ impl History {
     }
 
     /// The history up to a version. In-commit timestamps are read if its definition is given.
-    pub(super) async fn of_log(
+    pub async fn of_log(
         session: &dyn ConnectorSession,
         log: &Log,
         latest: u64,
@@ -183,27 +183,27 @@ impl History {
     }
 
     /// Fails unless the version can be loaded.
-    pub(super) fn check_version(&self, version: i64) -> Result<u64, SparkError> {
+    pub fn check_version(&self, version: i64) -> Result<u64, SparkError> {
         let found = u64::try_from(version).ok().filter(|version| (self.earliest..=self.latest).contains(version));
         found.ok_or_else(|| self.unavailable(version))
     }
 
     /// Fails unless the log has the commit, or it is yet to come and that is allowed.
-    pub(super) fn check_commit(&self, version: u64, may_be_late: bool) -> Result<u64, SparkError> {
+    pub fn check_commit(&self, version: u64, may_be_late: bool) -> Result<u64, SparkError> {
         if may_be_late && version > self.latest { Ok(version) } else { Ok(self.commit(version)?.version) }
     }
 
-    pub(super) fn commit(&self, version: u64) -> Result<Commit, SparkError> {
+    pub fn commit(&self, version: u64) -> Result<Commit, SparkError> {
         let index = self.commits.binary_search_by_key(&version, |commit| commit.version);
         index.map(|index| self.commits[index]).map_err(|_| self.unavailable(version))
     }
 
     /// The first version from this one on that can be loaded.
-    pub(super) fn loadable_from(&self, version: u64) -> u64 {
+    pub fn loadable_from(&self, version: u64) -> u64 {
         version.max(self.earliest)
     }
 
-    pub(super) fn unavailable(&self, version: impl std::fmt::Display) -> SparkError {
+    pub fn unavailable(&self, version: impl std::fmt::Display) -> SparkError {
         let Self { earliest, latest, .. } = self;
         let message =
             format!("Cannot time travel Delta table to version {version}. Available versions: [{earliest}, {latest}].");
@@ -218,7 +218,7 @@ impl History {
     }
 
     /// The version that was the newest at a time, which must not be before the first commit.
-    pub(super) fn version_at(&self, time_ms: i64, may_be_late: bool) -> Result<u64, SparkError> {
+    pub fn version_at(&self, time_ms: i64, may_be_late: bool) -> Result<u64, SparkError> {
         let Commit { version, timestamp_ms } = self.commit_at(time_ms, self.earliest)?;
         let (requested, found, text) = (self.java_text(time_ms), self.java_text(timestamp_ms), self.text(timestamp_ms));
         let message = if timestamp_ms > time_ms {
@@ -239,7 +239,7 @@ impl History {
     }
 
     /// The first version that was committed at or after a time.
-    pub(super) fn version_from(&self, time_ms: i64, may_be_late: bool) -> Result<u64, SparkError> {
+    pub fn version_from(&self, time_ms: i64, may_be_late: bool) -> Result<u64, SparkError> {
         let Commit { version, timestamp_ms } = self.commit_at(time_ms, 0)?;
         if timestamp_ms >= time_ms {
             return Ok(version);
@@ -262,7 +262,7 @@ impl History {
     }
 
     /// Formats a time as `java.sql.Timestamp` does.
-    pub(super) fn java_text(&self, time_ms: i64) -> String {
+    pub fn java_text(&self, time_ms: i64) -> String {
         self.text(time_ms) + if time_ms % 1000 == 0 { ".0" } else { "" }
     }
 }

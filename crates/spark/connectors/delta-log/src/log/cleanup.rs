@@ -10,7 +10,7 @@ use super::{Log, LogFile, checkpoints};
 
 impl Log {
     /// Removes what neither `version` nor a version that was written at or after the cutoff needs.
-    pub(crate) async fn remove_expired(&self, version: u64, cutoff_ms: i64) -> Result<(), SparkError> {
+    pub async fn remove_expired(&self, version: u64, cutoff_ms: i64) -> Result<(), SparkError> {
         if !self.has_expired_files(cutoff_ms).await? {
             return Ok(());
         }

@@ -16,7 +16,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use url::Url;
 
-pub(super) use self::vector::DeletionVector;
+pub use self::vector::DeletionVector;
 
 /// The ASCII characters that are escaped in a path of the log.
 #[rustfmt::skip]
@@ -27,24 +27,24 @@ const ESCAPED: &AsciiSet = &CONTROLS
 /// The fields of the action `add`, but for `dataChange`. The actions `remove` and `cdc` have some of them.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct DataFile {
+pub struct DataFile {
     /// A URL, which may be relative to the table. A `remove` must spell it as its `add` did.
-    pub(super) path: String,
+    pub path: String,
     /// By physical name. Old writers leave them out of `remove`.
     #[serde(default, deserialize_with = "or_default")]
-    pub(super) partition_values: HashMap<String, Option<String>>,
+    pub partition_values: HashMap<String, Option<String>>,
     /// 0 in the `remove` of an old writer.
     #[serde(default, deserialize_with = "or_default")]
-    pub(super) size: u64,
+    pub size: u64,
     #[serde(default, deserialize_with = "or_default")]
-    pub(super) modification_time: i64,
+    pub modification_time: i64,
     /// JSON.
-    pub(super) stats: Option<String>,
-    pub(super) tags: Option<HashMap<String, Option<String>>>,
-    pub(super) deletion_vector: Option<DeletionVector>,
-    pub(super) base_row_id: Option<i64>,
-    pub(super) default_row_commit_version: Option<i64>,
-    pub(super) clustering_provider: Option<String>,
+    pub stats: Option<String>,
+    pub tags: Option<HashMap<String, Option<String>>>,
+    pub deletion_vector: Option<DeletionVector>,
+    pub base_row_id: Option<i64>,
+    pub default_row_commit_version: Option<i64>,
+    pub clustering_provider: Option<String>,
 }
 
 fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(field: D) -> Result<T, D::Error> {
@@ -59,21 +59,21 @@ struct RecordCount {
 
 impl DataFile {
     /// A file with this key below the table's directory.
-    pub(super) fn new(key: &str, partition_values: HashMap<String, Option<String>>, size: u64, time_ms: i64) -> Self {
+    pub fn new(key: &str, partition_values: HashMap<String, Option<String>>, size: u64, time_ms: i64) -> Self {
         let path = utf8_percent_encode(key, ESCAPED).to_string();
         Self { path, partition_values, size, modification_time: time_ms, ..Self::default() }
     }
 
-    pub(super) fn of_action(action: &Value) -> Result<Self, SparkError> {
+    pub fn of_action(action: &Value) -> Result<Self, SparkError> {
         Self::deserialize(action).map_err(malformed)
     }
 
-    pub(super) fn unescaped_path(&self) -> String {
+    pub fn unescaped_path(&self) -> String {
         unescaped(&self.path)
     }
 
     /// The number of rows by the statistics, including deleted ones.
-    pub(super) fn num_records(&self) -> Option<u64> {
+    pub fn num_records(&self) -> Option<u64> {
         let stats = self.stats.as_deref()?;
         // Most writers put it first, which saves parsing the rest.
         let first = || stats.strip_prefix(r#"{"numRecords":"#)?.split([',', '}']).next()?.parse().ok();
@@ -81,23 +81,23 @@ impl DataFile {
     }
 
     /// The number of rows that the deletion vector deletes.
-    pub(super) fn deleted_records(&self) -> u64 {
+    pub fn deleted_records(&self) -> u64 {
         self.deletion_vector.as_ref().map_or(0, |vector| vector.cardinality)
     }
 
     /// Its unescaped path, and the URL of its deletion vector's file if there is one.
-    pub(super) fn needed_paths(&self, table: &Url) -> Result<Vec<String>, SparkError> {
+    pub fn needed_paths(&self, table: &Url) -> Result<Vec<String>, SparkError> {
         let vector = self.deletion_vector.as_ref().map_or(Ok(None), |vector| vector.url(table))?;
         Ok([self.unescaped_path()].into_iter().chain(vector).collect())
     }
 
-    pub(super) fn location(&self, root: &Location) -> Result<Location, SparkError> {
+    pub fn location(&self, root: &Location) -> Result<Location, SparkError> {
         locate(root, &self.path)
     }
 }
 
 /// The store of a file, and its key there.
-pub(super) fn object(file: &Location) -> Result<(Arc<dyn ObjectStore>, Key), SparkError> {
+pub fn object(file: &Location) -> Result<(Arc<dyn ObjectStore>, Key), SparkError> {
     Ok(match file {
         Location::Local(path) => {
             let key =

@@ -11,12 +11,12 @@ use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
 use serde_json::{Map, Value};
 
 const MODE: &str = "delta.columnMapping.mode";
-pub(super) const MAX_ID: &str = "delta.columnMapping.maxColumnId";
+pub const MAX_ID: &str = "delta.columnMapping.maxColumnId";
 const ID: &str = "delta.columnMapping.id";
 const PHYSICAL_NAME: &str = "delta.columnMapping.physicalName";
 
 /// Whether a table with this configuration maps its columns, by name or by id.
-pub(super) fn is_mapped(configuration: &Map<String, Value>) -> Result<bool, SparkError> {
+pub fn is_mapped(configuration: &Map<String, Value>) -> Result<bool, SparkError> {
     match configuration.get(MODE).and_then(Value::as_str).unwrap_or("none").to_ascii_lowercase().as_str() {
         "none" => Ok(false),
         "name" | "id" => Ok(true),
@@ -25,7 +25,7 @@ pub(super) fn is_mapped(configuration: &Map<String, Value>) -> Result<bool, Spar
 }
 
 /// Checks a change of the mode. A table that begins to map its columns keeps their names as the physical ones.
-pub(super) fn change_mode(
+pub fn change_mode(
     schema: &mut StructType,
     before: &Map<String, Value>,
     after: &Map<String, Value>,
@@ -46,13 +46,13 @@ pub(super) fn change_mode(
 }
 
 /// The name of a column in the files, the statistics and the partition values of the log.
-pub(super) fn physical_name(field: &StructField) -> &str {
+pub fn physical_name(field: &StructField) -> &str {
     field.metadata.get(PHYSICAL_NAME).and_then(Value::as_str).unwrap_or(&field.name)
 }
 
 /// Removes physical names and ids, which are meaningless outside the table that the rows came from. Also removes other
 /// Delta metadata and defaults, unless the user has `declared` the columns.
-pub(super) fn strip_metadata(schema: &mut StructType, declared: bool) {
+pub fn strip_metadata(schema: &mut StructType, declared: bool) {
     for_each_field(schema, &mut |field| {
         field.metadata.retain(|key, _| {
             let is_rule = key.starts_with("delta.") || key == "CURRENT_DEFAULT" || key == "EXISTS_DEFAULT";
@@ -62,7 +62,7 @@ pub(super) fn strip_metadata(schema: &mut StructType, declared: bool) {
 }
 
 /// Assigns a physical name and the next id to each column and field that has none.
-pub(super) fn assign(schema: &mut StructType, configuration: &mut Map<String, Value>) {
+pub fn assign(schema: &mut StructType, configuration: &mut Map<String, Value>) {
     let mut last = configuration.get(MAX_ID).and_then(Value::as_str).and_then(|id| id.parse::<i64>().ok()).unwrap_or(0);
     for_each_field(schema, &mut |field| last = last.max(field.metadata.get(ID).and_then(Value::as_i64).unwrap_or(0)));
     for_each_field(schema, &mut |field| {
@@ -78,7 +78,7 @@ pub(super) fn assign(schema: &mut StructType, configuration: &mut Map<String, Va
 }
 
 /// Copies the old physical names and ids to the columns and fields that `overwriteSchema` leaves unchanged.
-pub(super) fn reuse(schema: &mut StructType, old: &StructType) {
+pub fn reuse(schema: &mut StructType, old: &StructType) {
     fn within(data_type: &mut SparkType, old: &SparkType) {
         match (data_type, old) {
             (SparkType::Struct(fields), SparkType::Struct(old)) => reuse(fields, old),
@@ -124,7 +124,7 @@ fn for_each_field(schema: &mut StructType, visit: &mut dyn FnMut(&mut StructFiel
 }
 
 /// The schema of the data files, with physical names and field ids if the columns are mapped.
-pub(super) fn file_schema(schema: &StructType) -> Result<SchemaRef, SparkError> {
+pub fn file_schema(schema: &StructType) -> Result<SchemaRef, SparkError> {
     Ok(Arc::new(Schema::new(file_fields(schema)?)))
 }
 

@@ -26,7 +26,7 @@ use serde_json::Value;
 use super::schema::{declared, same_name};
 
 const INVARIANT: &str = "delta.invariants";
-pub(super) const CONSTRAINTS: &str = "delta.constraints.";
+pub const CONSTRAINTS: &str = "delta.constraints.";
 
 /// A condition that must be true for every row.
 struct Check {
@@ -36,7 +36,7 @@ struct Check {
 }
 
 /// The rules of a table, compiled for rows with a given set of columns.
-pub(super) struct Rules {
+pub struct Rules {
     /// The table's columns.
     columns: Vec<StructField>,
     /// The columns that the rows omit, with the expressions that compute them.
@@ -55,7 +55,7 @@ pub(super) struct Rules {
 
 /// [`Rules`] for a worker.
 #[derive(Serialize, Deserialize)]
-pub(super) struct RulesSpec {
+pub struct RulesSpec {
     /// As JSON.
     columns: String,
     computed: Vec<(usize, Blob)>,
@@ -66,7 +66,7 @@ pub(super) struct RulesSpec {
 }
 
 impl RulesSpec {
-    pub(super) fn of(rules: &Rules, encoder: &Encoder<'_>) -> DataFusionResult<Self> {
+    pub fn of(rules: &Rules, encoder: &Encoder<'_>) -> DataFusionResult<Self> {
         let computed = rules.computed.iter().map(|(column, value)| Ok((*column, encoder.expr(value)?)));
         let check = |check: &Check| Ok((check.name.clone(), check.sql.clone(), encoder.expr(&check.condition)?));
         Ok(Self {
@@ -79,7 +79,7 @@ impl RulesSpec {
         })
     }
 
-    pub(super) fn decode(self, decoder: &Decoder<'_>) -> Result<Rules, SparkError> {
+    pub fn decode(self, decoder: &Decoder<'_>) -> Result<Rules, SparkError> {
         let mut rules =
             Rules::of_types(schema_from_json(&self.columns)?.fields, decoder.schema(self.scope)?, self.zone);
         rules.writes_millis = self.writes_millis;
@@ -119,7 +119,7 @@ fn constraints(schema: &StructType, configuration: &serde_json::Map<String, Valu
 }
 
 /// The SQL expression of a generated column.
-pub(super) fn generated(field: &StructField) -> Option<&str> {
+pub fn generated(field: &StructField) -> Option<&str> {
     field.metadata.get(StructField::GENERATED).and_then(Value::as_str)
 }
 
@@ -128,11 +128,11 @@ fn default(field: &StructField) -> Option<&str> {
 }
 
 /// Whether writers compute the column when rows omit it.
-pub(super) fn is_computed(field: &StructField) -> bool {
+pub fn is_computed(field: &StructField) -> bool {
     generated(field).is_some() || default(field).is_some()
 }
 
-pub(super) fn forbids_null(field: &StructField) -> bool {
+pub fn forbids_null(field: &StructField) -> bool {
     fn within(data_type: &SparkType) -> bool {
         match data_type {
             SparkType::Struct(fields) => fields.fields.iter().any(forbids_null),
@@ -147,7 +147,7 @@ pub(super) fn forbids_null(field: &StructField) -> bool {
 impl Rules {
     /// Compiles the rules of a table for rows that have the `provided` columns. `write_conditions` apply to this write
     /// only.
-    pub(super) async fn new(
+    pub async fn new(
         session: &dyn ConnectorSession,
         schema: &StructType,
         arrow: &SchemaRef,
@@ -206,17 +206,17 @@ impl Rules {
     }
 
     /// No rules: for rows that are in the table already.
-    pub(super) fn none(scope: &SchemaRef) -> Self {
+    pub fn none(scope: &SchemaRef) -> Self {
         Self::of_types(Vec::new(), Arc::clone(scope), Zone::UTC)
     }
 
     /// The rules for casts to the table's types. A value that does not fit is an error in every mode.
-    pub(super) fn casts(&self) -> CastRules {
+    pub fn casts(&self) -> CastRules {
         CastRules { ansi: true, zone: self.zone }
     }
 
     /// Fills in the computed columns of a batch that has the table's schema. Fails if a row violates a rule.
-    pub(super) fn apply(&self, batch: RecordBatch) -> Result<RecordBatch, SparkError> {
+    pub fn apply(&self, batch: RecordBatch) -> Result<RecordBatch, SparkError> {
         if batch.num_rows() == 0 {
             return Ok(batch);
         }

@@ -20,7 +20,7 @@ const UUID_CHARS: usize = 20;
 /// Where a deletion vector is stored.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct DeletionVector {
+pub struct DeletionVector {
     storage_type: Storage,
     path_or_inline_dv: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -28,7 +28,7 @@ pub(crate) struct DeletionVector {
     size_in_bytes: usize,
     /// The number of rows.
     #[serde(default)]
-    pub(crate) cardinality: u64,
+    pub cardinality: u64,
 }
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -44,12 +44,12 @@ enum Storage {
 
 impl DeletionVector {
     /// What tells it from other vectors of the same data file.
-    pub(crate) fn id(&self) -> (&str, Option<usize>) {
+    pub fn id(&self) -> (&str, Option<usize>) {
         (&self.path_or_inline_dv, self.offset)
     }
 
     /// The unescaped URL of its file; none if it is in the log.
-    pub(crate) fn url(&self, table: &Url) -> Result<Option<String>, SparkError> {
+    pub fn url(&self, table: &Url) -> Result<Option<String>, SparkError> {
         Ok(match self.storage_type {
             Storage::Inline => None,
             Storage::Uuid => Some(unescaped(table.as_str()) + &self.key(table)?),
@@ -58,7 +58,7 @@ impl DeletionVector {
     }
 
     /// Reads the indexes. `root` is the table's directory.
-    pub(crate) async fn read(&self, root: &Location) -> Result<RoaringTreemap, SparkError> {
+    pub async fn read(&self, root: &Location) -> Result<RoaringTreemap, SparkError> {
         let (text, damaged) = (&self.path_or_inline_dv, || self.unreadable(root, "is damaged"));
         let file = match self.storage_type {
             Storage::Inline => return z85::decode(text).ok().and_then(bitmap).ok_or_else(damaged),

@@ -93,7 +93,7 @@ fn unsupported(path: &str, access: &str, role: &str, names: &[&str]) -> SparkErr
 }
 
 /// Refuses a table that requires unsupported writer features, and names them.
-pub(super) fn check_writable(path: &str, protocol: &Value, schema: &StructType) -> Result<(), SparkError> {
+pub fn check_writable(path: &str, protocol: &Value, schema: &StructType) -> Result<(), SparkError> {
     let version = protocol["minWriterVersion"].as_u64().unwrap_or(0);
     let listed: Vec<&str> = match protocol["writerFeatures"].as_array() {
         Some(names) => names.iter().filter_map(Value::as_str).collect(),
@@ -114,7 +114,7 @@ pub(super) fn check_writable(path: &str, protocol: &Value, schema: &StructType) 
 }
 
 /// Refuses a table that requires unsupported reader features, and names them.
-pub(super) fn check_readable(path: &str, protocol: &Value) -> Result<(), SparkError> {
+pub fn check_readable(path: &str, protocol: &Value) -> Result<(), SparkError> {
     let listed = protocol["readerFeatures"].as_array().map(Vec::as_slice).unwrap_or_default();
     let missing: Vec<&str> =
         listed.iter().filter_map(Value::as_str).filter(|name| !READER_FEATURES.contains(name)).collect();
@@ -122,23 +122,23 @@ pub(super) fn check_readable(path: &str, protocol: &Value) -> Result<(), SparkEr
 }
 
 /// The protocol's spelling of a feature's name.
-pub(super) fn name(in_any_case: &str) -> Option<&'static str> {
+pub fn name(in_any_case: &str) -> Option<&'static str> {
     FEATURES.iter().map(|(name, _)| *name).find(|name| name.eq_ignore_ascii_case(in_any_case))
 }
 
 /// Whether a new protocol lacks a feature that the old one names.
-pub(super) fn drops_any(old: &Value, new: &Value) -> bool {
+pub fn drops_any(old: &Value, new: &Value) -> bool {
     let names = |protocol: &Value| protocol["writerFeatures"].as_array().cloned().unwrap_or_default();
     names(old).iter().any(|name| !names(new).contains(name))
 }
 
 /// Whether a boolean property is true.
-pub(super) fn is_on(configuration: &Map<String, Value>, property: &str) -> bool {
+pub fn is_on(configuration: &Map<String, Value>, property: &str) -> bool {
     configuration.get(property).and_then(Value::as_str).and_then(units::flag) == Some(true)
 }
 
 /// Upgrades the current protocol to the one that the schema and configuration require.
-pub(super) fn required_protocol(current: &Value, schema: &StructType, configuration: &Map<String, Value>) -> Value {
+pub fn required_protocol(current: &Value, schema: &StructType, configuration: &Map<String, Value>) -> Value {
     let mut required: Vec<(&str, LegacyVersions)> = Vec::new();
     if any_field(schema, &|field| has_ntz(&field.data_type)) {
         required.push(("timestampNtz", None));
@@ -171,12 +171,12 @@ pub(super) fn required_protocol(current: &Value, schema: &StructType, configurat
     with_features(current, &required, configuration)
 }
 
-pub(super) fn with_clustering(current: &Value) -> Value {
+pub fn with_clustering(current: &Value) -> Value {
     with_features(current, &[("domainMetadata", None), ("clustering", None)], &Map::new())
 }
 
 /// The features that a protocol lists, or that its legacy version implies.
-pub(super) fn supported(protocol: &Value) -> Vec<&str> {
+pub fn supported(protocol: &Value) -> Vec<&str> {
     const LEGACY: [(&str, u64); 7] = [
         ("appendOnly", 2),
         ("invariants", 2),

@@ -20,7 +20,7 @@ const POSTPONED_MS_MAX: i64 = 600_000;
 
 /// Writes a checkpoint of a version that was just committed and removes expired log files, if that is due. A failure is
 /// only logged: the commit has succeeded.
-pub(super) async fn after_commit(table: &Table, state: &TableState, version: u64) {
+pub async fn after_commit(table: &Table, state: &TableState, version: u64) {
     let properties = Properties::of(state);
     let interval = properties.checkpoint_interval();
     if version == 0 || !version.is_multiple_of(interval.unwrap_or(DELTA_CHECKPOINT_INTERVAL_DEFAULT)) {
@@ -68,7 +68,7 @@ async fn remove_expired(table: &Table, properties: &Properties, version: u64) ->
 }
 
 /// The last version that an application has committed, unless it has expired.
-pub(super) async fn transaction_version(table: &Table, app_id: &str) -> Result<Option<i64>, SparkError> {
+pub async fn transaction_version(table: &Table, app_id: &str) -> Result<Option<i64>, SparkError> {
     let Some(version) = table.version() else { return Ok(None) };
     let (properties, app_id) = (Properties::of(table.state()?), app_id.to_owned());
     with_snapshot(table, &properties, version, move |snapshot, engine| snapshot.get_app_id_version(&app_id, engine))

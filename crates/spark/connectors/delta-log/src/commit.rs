@@ -11,51 +11,51 @@ const ENGINE_INFO: &str = concat!("Andiron/", env!("CARGO_PKG_VERSION"));
 
 /// The metadata and protocol of a table version.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct TableState {
+pub struct TableState {
     /// The action `metaData`.
-    pub(super) metadata: Value,
+    pub metadata: Value,
     /// The action `protocol`.
-    pub(super) protocol: Value,
+    pub protocol: Value,
 }
 
 impl TableState {
     /// The metadata that a commit sets, without a protocol.
-    pub(super) fn set_by(actions: &[Value]) -> Option<Self> {
+    pub fn set_by(actions: &[Value]) -> Option<Self> {
         let metadata = actions.iter().map(|action| &action["metaData"]).find(|metadata| metadata.is_object())?;
         Some(Self { metadata: metadata.clone(), protocol: Value::Null })
     }
 
     /// What tells the table from one that is later created at its path.
-    pub(super) fn id(&self) -> &str {
+    pub fn id(&self) -> &str {
         self.metadata["id"].as_str().unwrap_or_default()
     }
 
-    pub(super) fn schema(&self) -> Result<StructType, SparkError> {
+    pub fn schema(&self) -> Result<StructType, SparkError> {
         let text = self.metadata["schemaString"].as_str().unwrap_or_default();
         Ok(andiron_plan::types::schema_from_json(text)?.without_collations())
     }
 
-    pub(super) fn configuration(&self) -> Map<String, Value> {
+    pub fn configuration(&self) -> Map<String, Value> {
         self.metadata["configuration"].as_object().cloned().unwrap_or_default()
     }
 
     /// Whether changes are recorded row by row.
-    pub(super) fn has_feed(&self) -> bool {
+    pub fn has_feed(&self) -> bool {
         super::features::is_on(&self.configuration(), "delta.enableChangeDataFeed")
     }
 
-    pub(super) fn partition_by(&self) -> Vec<String> {
+    pub fn partition_by(&self) -> Vec<String> {
         let names = self.metadata["partitionColumns"].as_array().map(Vec::as_slice).unwrap_or_default();
         names.iter().filter_map(Value::as_str).map(str::to_owned).collect()
     }
 }
 
 /// Whether a commit leaves the protocol, the metadata and the clustering columns as they are.
-pub(super) fn keeps_definition(actions: &[Value]) -> bool {
+pub fn keeps_definition(actions: &[Value]) -> bool {
     actions.iter().all(|action| ["protocol", "metaData", "domainMetadata"].iter().all(|kind| action[kind].is_null()))
 }
 
-pub(super) fn without_nulls(mut value: Value) -> Value {
+pub fn without_nulls(mut value: Value) -> Value {
     if let Some(object) = value.as_object_mut() {
         object.retain(|_, value| !value.is_null());
     }
@@ -64,21 +64,21 @@ pub(super) fn without_nulls(mut value: Value) -> Value {
 
 /// The description of a commit that `DESCRIBE HISTORY` shows.
 #[derive(Debug, Clone)]
-pub(super) struct Operation {
-    pub(super) name: &'static str,
-    pub(super) parameters: Vec<(&'static str, String)>,
-    pub(super) metrics: Vec<(&'static str, String)>,
+pub struct Operation {
+    pub name: &'static str,
+    pub parameters: Vec<(&'static str, String)>,
+    pub metrics: Vec<(&'static str, String)>,
     /// It is committed even if it changes nothing.
-    pub(super) is_always_committed: bool,
+    pub is_always_committed: bool,
     /// The commit fails if another writer creates the table first.
-    pub(super) must_create: bool,
+    pub must_create: bool,
     /// The option `userMetadata`, which overrides the session's setting.
-    pub(super) user_metadata: Option<String>,
+    pub user_metadata: Option<String>,
 }
 
 impl Operation {
     /// A statement on an existing table.
-    pub(super) fn new(
+    pub fn new(
         name: &'static str,
         parameters: impl IntoIterator<Item = (&'static str, String)>,
         metrics: impl IntoIterator<Item = (&'static str, u64)>,
@@ -94,12 +94,12 @@ impl Operation {
     }
 
     /// Whether it changes neither rows nor metadata, so that new rows cannot invalidate it.
-    pub(super) fn is_maintenance(&self) -> bool {
+    pub fn is_maintenance(&self) -> bool {
         self.name == "OPTIMIZE" || self.name.starts_with("VACUUM")
     }
 
     /// The action `commitInfo`, without the fields that the transaction adds.
-    pub(super) fn info(&self, read_version: Option<u64>, timestamp: i64) -> Value {
+    pub fn info(&self, read_version: Option<u64>, timestamp: i64) -> Value {
         let object = |pairs: &[(&'static str, String)]| -> Value {
             pairs
                 .iter()
@@ -123,7 +123,7 @@ impl Operation {
     }
 }
 
-pub(super) fn add(file: &DataFile, is_data_change: bool) -> Value {
+pub fn add(file: &DataFile, is_data_change: bool) -> Value {
     let fields = json!({
         "path": file.path, "partitionValues": file.partition_values, "size": file.size,
         "modificationTime": file.modification_time, "dataChange": is_data_change, "stats": file.stats,
@@ -134,13 +134,13 @@ pub(super) fn add(file: &DataFile, is_data_change: bool) -> Value {
 }
 
 /// The action `cdc` for a change data file.
-pub(super) fn change(file: &DataFile) -> Value {
+pub fn change(file: &DataFile) -> Value {
     let fields =
         json!({"path": file.path, "partitionValues": file.partition_values, "size": file.size, "dataChange": false});
     action("cdc", fields)
 }
 
-pub(super) fn remove(file: &DataFile, is_data_change: bool, time_ms: i64) -> Value {
+pub fn remove(file: &DataFile, is_data_change: bool, time_ms: i64) -> Value {
     let fields = json!({
         "path": file.path, "dataChange": is_data_change, "deletionTimestamp": time_ms, "extendedFileMetadata": true,
         "partitionValues": file.partition_values, "size": file.size, "deletionVector": file.deletion_vector,

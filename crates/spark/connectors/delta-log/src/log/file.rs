@@ -2,26 +2,26 @@
 
 use andiron_store::StoredFile;
 
-pub(crate) const DIRECTORY: &str = "_delta_log";
-pub(crate) const LAST_CHECKPOINT: &str = "_last_checkpoint";
+pub const DIRECTORY: &str = "_delta_log";
+pub const LAST_CHECKPOINT: &str = "_last_checkpoint";
 const VERSION_DIGITS: usize = 20;
 
 /// A file of the log whose name begins with a version.
 #[derive(Debug, Clone)]
-pub(crate) struct LogFile {
-    pub(crate) name: String,
-    pub(crate) version: u64,
-    pub(crate) size: u64,
-    pub(crate) modified_ms: i64,
+pub struct LogFile {
+    pub name: String,
+    pub version: u64,
+    pub size: u64,
+    pub modified_ms: i64,
 }
 
 impl LogFile {
-    pub(crate) fn new(name: String, size: u64, modified_ms: i64) -> Option<Self> {
+    pub fn new(name: String, size: u64, modified_ms: i64) -> Option<Self> {
         let version = name.get(..VERSION_DIGITS)?.parse().ok()?;
         Some(Self { name, version, size, modified_ms })
     }
 
-    pub(crate) fn of(file: &StoredFile) -> Option<Self> {
+    pub fn of(file: &StoredFile) -> Option<Self> {
         Self::new(file.key.clone(), file.size, file.modified_ms())
     }
 
@@ -29,15 +29,15 @@ impl LogFile {
         &self.name[VERSION_DIGITS..]
     }
 
-    pub(crate) fn is_commit(&self) -> bool {
+    pub fn is_commit(&self) -> bool {
         self.suffix() == ".json"
     }
 
-    pub(crate) fn is_checksum(&self) -> bool {
+    pub fn is_checksum(&self) -> bool {
         self.suffix() == ".crc"
     }
 
-    pub(crate) fn is_checkpoint(&self) -> bool {
+    pub fn is_checkpoint(&self) -> bool {
         self.suffix().starts_with(".checkpoint.") && (self.name.ends_with(".parquet") || self.name.ends_with(".json"))
     }
 
@@ -47,12 +47,12 @@ impl LogFile {
     }
 }
 
-pub(crate) fn commit_name(version: u64) -> String {
+pub fn commit_name(version: u64) -> String {
     format!("{version:020}.json")
 }
 
 /// The versions that have all files of a checkpoint, ascending.
-pub(crate) fn checkpoints(files: &[LogFile]) -> Vec<u64> {
+pub fn checkpoints(files: &[LogFile]) -> Vec<u64> {
     let parts: Vec<&LogFile> = files.iter().filter(|file| file.is_checkpoint() && file.size > 0).collect();
     let is_complete = |parts: &&[&LogFile]| {
         let count = |of: usize| parts.iter().filter(|part| part.checkpoint_parts() == of).count();

@@ -8,18 +8,18 @@ use serde_json::{Map, Value};
 use super::commit::TableState;
 use super::{features, schema};
 
-pub(super) const DELETED_FILE_RETENTION: &str = "delta.deletedFileRetentionDuration";
-pub(super) const TRANSACTION_RETENTION: &str = "delta.setTransactionRetentionDuration";
-pub(super) const IN_COMMIT_TIMESTAMPS: &str = "delta.enableInCommitTimestamps";
-pub(super) const IN_COMMIT_TIMESTAMPS_VERSION: &str = "delta.inCommitTimestampEnablementVersion";
-pub(super) const IN_COMMIT_TIMESTAMPS_TIMESTAMP: &str = "delta.inCommitTimestampEnablementTimestamp";
+pub const DELETED_FILE_RETENTION: &str = "delta.deletedFileRetentionDuration";
+pub const TRANSACTION_RETENTION: &str = "delta.setTransactionRetentionDuration";
+pub const IN_COMMIT_TIMESTAMPS: &str = "delta.enableInCommitTimestamps";
+pub const IN_COMMIT_TIMESTAMPS_VERSION: &str = "delta.inCommitTimestampEnablementVersion";
+pub const IN_COMMIT_TIMESTAMPS_TIMESTAMP: &str = "delta.inCommitTimestampEnablementTimestamp";
 const APPEND_ONLY: &str = "delta.appendOnly";
 const CHECKPOINT_INTERVAL: &str = "delta.checkpointInterval";
 const CHECKPOINT_PROTECTION: &str = "delta.requireCheckpointProtectionBeforeVersion";
 const ISOLATION_LEVEL: &str = "delta.isolationLevel";
 const LOG_CLEANUP: &str = "delta.enableExpiredLogCleanup";
 const LOG_RETENTION: &str = "delta.logRetentionDuration";
-pub(super) const STATS_COLUMNS: &str = "delta.dataSkippingStatsColumns";
+pub const STATS_COLUMNS: &str = "delta.dataSkippingStatsColumns";
 const FEATURE_PREFIX: &str = "delta.feature.";
 
 /// The prefix of the session settings that new tables take as their properties.
@@ -147,7 +147,7 @@ fn interval_ms(key: &str, value: &str) -> Result<i64, SparkError> {
 
 /// Determines which commits of other writers conflict with a transaction's reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum IsolationLevel {
+pub enum IsolationLevel {
     Serializable,
     /// Blind appends do not conflict.
     WriteSerializable,
@@ -164,7 +164,7 @@ impl IsolationLevel {
         })
     }
 
-    pub(super) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Serializable => "Serializable",
             Self::WriteSerializable => "WriteSerializable",
@@ -242,7 +242,7 @@ fn validate_feature(name: &str, status: &str) -> Result<String, SparkError> {
 }
 
 /// Validates a property that a user has set, and returns key and value as they are stored.
-pub(super) fn validate(session: &dyn ConnectorSession, key: &str, value: &str) -> Result<(String, String), SparkError> {
+pub fn validate(session: &dyn ConnectorSession, key: &str, value: &str) -> Result<(String, String), SparkError> {
     let lower = key.to_ascii_lowercase();
     if let Some(name) = lower.strip_prefix(FEATURE_PREFIX) {
         return Ok((validate_feature(name, value)?, value.to_owned()));
@@ -265,18 +265,18 @@ pub(super) fn validate(session: &dyn ConnectorSession, key: &str, value: &str) -
 }
 
 /// The key under which a property is stored.
-pub(super) fn stored_key(key: &str) -> &str {
+pub fn stored_key(key: &str) -> &str {
     KNOWN.iter().map(|(known, _)| *known).find(|known| known.eq_ignore_ascii_case(key)).unwrap_or(key)
 }
 
 /// Whether a property chooses the protocol of a new table; it is not stored.
-pub(super) fn is_protocol_property(key: &str) -> bool {
+pub fn is_protocol_property(key: &str) -> bool {
     key.starts_with(FEATURE_PREFIX)
         || ["delta.minReaderVersion", "delta.minWriterVersion", "delta.ignoreProtocolDefaults"].contains(&key)
 }
 
 /// The properties of a created or replaced table: the session's defaults, overridden by the given ones.
-pub(super) fn of_new_table(
+pub fn of_new_table(
     session: &dyn ConnectorSession,
     given: &[(String, String)],
 ) -> Result<Map<String, Value>, SparkError> {
@@ -301,7 +301,7 @@ pub(super) fn of_new_table(
 }
 
 /// Fails if CREATE TABLE over an existing table specifies a property that the table does not have.
-pub(super) fn check_specified(
+pub fn check_specified(
     session: &dyn ConnectorSession,
     path: &str,
     specified: &[(String, String)],
@@ -328,7 +328,7 @@ pub(super) fn check_specified(
     Err(SparkError::analysis("DELTA_CREATE_TABLE_WITH_DIFFERENT_PROPERTY", "42KD7", message))
 }
 
-pub(super) fn has_field(columns: &StructType, path: &[String]) -> bool {
+pub fn has_field(columns: &StructType, path: &[String]) -> bool {
     let Some((first, rest)) = path.split_first() else { return true };
     match schema::field(columns, first).map(|field| &field.data_type) {
         Some(SparkType::Struct(fields)) => has_field(fields, rest),
@@ -337,25 +337,25 @@ pub(super) fn has_field(columns: &StructType, path: &[String]) -> bool {
 }
 
 /// The stored properties of a table that need no table feature.
-pub(super) struct Properties(Map<String, Value>);
+pub struct Properties(Map<String, Value>);
 
 impl Properties {
-    pub(super) fn of(state: &TableState) -> Self {
+    pub fn of(state: &TableState) -> Self {
         Self(state.configuration())
     }
 
     /// Earlier versions of Andiron stored keys as they were written, so their case is ignored.
-    pub(super) fn get(&self, key: &str) -> Option<&str> {
+    pub fn get(&self, key: &str) -> Option<&str> {
         let in_any_case = || self.0.iter().find(|(stored, _)| stored.eq_ignore_ascii_case(key)).map(|(_, value)| value);
         self.0.get(key).or_else(in_any_case)?.as_str()
     }
 
-    pub(super) fn interval_ms(&self, key: &str) -> Result<Option<i64>, SparkError> {
+    pub fn interval_ms(&self, key: &str) -> Result<Option<i64>, SparkError> {
         self.get(key).map(|value| interval_ms(key, value)).transpose()
     }
 
     /// Fails if rows must not be removed from the table.
-    pub(super) fn check_removable(&self) -> Result<(), SparkError> {
+    pub fn check_removable(&self) -> Result<(), SparkError> {
         if !self.get(APPEND_ONLY).map_or(Ok(false), boolean)? {
             return Ok(());
         }
@@ -369,7 +369,7 @@ impl Properties {
     }
 
     /// Fails unless the columns for statistics are data columns of the table.
-    pub(super) fn check_stats_columns(&self, columns: &StructType, partition_by: &[String]) -> Result<(), SparkError> {
+    pub fn check_stats_columns(&self, columns: &StructType, partition_by: &[String]) -> Result<(), SparkError> {
         let Some(list) = self.get(STATS_COLUMNS) else { return Ok(()) };
         let invalid = || requirement_failed(STATS_COLUMNS, "needs to be a comma-separated list of columns.");
         let Ok(Expr::Function(call)) = andiron_plan::sql::expression(&format!("columns({list})")) else {
@@ -392,22 +392,22 @@ impl Properties {
         Ok(())
     }
 
-    pub(super) fn isolation_level(&self) -> Result<IsolationLevel, SparkError> {
+    pub fn isolation_level(&self) -> Result<IsolationLevel, SparkError> {
         self.get(ISOLATION_LEVEL).map_or(Ok(IsolationLevel::Serializable), IsolationLevel::parse)
     }
 
-    pub(super) fn checkpoint_interval(&self) -> Option<u64> {
+    pub fn checkpoint_interval(&self) -> Option<u64> {
         let stored = self.get(CHECKPOINT_INTERVAL).and_then(|value| value.parse().ok());
         stored.filter(|&commits| commits > 0)
     }
 
     /// How long removed files are kept.
-    pub(super) fn file_retention_ms(&self) -> Result<i64, SparkError> {
+    pub fn file_retention_ms(&self) -> Result<i64, SparkError> {
         Ok(self.interval_ms(DELETED_FILE_RETENTION)?.unwrap_or(7 * DAY_MS))
     }
 
     /// The retention period of log files; none if they must not be removed.
-    pub(super) fn log_retention_ms(&self) -> Result<Option<i64>, SparkError> {
+    pub fn log_retention_ms(&self) -> Result<Option<i64>, SparkError> {
         let is_protected = self.get(CHECKPOINT_PROTECTION).is_some_and(|version| version != "0");
         if is_protected || !self.get(LOG_CLEANUP).map_or(Ok(true), boolean)? {
             return Ok(None);
