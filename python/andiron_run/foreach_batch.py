@@ -18,7 +18,7 @@ JOB_AGENT = "foreachBatch-"
 THREAD = threading.local()
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def adapt_user_agent() -> None:
     from pyspark.sql.connect.client.core import ChannelBuilder
 

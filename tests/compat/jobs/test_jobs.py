@@ -140,7 +140,8 @@ def test_a_script_runs_as_editors_save_it(jobs, encoding):
 
 def test_a_mirror_runs_as_a_job_and_its_checkpoint_has_one_owner(jobs, andiron):
     produce(andiron.bootstrap, "orders", [{"id": 1}])
-    assert jobs.ok("mirror", "--name", "orders", "orders", "lake", "--interval", "100ms") == "Submitted version 1 of orders, which is running on node 1\n"
+    printed = jobs.ok("mirror", "--name", "orders", "orders", "lake", "--interval", "100ms")
+    assert printed == "Submitted version 1 of orders, which is running on node 1\n"
     assert "belongs to the job orders" in jobs.error("mirror", "--name", "twin", "orders", "lake")
     produce(andiron.bootstrap, "orders", [{"id": 2}])
     jobs.wait_for_rows(f"SELECT id FROM delta.`{jobs.folder}/lake` ORDER BY id", [{"id": 1}, {"id": 2}])

@@ -52,10 +52,11 @@ fn imports<'a>(files: &[(&'a str, &'a str)]) -> Imports<'a> {
     });
     let modules: Vec<_> = modules.collect();
 
-    // A name at the crate's root is a module, or something that lib.rs imports from one.
+    // A name at the crate's root is a module, or something that lib.rs imports from one and not from another crate.
     let mut owners: BTreeMap<&str, &str> = modules.iter().map(|(module, _)| (module[0], module[0])).collect();
     let root = files.iter().find(|(file, _)| *file == "lib").map_or("", |(_, text)| text);
-    for path in paths(root) {
+    let (foreign, own): (Vec<_>, Vec<_>) = paths(root).into_iter().partition(|path| path[0].starts_with("andiron_"));
+    for path in own.iter().filter(|path| foreign.iter().all(|other| other.last() != path.last())) {
         let first = path.iter().find(|segment| !matches!(**segment, "crate" | "self"));
         if let Some((owner, name)) = first.and_then(|first| owners.get(first).copied()).zip(path.last()) {
             owners.entry(name).or_insert(owner);
