@@ -25,7 +25,8 @@ from job_commands import Jobs, produce  # noqa: E402
 PARTS = ["faults", "idle"]
 FAULT_NAMES = sorted({fault.replace(" ", "-") for fault, _ in job_faults.FAULTS})
 NODE_KILLS = ["kill", "kill and start"]
-IDLE_JOBS, SETTLE_SECONDS, IDLE_SECONDS = 50, 15, 30
+# A job checks for new partitions less often once it has been idle for 30 seconds.
+IDLE_JOBS, SETTLE_SECONDS, IDLE_SECONDS = 50, 35, 60
 
 
 def row(name: str, outages: list[Any], target: str = "") -> list[str]:
