@@ -237,6 +237,16 @@ def test_a_user_with_acls_gets_nothing_of_jobs_and_replays_only_where_it_may_wri
         assert bob.post("job/start", job="private") == bob.post("job/rewind", job="private", to=0) == "spark_forbidden"
         assert "private" not in json.dumps([bob.get("graph"), bob.get("overview")])
 
+        jobs.submit("hidden", "p.sql", "CREATE STREAMING TABLE t AS SELECT * FROM STREAM kafka.own", *login(tmp_path, "alice"))
+        (query,) = bob.get("queries")["queries"]
+        assert column([query, bob.get("query", runId=query["runId"])["query"]], "job", "user") == [(None, "")] * 2
+        assert column(alice.get("queries")["queries"], "job") == ["hidden"]
+
+        create(bob, "own.changes")
+        produce(broker.bootstrap, "own.changes", [{"before": None, "after": {"id": 1}, "op": "c", "source": {"connector": "postgresql", "lsn": 1}}])
+        options = "debezium = true, timestampUnit = 'microseconds', 'decimal.handling.mode' = 'string', 'unavailable.value.placeholder' = 'none'"
+        assert bob.post("sql", sql=f"SELECT id FROM kafka.`own.changes` WITH ({options})")["rows"] == [["1"]]
+
 
 @pytest.mark.wide
 def test_the_jobs_of_another_node_are_shown_and_wait_for_it(binary, new_cluster, tmp_path):

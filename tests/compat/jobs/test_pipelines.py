@@ -195,6 +195,49 @@ def test_a_flow_does_not_begin_where_it_would_repeat_or_miss_rows(jobs, andiron,
     assert rows(jobs, table) == [{"id": 1}]
 
 
+def test_a_flow_into_a_topic_does_not_send_its_rows_again_when_its_checkpoint_moves(jobs, andiron, tmp_path):
+    produce(andiron.bootstrap, "sent", [{"id": 1}])
+    produce(andiron.bootstrap, "shared", [0])
+    text = "CREATE FLOW f AS INSERT INTO kafka.{} BY NAME SELECT id AS value FROM STREAM kafka.sent"
+    moved = ["--conf", f"spark.sql.streaming.checkpointLocation={tmp_path}/moved"]
+    run_once(jobs, "sent", text.format("shared"))
+    for setting in moved, ["--conf", f"spark.sql.warehouse.dir={tmp_path}/lake"]:
+        assert "it has run before" in jobs.refused("sent", "p.sql", text.format("shared"), *setting)
+    run_once(jobs, "sent", text.format("unused"), *moved)
+    run_once(jobs, "sent", text.format("shared"), *moved, "--conf", "pipelines.allowExistingRows=true")
+    assert [value for _, value in committed(andiron.bootstrap, "shared", 3)] == [b"0", b"1", b"1"]
+
+
+@pytest.mark.parametrize("name, passed, ids", [("filled", "true", [1, 10]), ("empty", "false", [1])])
+def test_a_pipeline_that_ends_reads_a_table_after_its_flow_from_a_new_topic(jobs, andiron, name, passed, ids):
+    produce(andiron.bootstrap, name, [{"id": 1}])
+    run_once(jobs, name, f"""
+        USE {name};
+        CREATE FLOW a AS INSERT INTO kafka.{name}_mid BY NAME SELECT id * 10 AS id FROM STREAM kafka.{name} WHERE {passed};
+        CREATE STREAMING TABLE t AS SELECT id FROM STREAM kafka.{name};
+        CREATE FLOW late AS INSERT INTO t BY NAME SELECT id FROM STREAM kafka.{name}_mid;
+        CREATE STREAMING TABLE u AS SELECT id FROM STREAM t""")
+    assert jobs.rows(f"SELECT id FROM {name}.u ORDER BY id") == [{"id": each} for each in ids]
+
+
+def test_the_columns_of_debezium_keep_their_types(jobs, andiron):
+    text = "CREATE STREAMING TABLE captured AS SELECT * FROM STREAM kafka.captured WITH (debezium = true)"
+    for row in {"id": 1, "n": None}, {"id": 2, "n": 5, "added": 6}:
+        produce(andiron.bootstrap, "captured", [{"before": None, "after": row, "op": "c", "source": {"connector": "postgresql", "lsn": row["id"]}}])
+        run_once(jobs, "captured", text)
+    assert jobs.rows("SELECT id, n, added FROM captured ORDER BY id") == [{"id": 1, "n": None, "added": None}, {"id": 2, "n": "5", "added": 6}]
+
+
+def test_stored_views_and_functions_read_a_table_named_stream(jobs, andiron):
+    produce(andiron.bootstrap, "one", [{"id": 1}])
+    for statement in ["CREATE DATABASE old", "CREATE TABLE stream USING parquet AS SELECT 7 AS n", "CREATE VIEW old.v AS SELECT s.n FROM stream s",
+                      "CREATE FUNCTION old.f() RETURNS INT RETURN SELECT max(s.n) FROM stream s"]:
+        jobs.ok("sql", statement)
+    # A pipeline reads as a client of Spark 4.1 does.
+    run_once(jobs, "old", "CREATE STREAMING TABLE old.t AS SELECT n, old.f() AS m FROM STREAM kafka.one CROSS JOIN old.v")
+    assert rows(jobs, "old.t") == [{"n": 7, "m": 7}]
+
+
 def test_a_record_that_does_not_fit_fails_its_flow_or_becomes_a_dead_letter(jobs, andiron):
     produce(andiron.bootstrap, "mixed", [{"id": 1}, "text", {"id": 2}])
     text = "CREATE FLOW f AS INSERT INTO kafka.clean BY NAME SELECT struct(id) AS key, id AS value FROM STREAM(kafka.mixed)"
