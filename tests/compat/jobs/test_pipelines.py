@@ -255,8 +255,7 @@ def test_stream_and_watermark_make_a_streaming_dataframe(spark, andiron):
     assert spark.table("counts").collect() == [(2,)]
     spark.range(1).createOrReplaceTempView("stream")
     assert spark.sql("SELECT s.id FROM stream AS s, stream WHERE s.id = stream.id").collect() == [(0,)]
-    if spark.version < "4.1":
-        assert spark.sql("SELECT s.id FROM stream s").collect() == [(0,)]
+    assert spark.sql("SELECT s.id FROM stream s").collect() == [(0,)]
 
 
 @pytest.mark.wide

@@ -87,7 +87,7 @@ pub async fn stored(session: &CatalogSession, name: &[String]) -> Result<Option<
 
 /// Parses the text of a permanent function, which has no values for parameter markers.
 pub fn parse(session: &CatalogSession, statement: &str) -> Result<SqlFunction, SparkError> {
-    match andiron_plan::sql::stored_statement(statement, super::views::for_stored_text(session.conf().dialect()))? {
+    match andiron_plan::sql::stored_statement(statement, session.conf().dialect())? {
         Statement::Routine(RoutineStatement::CreateFunction { function, .. }) => Ok(*function),
         _ => Err(SparkError::internal("the definition of a function is not a CREATE FUNCTION statement")),
     }

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::{DataType, View};
-use andiron_plan::sql::Dialect;
 use andiron_plan::types::{schema_from_json, to_json};
 use andiron_store::{Location, catalog};
 use andiron_values::conf::Settings;
@@ -57,15 +56,9 @@ pub fn add_temporary(
     session.catalog().add_to(&session.shared().global_views, name, view, replace)
 }
 
-/// In stored text `FROM stream s` is the table `stream`, whatever the version of the client that reads it.
-pub(super) fn for_stored_text(dialect: Dialect) -> Dialect {
-    Dialect { stream_is_keyword: false, ..dialect }
-}
-
 /// A view as it is read from its stored text, which has no parameters.
 pub fn as_stored(session: &CatalogSession, name: &[String], view: &View) -> Result<View, SparkError> {
-    let text = ddl::create_view(name, view, ddl::in_backticks);
-    Ok(andiron_plan::sql::stored_view(&text, for_stored_text(session.conf().dialect()))?)
+    Ok(andiron_plan::sql::stored_view(&ddl::create_view(name, view, ddl::in_backticks), session.conf().dialect())?)
 }
 
 pub fn full_name(session: &CatalogSession, name: &[String]) -> Result<Vec<String>, SparkError> {
@@ -103,7 +96,7 @@ pub async fn stored(session: &CatalogSession, name: &[String]) -> Result<Option<
     let dialect = own.map_or_else(|| session.conf().dialect(), |own| session.conf().with_settings(own).dialect());
     Ok(Some(Definition {
         name: full_name(session, name)?.join("."),
-        view: andiron_plan::sql::stored_view(&stored.statement, for_stored_text(dialect))?,
+        view: andiron_plan::sql::stored_view(&stored.statement, dialect)?,
         created_ms: stored.created_ms,
         columns: stored.columns.as_deref().map(schema_from_json).transpose()?,
         database: stored.database,

@@ -6,7 +6,7 @@ use andiron_plan::spec::{
     self, CatalogOperation, CreateFlow, CreateTable, CreateView, PipelineStatement, Relation, Statement, TableRead,
     ViewScope, clustering,
 };
-use andiron_plan::sql::{self, StatementText};
+use andiron_plan::sql::{self, Dialect, StatementText};
 use andiron_topics::table::SETTING_PREFIX;
 use andiron_values::conf::{Conf, Settings, SparkVersion};
 use andiron_values::limits::PIPELINE_STATEMENTS_MAX;
@@ -167,7 +167,8 @@ fn invalid(message: impl Into<String>) -> SparkError {
 
 impl Reader {
     fn add(&mut self, text: StatementText<'_>) -> Result<(), SparkError> {
-        let (statement, reads) = sql::pipeline_statement(text, self.conf.dialect())?;
+        let (statement, reads) =
+            sql::pipeline_statement(text, Dialect { stream_is_keyword: true, ..self.conf.dialect() })?;
         match statement {
             PipelineStatement::Table(create) => self.add_table(create, reads),
             PipelineStatement::Flow(create) => self.add_flow(*create, reads),
