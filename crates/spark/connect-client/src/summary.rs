@@ -56,6 +56,19 @@ pub fn epoch_ms(timestamp: &str) -> Option<i64> {
     Some(chrono::DateTime::parse_from_rfc3339(timestamp).ok()?.timestamp_millis()).filter(|ms| *ms != 0)
 }
 
+/// The number of a batch and how many records it has read. None for a trigger without records.
+pub fn batch_summary(progress: &Value) -> Option<(i64, String)> {
+    let records = progress["numInputRows"].as_u64().filter(|records| *records > 0)?;
+    let mut line = format!("{records} record{}", if records == 1 { "" } else { "s" });
+    for source in progress["sources"].as_array()? {
+        let metric = |name: &str| source["metrics"][name].as_str();
+        if let Some(letters) = metric("numDeadLetters").filter(|letters| *letters != "0") {
+            line += &format!(", {letters} of them to {}", metric("deadLetterTopics")?);
+        }
+    }
+    Some((progress["batchId"].as_i64()?, line))
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -76,17 +89,4 @@ mod tests {
         assert_eq!(state_rows(&json!({"stateOperators": [{"numRowsTotal": 2}, {"numRowsTotal": 5}]})), Some(7));
         assert_eq!((state_rows(&Value::Null), state_rows(&json!({"stateOperators": []}))), (None, None));
     }
-}
-
-/// The number of a batch and how many records it has read. None for a trigger without records.
-pub fn batch_summary(progress: &Value) -> Option<(i64, String)> {
-    let records = progress["numInputRows"].as_u64().filter(|records| *records > 0)?;
-    let mut line = format!("{records} record{}", if records == 1 { "" } else { "s" });
-    for source in progress["sources"].as_array()? {
-        let metric = |name: &str| source["metrics"][name].as_str();
-        if let Some(letters) = metric("numDeadLetters").filter(|letters| *letters != "0") {
-            line += &format!(", {letters} of them to {}", metric("deadLetterTopics")?);
-        }
-    }
-    Some((progress["batchId"].as_i64()?, line))
 }
