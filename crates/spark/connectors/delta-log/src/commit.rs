@@ -152,6 +152,15 @@ fn action(name: &str, fields: Value) -> Value {
     Map::from_iter([(name.to_owned(), without_nulls(fields))]).into()
 }
 
+/// A transaction identifier, kept in the table's log. A write whose version is committed already is skipped.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Txn {
+    /// A streaming query's id, or the option `txnAppId`.
+    pub app_id: String,
+    /// A batch id, or the option `txnVersion`.
+    pub version: i64,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

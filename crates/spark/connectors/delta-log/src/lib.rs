@@ -2,6 +2,7 @@
 //! Delta's kernel replays the log and writes checkpoints.
 
 pub mod assign;
+pub mod cached;
 pub mod checkpoint;
 pub mod commit;
 pub mod data_file;

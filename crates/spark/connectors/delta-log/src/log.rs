@@ -9,7 +9,7 @@ mod replay;
 mod store;
 mod table;
 #[cfg(test)]
-pub mod tests;
+pub(crate) mod tests;
 
 use std::fmt;
 use std::hash::{DefaultHasher, Hasher};

@@ -4,7 +4,6 @@
 //! protocol's requirements for writers. It also reads the data files. The log and the definition of a table are in
 //! `delta-log`.
 
-mod cached;
 mod change_feed;
 mod clause;
 mod clustering;
@@ -42,8 +41,8 @@ use andiron_connectors::connector::{
     SinkWrite, SourceRead, StreamWrite, StreamingSource, TableFormat, TableWrite, WriteCodec, WriteInput, path_missing,
 };
 use andiron_delta_log::{
-    assign, checkpoint, commit, data_file, evolution, features, history, log, mapping, not_a_table, partition_values,
-    properties, rules, schema,
+    assign, cached, checkpoint, commit, data_file, evolution, features, history, log, mapping, not_a_table,
+    partition_values, properties, rules, schema,
 };
 use andiron_operators::codec::Codec;
 use andiron_plan::spec::{SaveMode, StructType};
@@ -53,6 +52,7 @@ use arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
 
 pub use self::assign::Assignment;
+pub use self::commit::Txn;
 use self::history::TimeTravel;
 pub use self::journal::{Journal, WrittenTable};
 use self::log::Log;
@@ -69,15 +69,6 @@ pub const CODECS: &[Codec] = &[Codec::of::<WriteCodec<files::DeltaWriter>>()];
 /// Reads and writes Delta tables.
 #[derive(Debug)]
 pub struct Delta;
-
-/// A transaction identifier, kept in the table's log. A write whose version is committed already is skipped.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Txn {
-    /// A streaming query's id, or the option `txnAppId`.
-    pub app_id: String,
-    /// A batch id, or the option `txnVersion`.
-    pub version: i64,
-}
 
 /// A write to a Delta table.
 #[derive(Debug, Clone)]

@@ -18,6 +18,7 @@ use andiron_values::{Exception, Options, SparkError};
 use serde_json::{Value, json};
 use tokio::sync::broadcast;
 
+use super::cached::Committed;
 use super::commit::{self, Operation};
 use super::conflicts::{ConflictChecker, WinningCommit, concurrent_write, is_transient};
 use super::data_file::DataFile;
@@ -50,13 +51,6 @@ struct Entry {
     content: Vec<u8>,
     /// For a local table: a synced file with a temporary name, and the log's directory.
     staged: Option<(StagedFile, PathBuf)>,
-}
-
-/// A version that a transaction has written.
-pub(super) struct Committed {
-    pub(super) commit: CommitDigest,
-    /// All but `commitInfo`.
-    pub(super) actions: Vec<Value>,
 }
 
 /// One change of a table.

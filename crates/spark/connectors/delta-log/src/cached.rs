@@ -9,11 +9,9 @@ use andiron_values::SparkError;
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use super::Txn;
-use super::commit::{self, TableState};
+use super::commit::{self, TableState, Txn};
 use super::data_file::DataFile;
 use super::log::{CommitDigest, Log, Table};
-use super::transaction::Committed;
 
 const WRITERS_MAX: usize = 256;
 /// The files of a larger table are not kept. An append does not need them.
@@ -29,12 +27,12 @@ type Files = BTreeMap<Arc<str>, Arc<DataFile>>;
 
 /// A version of a table, for the writers with one application id or without any.
 #[derive(Clone)]
-pub(super) struct CachedSnapshot {
+pub struct CachedSnapshot {
     root: String,
     /// The application's last transaction, even if it has expired.
     txn: Option<Txn>,
-    pub(super) commit: CommitDigest,
-    pub(super) state: Arc<TableState>,
+    pub commit: CommitDigest,
+    pub state: Arc<TableState>,
     file_count: usize,
     /// None if there are too many, or one has a deletion vector.
     files: Option<Files>,
@@ -42,7 +40,7 @@ pub(super) struct CachedSnapshot {
 
 impl CachedSnapshot {
     /// The newest version. None if it is not known, or `txn` may be committed already.
-    pub(super) async fn newest(log: &Log, txn: Option<&Txn>) -> Result<Option<Self>, SparkError> {
+    pub async fn newest(log: &Log, txn: Option<&Txn>) -> Result<Option<Self>, SparkError> {
         let root = log.root().to_string();
         let found = SNAPSHOTS.lock().iter().find(|cached| cached.is_for(&root, txn)).cloned();
         let Some(mut snapshot) = found.as_deref().cloned() else { return Ok(None) };
@@ -66,7 +64,7 @@ impl CachedSnapshot {
     }
 
     /// A loaded version, on which the writer has committed `txn`.
-    pub(super) fn of(log: &Log, table: &Table, txn: Option<Txn>) -> Result<Self, SparkError> {
+    pub fn of(log: &Log, table: &Table, txn: Option<Txn>) -> Result<Self, SparkError> {
         let (files, version) = (table.files()?, table.version().unwrap_or(0));
         let kept = || files.iter().map(|file| entry(DataFile::clone(file))).collect();
         Ok(Self {
@@ -80,7 +78,7 @@ impl CachedSnapshot {
     }
 
     /// Advances to the writer's own commit, and keeps that version for its next write.
-    pub(super) async fn keep(mut self, log: &Log, own: &Committed) -> Option<Arc<Self>> {
+    pub async fn keep(mut self, log: &Log, own: &Committed) -> Option<Arc<Self>> {
         for version in self.commit.version + 1..own.commit.version {
             let (commit, actions) = log.read_with_digest(version).await.ok()??;
             self.apply(commit, &actions).then_some(())?;
@@ -94,12 +92,12 @@ impl CachedSnapshot {
         Some(kept)
     }
 
-    pub(super) fn has_files(&self) -> bool {
+    pub fn has_files(&self) -> bool {
         self.files.is_some()
     }
 
     /// The table, with its files if they are kept.
-    pub(super) fn table(&self, log: &Log) -> Result<Table, SparkError> {
+    pub fn table(&self, log: &Log) -> Result<Table, SparkError> {
         let files = self.files.as_ref().map(|files| files.values().cloned().collect());
         log.cached_table(self.commit.version, Arc::clone(&self.state), files)
     }
@@ -137,6 +135,13 @@ impl CachedSnapshot {
 /// None for a file with a deletion vector, which its path alone does not identify.
 fn entry(file: DataFile) -> Option<(Arc<str>, Arc<DataFile>)> {
     file.deletion_vector.is_none().then(|| (file.path.as_str().into(), Arc::new(DataFile { stats: None, ..file })))
+}
+
+/// A version that a transaction has written.
+pub struct Committed {
+    pub commit: CommitDigest,
+    /// All but `commitInfo`.
+    pub actions: Vec<Value>,
 }
 
 #[cfg(test)]
