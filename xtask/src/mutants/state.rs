@@ -54,8 +54,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "the state that a batch started from is deleted before its commit",
         file: "crates/spark/state/src/directory.rs",
-        original: "let is_older = |id: FileId| id.version < oldest;",
-        mutated: "let is_older = |id: FileId| id.version <= oldest;",
+        original: "version < oldest && !kept",
+        mutated: "version <= oldest && !kept",
         found_by: POWER,
     },
     Mutant {
