@@ -99,3 +99,27 @@ def test_a_client_that_poses_as_a_node_gets_no_code_run(jobs, broker, tmp_path):
     assert forward({"submit": {"name": "signed", "id": "forged", "node": 1, "definition": definition}}) == {"Ok": "accepted"}
     error = wait_for("the refusal", lambda: forward({"outcome": {"name": "signed", "id": "forged"}}).get("Err"))
     assert "does not know the job's signature" in error["failed"] and not (tmp_path / "trace").exists()
+
+
+@pytest.mark.wide
+def test_the_nodes_of_a_cluster_run_each_others_jobs_with_a_shared_secret(binary, new_cluster, tmp_path):
+    cluster = new_cluster(settings={"spark.connect.authenticate.token": TOKEN, "andiron.query.shared.paths": tmp_path})
+    ports = {node.id: free_port() for node in cluster.nodes.values()}
+    for node in cluster.nodes.values():
+        node.properties["spark.connect.grpc.binding.port"] = ports[node.id]
+    first, second, third = (Jobs(binary, f"sc://localhost:{port}/;token={TOKEN}", tmp_path) for port in ports.values())
+    cluster.start()
+    assert "give all nodes the same andiron.jobs.secret" in first.refused("a", "a.py", "pass")
+
+    cluster.kill()
+    cluster.set("andiron.jobs.secret", "shared")
+    cluster.start()
+    cluster.create("orders")
+    produce(cluster.bootstrap, "orders", [{"id": 1}])
+    first.ok("mirror", "--name", "orders", "orders", "lake")
+    cluster.nodes[1].stop()
+    second.wait("orders", lambda job: job["node"] != 1, state="running")
+
+    cluster.tool("kafka-topics", "--delete", "--topic", "__andiron_jobs")
+    wait_for("the end of the job", lambda: all(json.loads(jobs.ok("queries", "--json")) == [] for jobs in (second, third)))
+    assert second.all() == {}
