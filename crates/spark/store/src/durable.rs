@@ -237,6 +237,13 @@ pub fn replace_private(path: &Path, content: &[u8]) -> Result<(), SparkError> {
     replace_with(path, StagedFile::write(path, content, PRIVATE)?)
 }
 
+/// Creates or replaces a file atomically, but not durably. Blocks.
+pub(crate) fn replace_unsynced(path: &Path, content: &[u8]) -> Result<(), SparkError> {
+    let staged = StagedFile::beside(path)?;
+    staged.append(path, content)?;
+    std::fs::rename(&staged.path, path).map_err(|error| io_error("write", path, &error))
+}
+
 /// Takes the permissions of other users from the files in a directory, if it exists. A failure is logged. Blocks.
 pub fn make_files_private(directory: &Path) {
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {

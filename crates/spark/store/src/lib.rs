@@ -103,6 +103,14 @@ impl Store {
         }
     }
 
+    /// Creates or replaces a file atomically. After a power loss it may be empty, or have an earlier content.
+    pub async fn put_hint(&self, key: &str, content: Vec<u8>) -> Result<(), SparkError> {
+        match self.root.join(key) {
+            Location::Local(path) => blocking(move || durable::replace_unsynced(&path, &content)).await,
+            remote => catalog::replace(&remote, content).await,
+        }
+    }
+
     /// Deletes a file that does no harm if it stays or reappears after a power loss; false if it was not deleted. An
     /// object store may return true for a file that did not exist.
     pub async fn discard(&self, key: &str) -> bool {

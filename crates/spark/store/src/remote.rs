@@ -79,6 +79,27 @@ impl Remote {
         Arc::clone(&self.client)
     }
 
+    /// Where the client sends its requests, without the bucket's name; none for the default of Cloud Storage.
+    pub fn endpoint(&self) -> Option<String> {
+        let endpoint = self.setting("endpoint").or(self.setting("base_url"))?;
+        let in_host = format!("://{}.", self.bucket.authority());
+        Some(if self.has_bucket_in_host() { endpoint.replacen(&in_host, "://", 1) } else { endpoint.to_owned() })
+    }
+
+    /// That of a bucket of S3.
+    pub fn region(&self) -> Option<&str> {
+        self.setting("region")
+    }
+
+    /// Whether requests name the bucket in their host, and not in their path.
+    pub fn has_bucket_in_host(&self) -> bool {
+        self.setting("virtual_hosted_style_request") == Some("true")
+    }
+
+    fn setting(&self, key: &str) -> Option<&str> {
+        settings::value(self.settings.as_deref()?, key)
+    }
+
     /// The path in the bucket.
     pub fn key(&self) -> &Path {
         &self.key

@@ -186,7 +186,7 @@ impl Sources<'_> {
     }
 }
 
-fn value<'a>(config: &'a ClientSettings, key: &str) -> Option<&'a str> {
+pub(crate) fn value<'a>(config: &'a ClientSettings, key: &str) -> Option<&'a str> {
     config.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str())
 }
 
