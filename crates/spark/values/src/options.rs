@@ -34,6 +34,8 @@ pub fn redacted<'a>(key: &str, value: &'a str) -> &'a str {
         ["account.key", "azure.sas.", "private.key", "encryption.key", "encryption-key", "provided-key"];
     // Elasticsearch's passwords and API keys.
     const HTTP_PATTERNS: [&str; 4] = [".pass", "_pass", "http.header.", "http_header_"];
+    // Those of an Iceberg catalog and its store.
+    const CATALOG_PATTERNS: [&str; 4] = [".credential", ".header.", ".sse.key", ".decryption-key"];
 
     let has_user_info =
         value.split_once("://").is_some_and(|(scheme, rest)| scheme.contains("mongodb") && rest.contains('@'));
@@ -42,6 +44,7 @@ pub fn redacted<'a>(key: &str, value: &'a str) -> &'a str {
         || has(value, &SPARK_PATTERNS)
         || has(key, &STORE_PATTERNS)
         || has(key, &HTTP_PATTERNS)
+        || (key.starts_with("spark.sql.catalog.") && has(key, &CATALOG_PATTERNS))
         || is_secret(key)
         || has_user_info
     {
