@@ -6,4 +6,10 @@ import org.apache.hadoop.fs.permission.FsPermission;
 public class ModelessFileSystem extends RawLocalFileSystem {
     @Override
     public void setPermission(Path path, FsPermission permission) {}
+
+    /** Iceberg asks for it. */
+    @Override
+    public String getScheme() {
+        return "file";
+    }
 }
