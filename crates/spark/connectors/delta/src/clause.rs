@@ -1,15 +1,11 @@
-//! The SET and VALUES lists of UPDATE and MERGE, and the rows that they produce.
-//!
-//! For each row, a query computes the number of its clause and the values of all clauses, which are null in the rows of
-//! other clauses. This module casts the values and assigns them to their columns and fields.
+//! The rows that UPDATE and MERGE produce: casts the values of the clauses and assigns them to their columns and fields.
 
 use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, RowCounts};
+use andiron_dml::assignments::{self, Action, SetItem};
 use andiron_functions::scalar::conversion::Conversion;
 use andiron_operators::codec::{Blob, Decoder, Encoder};
-use andiron_plan::spec::{DataType as SparkType, Expr, Literal, Relation, RelationNode, StructType};
-use andiron_planner::Resolved;
 use andiron_values::nulls::field_of;
 use andiron_values::{Exception, SparkError};
 use arrow::array::{ArrayRef, AsArray, RecordBatch, StructArray, UInt32Array, new_null_array};
@@ -19,152 +15,21 @@ use serde::{Deserialize, Serialize};
 
 use super::assign::cast_to_schema;
 use super::conversion;
+use super::dialect::DeltaDialect;
 use super::plan::WritePlan;
 use super::rules::{self, Rules, RulesSpec};
-use super::schema::{self, same_name};
 
-/// Special clause numbers for a row that is copied unchanged or is not written. Real clauses count from 1.
-pub(super) const COPY: i32 = 0;
-pub(super) const SKIP: i32 = -1;
+type Origin = assignments::Origin<Conversion>;
 
-pub(super) fn number(value: i32) -> Expr {
-    Expr::Literal(Literal::Integer(value))
-}
-
-pub(super) fn projected(input: Relation, expressions: Vec<Expr>) -> Relation {
-    Relation::new(RelationNode::Project { input: Box::new(input), expressions })
-}
-
-/// Appends columns to a relation.
-pub(super) fn extended(input: Relation, columns: impl IntoIterator<Item = Expr>) -> Relation {
-    let all = Expr::Star { target: Vec::new(), plan_id: None, except: Vec::new() };
-    projected(input, [all].into_iter().chain(columns).collect())
-}
-
-/// A value that is computed only where the condition is true.
-pub(super) fn only_if(condition: Expr, value: Expr) -> Expr {
-    Expr::Case { operand: None, branches: vec![(condition, value)], otherwise: None }
-}
-
-/// One entry of a SET or VALUES list.
-#[derive(Debug, Clone)]
-pub(super) struct SetItem {
-    /// The column's name, followed by the names of nested fields.
-    pub(super) path: Vec<String>,
-    pub(super) value: Expr,
-    pub(super) data_type: DataType,
-}
-
-/// Resolves the assigned values against `scope` to find their types.
-pub(super) async fn set_items(
-    session: &dyn ConnectorSession,
-    scope: &Resolved,
-    assignments: Vec<(Vec<String>, Expr)>,
-) -> Result<Vec<SetItem>, SparkError> {
-    let values = assignments.iter().map(|(_, value)| value.clone()).collect();
-    let values = session.resolved_over(scope.clone(), |rows| projected(rows, values)).await?;
-    if values.columns.len() != assignments.len() {
-        return Err(SparkError::unsupported("assigning several columns to one"));
+/// Turns unassigned structs into structs of nulls, because Delta's UPDATE sets each field of a new column to null.
+fn set_each_field(origin: &mut Origin, data_type: &DataType) {
+    let DataType::Struct(fields) = data_type else { return };
+    if matches!(origin, Origin::Unchanged) {
+        *origin = Origin::Fields(fields.iter().map(|_| Origin::Unchanged).collect());
     }
-
-    let typed = assignments.into_iter().zip(values.plan.schema().fields());
-    Ok(typed.map(|((path, value), field)| SetItem { path, value, data_type: field.data_type().clone() }).collect())
-}
-
-/// Resolves the left side of an assignment to a column of `rows` and its nested fields.
-pub(super) async fn assigned_path(
-    session: &dyn ConnectorSession,
-    rows: &Resolved,
-    target: &Expr,
-) -> Result<Vec<String>, SparkError> {
-    let unsupported = || SparkError::unsupported(format!("an assignment to {}", session.expression_text(target)));
-    let Expr::Attribute { name, .. } = target else { return Err(unsupported()) };
-    // The resolver reports unknown and ambiguous names.
-    session.resolved_over(rows.clone(), |rows| projected(rows, vec![target.clone()])).await?;
-
-    let starts_path = |&index: &usize| {
-        let qualifies = |qualifiers: &[String]| {
-            index == 0 || qualifiers.iter().any(|qualifier| same_name(qualifier, &name[index - 1]))
-        };
-        rows.columns.iter().any(|column| same_name(&column.name, &name[index]) && qualifies(&column.qualifiers))
-    };
-    let path = &name[(0..name.len()).rev().find(starts_path).ok_or_else(unsupported)?..];
-
-    let columns = rows.schema()?.without_udts();
-    let mut parent: &StructType = &columns;
-    for part in &path[..path.len() - 1] {
-        match schema::field(parent, part).map(|field| &field.data_type) {
-            Some(SparkType::Struct(fields)) => parent = fields,
-            _ => return Err(not_a_struct(part)),
-        }
+    if let Origin::Fields(origins) = origin {
+        origins.iter_mut().zip(fields).for_each(|(origin, field)| set_each_field(origin, field.data_type()));
     }
-    Ok(path.to_vec())
-}
-
-fn not_a_struct(name: &str) -> SparkError {
-    let message = format!(
-        "Updating nested fields is only supported for StructType, but you are trying to update a field of `{name}`."
-    );
-    SparkError::analysis("DELTA_UNSUPPORTED_FIELD_UPDATE_NON_STRUCT", "0AKDC", message)
-}
-
-/// The source of a column or field of a new row.
-#[derive(Clone, Serialize, Deserialize)]
-enum Origin {
-    /// The old row; null in an inserted row.
-    Unchanged,
-    /// The item with this index.
-    Item(usize, Conversion),
-    /// A struct of which some fields are assigned.
-    Fields(Vec<Origin>),
-}
-
-impl Origin {
-    /// Turns unassigned structs into structs of nulls, because Delta's UPDATE sets each field of a new column to null.
-    fn set_each_field(&mut self, data_type: &DataType) {
-        let DataType::Struct(fields) = data_type else { return };
-        if matches!(self, Self::Unchanged) {
-            *self = Self::Fields(fields.iter().map(|_| Self::Unchanged).collect());
-        }
-        if let Self::Fields(origins) = self {
-            origins.iter_mut().zip(fields).for_each(|(origin, field)| origin.set_each_field(field.data_type()));
-        }
-    }
-}
-
-/// Finds the origins of the fields at `depth`. `items` are the indexed items whose paths lead to these fields.
-fn origins(
-    fields: &Fields,
-    items: &[(usize, &SetItem)],
-    depth: usize,
-    evolves: bool,
-) -> Result<Vec<Origin>, SparkError> {
-    let origin = |field: &arrow::datatypes::FieldRef| {
-        let matching: Vec<_> =
-            items.iter().copied().filter(|(_, item)| same_name(&item.path[depth], field.name())).collect();
-        let assigns_field = matching.iter().any(|(_, item)| item.path.len() == depth + 1);
-        match (matching.as_slice(), field.data_type()) {
-            ([], _) => Ok(Origin::Unchanged),
-            ([(index, item)], to) if assigns_field => {
-                Ok(Origin::Item(*index, conversion::by_name(&item.data_type, to, evolves)?))
-            }
-            _ if assigns_field => {
-                let paths: Vec<_> = matching.iter().map(|(_, item)| format!("`{}`", item.path.join("."))).collect();
-                let message = format!("There is a conflict from these SET columns: [{}].", paths.join(", "));
-                Err(SparkError::analysis("DELTA_CONFLICT_SET_COLUMN", "42701", message))
-            }
-            (_, DataType::Struct(inner)) => origins(inner, &matching, depth + 1, evolves).map(Origin::Fields),
-            _ => Err(not_a_struct(field.name())),
-        }
-    };
-    fields.iter().map(origin).collect()
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Action {
-    Update,
-    Insert,
-    Delete,
 }
 
 /// A clause of a MERGE, or an UPDATE, for one version of the table.
@@ -188,11 +53,12 @@ impl Clause {
         let arrow = plan.arrow_schema()?;
         // In a new row, the fields that a struct lacks erase no values.
         let may_lack_fields = evolves || action == Action::Insert;
-        let mut origins = origins(arrow.fields(), &items.iter().enumerate().collect::<Vec<_>>(), 0, may_lack_fields)?;
+        let convert = |item: &SetItem, to: &DataType| conversion::by_name(&item.data_type, to, may_lack_fields);
+        let mut origins = assignments::origins(&DeltaDialect, arrow.fields(), items, &convert)?;
         if let Some(before) = plan.before.as_ref().filter(|_| evolves && action == Action::Update) {
             let before = before.schema()?;
             let new = origins.iter_mut().zip(arrow.fields()).filter(|(_, field)| before.field(field.name()).is_none());
-            new.for_each(|(origin, field)| origin.set_each_field(field.data_type()));
+            new.for_each(|(origin, field)| set_each_field(origin, field.data_type()));
         }
 
         // Generated columns that are not assigned are computed, and so are defaults in new rows.

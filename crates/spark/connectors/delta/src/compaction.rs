@@ -5,6 +5,7 @@ mod auto;
 use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, WriteInput};
+use andiron_dml::relations::{extended, projected};
 use andiron_plan::spec::{Expr, NameParts, RelationNode, SortOrder};
 use andiron_plan::sql;
 use andiron_planner::Resolved;
@@ -13,7 +14,6 @@ use futures::{StreamExt, TryStreamExt};
 use serde_json::json;
 
 pub(super) use self::auto::AutoCompaction;
-use crate::clause::{extended, projected};
 use crate::commit::Operation;
 use crate::data_file::DataFile;
 use crate::files::{Written, in_one_task, write_files};

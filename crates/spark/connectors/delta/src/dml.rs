@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, RowCounts, TargetTable, WriteInput};
+use andiron_dml::relations::{extended, filtered};
 use andiron_plan::spec::{Expr, Literal};
 use andiron_planner::Resolved;
 use andiron_values::{Options, SparkError};
 use serde_json::json;
 
-use super::clause::extended;
 use super::commit::Operation;
 use super::compaction::AutoCompaction;
 use super::data_file::DataFile;
@@ -17,6 +17,7 @@ use super::log::{self, Table};
 use super::plan::WritePlan;
 use super::properties::Properties;
 use super::reads::{Predicate, ReadFiles};
+use super::scan::Scan;
 use super::target::Target;
 use super::transaction::{FileChanges, Transaction};
 use super::{change_feed, features, not_a_table, options, replace};
@@ -80,6 +81,11 @@ impl<'a> DmlTransaction<'a> {
             return Ok(None);
         };
         Ok(Some(Self { session, table, target, plan, transaction }))
+    }
+
+    /// Scans the version under the statement's name for the table.
+    pub(super) async fn rows(&self, scan: Scan) -> Result<Resolved, SparkError> {
+        replace::rows(self.session, &self.table, Some(self.target), scan).await
     }
 
     pub(super) fn unchecked_target(&self) -> Result<Arc<Target>, SparkError> {
@@ -151,7 +157,7 @@ pub(super) async fn delete(
     if let Some(condition) = condition {
         // Delta reports an invalid condition before any error about the table.
         let columns = replace::no_rows(session, &table, target).await?;
-        session.resolved_over(columns, |rows| replace::filtered(rows, condition.clone())).await?;
+        session.resolved_over(columns, |rows| filtered(rows, condition.clone())).await?;
     }
 
     let Some(mut dml) = DmlTransaction::begin(session, target, table, plan, None).await? else { return Ok(None) };

@@ -10,6 +10,7 @@ mod clustering;
 mod compaction;
 mod conflicts;
 mod conversion;
+mod dialect;
 mod dml;
 mod feed_reader;
 mod files;

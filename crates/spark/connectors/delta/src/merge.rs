@@ -1,21 +1,26 @@
 //! MERGE INTO: joins a source with the table, and updates, deletes or inserts rows.
 
-mod analysis;
-mod queries;
-mod source;
+mod evolution;
+
+use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, RowCounts, TargetTable, WriteInput};
+use andiron_dml::assignments::Action;
+use andiron_dml::merge::{
+    Analyzer, Queries, When, WhenClause, check_clauses, first_clause, store_source, without_rows,
+};
+use andiron_dml::relations::{number, projected};
 use andiron_plan::spec::{Expr, Literal, MergeIntoTable};
 use andiron_planner::Resolved;
-use andiron_values::{Options, SparkError};
+use andiron_values::{Exception, Options, SparkError};
 
-use self::analysis::{Analyzer, When, WhenClause, check_clauses};
-use self::queries::Queries;
-pub(super) use self::source::{StoredSource, store as store_source};
-use super::clause::{Action, Clause, Clauses, projected};
+use super::clause::{Clause, Clauses};
+use super::data_file::DataFile;
+use super::dialect::DeltaDialect;
 use super::dml::{DmlTransaction, Rewritten, write_deletions};
 use super::files::{Written, write_changed};
 use super::reads::ReadFiles;
+use super::scan::Scan;
 use super::schema::same_name;
 use super::{options, replace, schema};
 
@@ -44,11 +49,22 @@ pub(super) async fn merge_rows(
 
     let evolves = options::merge_schema(session, &Options::default())? || merge.with_schema_evolution;
     let target = replace::no_rows(session, &table, target_table).await?;
-    let columns = source::without_rows(session, &source)?;
-    let analyzer = Analyzer { session, table: &plan.schema, target: &target, source: &columns, evolves };
+    let columns = without_rows(session, &source)?;
+    let incoming = columns.schema()?.without_udts();
+    let [update_star, insert_star] =
+        &[Action::Update, Action::Insert].map(|action| evolution::star(&plan.schema, &incoming, action, evolves));
+    let analyzer = Analyzer {
+        session,
+        dialect: &DeltaDialect,
+        target: &target,
+        source: &columns,
+        update_star,
+        insert_star,
+        evolves,
+    };
     let mut clauses = analyzer.clauses(merge).await?;
     if evolves {
-        let evolved = analyzer.evolved_schema(&clauses)?;
+        let evolved = evolution::evolved_schema(&plan.schema, &incoming, &clauses)?;
         if evolved != plan.schema {
             schema::check_types(&evolved)?;
             plan.set_schema(evolved)?;
@@ -63,19 +79,20 @@ pub(super) async fn merge_rows(
     let Some(mut dml) = DmlTransaction::begin(session, target_table, table, plan, txn).await? else { return Ok(None) };
     let condition = join_condition(&dml, &target, &merge.condition, &clauses).await;
     let source = store_source(session, &source).await?;
-    let queries = Queries { session, table: &dml.table, target: target_table, source: &source.rows, condition, now_ms };
-    let touched = queries.touched(&clauses).await?;
+    let queries = Queries { session, source: &source.rows, condition, now_ms };
+    let touched = touched(&dml, &queries, &clauses).await?;
 
     let rows = if touched.files.is_empty() {
         let is_insert_only = clauses.iter().all(|clause| clause.when == When::NotMatched);
         clauses.retain(|clause| clause.action == Action::Insert);
         writers.retain(|clause| clause.action == Action::Insert);
-        match clauses.is_empty() {
-            true => None,
-            false => Some(queries.inserted(&clauses, is_insert_only).await?),
+        match (clauses.is_empty(), is_insert_only) {
+            (true, _) => None,
+            (_, true) => Some(queries.inserted(&clauses, Some(dml.rows(Scan::default()).await?)).await?),
+            (_, false) => Some(queries.inserted(&clauses, None).await?),
         }
     } else {
-        Some(queries.merged(&clauses, &touched.files).await?)
+        Some(queries.merged(&clauses, dml.rows(Scan::of(&touched.files)).await?).await?)
     };
 
     // Readers of the feed take the new files for inserts, unless there is change data.
@@ -88,7 +105,8 @@ pub(super) async fn merge_rows(
         written = write_changed(rows, Some(writers), target.clone(), with_feed).await?;
     }
     if with_feed && touched.repeated_matches > 0 {
-        written.change_data.extend(write_deletions(session, queries.matched(&touched.files).await?, &target).await?);
+        let matched = queries.matched(dml.rows(Scan::of(&touched.files)).await?).await?;
+        written.change_data.extend(write_deletions(session, matched, &target).await?);
     }
 
     written.counts.deleted = written.counts.deleted.saturating_sub(touched.repeated_matches);
@@ -100,6 +118,56 @@ pub(super) async fn merge_rows(
     ];
     dml.record_read(Some(&merge.condition).filter(|_| merge.not_matched_by_source.is_empty()), ReadFiles::Selected);
     dml.commit("MERGE", Some(&merge.condition), Rewritten { removed: touched.files, written }, metrics).await.map(Some)
+}
+
+/// The files that a MERGE rewrites.
+#[derive(Default)]
+struct Touched {
+    files: Vec<Arc<DataFile>>,
+    /// Pairs of matching rows beyond one for each row of the table.
+    repeated_matches: u64,
+}
+
+/// The files whose rows may change. As in Delta, several source rows may match one row of the table only if the MERGE
+/// just inserts, or deletes all matched rows; the conditions of the clauses do not matter for that.
+async fn touched(
+    dml: &DmlTransaction<'_>,
+    queries: &Queries<'_>,
+    clauses: &[WhenClause],
+) -> Result<Touched, SparkError> {
+    let has = |when: When| clauses.iter().any(|clause| clause.when == when);
+    if !has(When::Matched) && !has(When::NotMatchedBySource) {
+        return Ok(Touched::default());
+    }
+
+    // Without INSERT a file whose matched rows meet no condition can stay.
+    let is_matched_only = !has(When::NotMatched) && !has(When::NotMatchedBySource);
+    let changes = if is_matched_only { first_clause((1..).zip(clauses)) } else { number(1) };
+    let matches = queries.matches(dml.rows(Scan { only: None, with_file: true }).await?, changes).await?;
+    let matched = dml.rows(Scan::of(&replace::files_at(&dml.table, &matches.files)?)).await?;
+    let repeated_matches = queries.repeated_matches(matched, matches.pairs).await?;
+    let deletes_all = clauses.first().is_some_and(|first| {
+        first.when == When::Matched && first.action == Action::Delete && first.condition.is_none()
+    });
+    if repeated_matches > 0 && !deletes_all {
+        return Err(multiple_matches());
+    }
+
+    let files = match has(When::NotMatchedBySource) {
+        true => dml.table.files()?.to_vec(),
+        false => replace::files_at(&dml.table, &matches.changed)?,
+    };
+    Ok(Touched { files, repeated_matches })
+}
+
+fn multiple_matches() -> SparkError {
+    SparkError::new(
+        Exception::Unsupported,
+        "DELTA_MULTIPLE_SOURCE_ROW_MATCHING_TARGET_ROW_IN_MERGE",
+        "21506",
+        "Cannot perform Merge as multiple source rows matched and attempted to modify the same target row in the Delta \
+         table in possibly conflicting ways. Remove the duplicates from the source first.",
+    )
 }
 
 /// The ON condition. A MERGE with MATCHED clauses alone skips the partitions that their conditions exclude, so several

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use andiron_connectors::connector::ConnectorSession;
+use andiron_dml::relations::projected;
 use andiron_functions::scalar::cast::{CastRules, cast_array};
 use andiron_plan::spec;
 use andiron_values::SparkError;
@@ -16,7 +17,6 @@ use datafusion::datasource::MemTable;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
-use super::clause::projected;
 use super::log::Table;
 use super::mapping::physical_name;
 use super::partition_values::{PartitionText, partition_key};

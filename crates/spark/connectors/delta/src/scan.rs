@@ -10,6 +10,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, FileProperty};
+use andiron_dml::target::FILE_COLUMN;
 use andiron_files::IgnoredFiles;
 use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_plan::spec::{StructField, StructType};
@@ -30,9 +31,6 @@ use super::data_file::DataFile;
 use super::log::Table;
 use super::partition_values::is_utc;
 use super::reads::{self, Predicate};
-
-/// The optional column with the URL of each row's file.
-pub(super) const FILE_COLUMN: &str = "__andiron_file";
 
 #[derive(Debug, Default)]
 pub(super) struct Scan {

@@ -1,18 +1,19 @@
 //! UPDATE.
 
-use andiron_connectors::connector::{ConnectorSession, RowCounts, TargetTable};
-use andiron_plan::spec::{Expr, Literal};
+use andiron_connectors::connector::{ConnectorSession, RowCounts, TargetTable, WriteInput};
+use andiron_dml::assignments::{Action, update_items, updated};
+use andiron_dml::relations::{always, filtered};
+use andiron_plan::spec::Expr;
 use andiron_values::SparkError;
 
-use super::clause::{Action, COPY, Clause, Clauses, assigned_path, extended, number, only_if, projected, set_items};
+use super::clause::{Clause, Clauses};
+use super::dialect::DeltaDialect;
 use super::dml::{DmlTransaction, Rewritten};
 use super::files::write_changed;
 use super::properties::Properties;
 use super::reads::ReadFiles;
 use super::replace;
-
-/// The column with the number of a row's clause: 1 if it is updated.
-const CLAUSE: &str = "__andiron_clause";
+use super::scan::Scan;
 
 /// Assigns new values to columns and fields in the rows that match the condition, or in all rows. Returns none if the
 /// session's `txnVersion` is already committed.
@@ -24,14 +25,10 @@ pub(super) async fn update(
 ) -> Result<Option<RowCounts>, SparkError> {
     let (table, plan) = super::dml::open(session, target_table).await?;
     let columns = replace::no_rows(session, &table, target_table).await?;
-    let mut paths = Vec::with_capacity(assignments.len());
-    for (target, value) in assignments {
-        paths.push((assigned_path(session, &columns, target).await?, value.clone()));
-    }
-    let items = set_items(session, &columns, paths).await?;
+    let items = update_items(session, &DeltaDialect, &columns, assignments).await?;
 
-    let chosen = condition.cloned().unwrap_or(Expr::Literal(Literal::Boolean(true)));
-    session.resolved_over(columns.clone(), |rows| replace::filtered(rows, chosen.clone())).await?;
+    let chosen = condition.cloned().unwrap_or_else(always);
+    session.resolved_over(columns, |rows| filtered(rows, chosen.clone())).await?;
     let clause = Clause::new(session, &plan, Action::Update, &items, false).await?;
 
     let Some(mut dml) = DmlTransaction::begin(session, target_table, table, plan, None).await? else { return Ok(None) };
@@ -41,13 +38,9 @@ pub(super) async fn update(
     let mut rewritten = Rewritten { removed, ..Rewritten::default() };
 
     if !rewritten.removed.is_empty() {
-        let numbered = Expr::function("if", vec![replace::holds(&chosen), number(1), number(COPY)]).alias(CLAUSE);
-        let is_chosen = Expr::function("==", vec![Expr::attribute([CLAUSE]), number(1)]);
-        let values = items.into_iter().map(|item| only_if(is_chosen.clone(), item.value));
-        let old = columns.columns.iter().map(|column| Expr::attribute([&target_table.alias, &column.name]));
-        let all = [Expr::attribute([CLAUSE])].into_iter().chain(values).chain(old).collect();
-        let make = |rows| projected(extended(rows, [numbered]), all);
-        let rows = replace::transform_rows(session, &dml.table, Some(target_table), &rewritten.removed, make).await?;
+        let rows = dml.rows(Scan::of(&rewritten.removed)).await?;
+        let rows =
+            WriteInput::new(session, &updated(session, rows, &target_table.alias, &chosen, &items).await?).await?;
 
         let clauses = Clauses::new(&dml.plan, vec![clause])?;
         rewritten.written =

@@ -3,6 +3,7 @@
 mod columns;
 
 use andiron_connectors::connector::{ConnectorSession, TargetTable, count_rows};
+use andiron_dml::relations::{fails, filtered, projected};
 use andiron_plan::spec::{DataType, StructType, TableChange};
 use andiron_plan::sql;
 use andiron_values::SparkError;
@@ -125,12 +126,12 @@ impl Altered<'_> {
 
         let (session, condition) = (self.session, sql::expression(text)?);
         let rows = replace::rows(session, self.table, None, Scan::default()).await?;
-        let value = session.resolved_over(rows.clone(), |rows| crate::clause::projected(rows, vec![condition.clone()]));
+        let value = session.resolved_over(rows.clone(), |rows| projected(rows, vec![condition.clone()]));
         if value.await?.schema()?.fields.iter().any(|field| field.data_type != DataType::Boolean) {
             let message = format!("CHECK constraint '{name}' ({text}) should be a boolean expression.");
             return Err(SparkError::analysis("DELTA_NON_BOOLEAN_CHECK_CONSTRAINT", "42621", message));
         }
-        let violating = session.resolved_over(rows, |rows| replace::filtered(rows, replace::fails(&condition))).await?;
+        let violating = session.resolved_over(rows, |rows| filtered(rows, fails(&condition))).await?;
         let count = count_rows(session, &violating).await?;
         if count > 0 {
             let message = format!("{count} rows in {} violate the new CHECK constraint ({text})", self.name);

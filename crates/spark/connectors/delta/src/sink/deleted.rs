@@ -2,6 +2,7 @@
 //! partition delivers in a later batch, would bring the key back.
 
 use andiron_connectors::connector::{ConnectorSession, WriteInput};
+use andiron_dml::relations::{extended, filtered, projected};
 use andiron_plan::spec::{Aggregate, Expr, GroupKind, Join, JoinCriteria, JoinKind, RelationNode};
 use andiron_plan::sql::expression;
 use andiron_planner::Resolved;
@@ -11,9 +12,8 @@ use arrow::compute::min;
 use arrow::datatypes::Int64Type;
 use futures::TryStreamExt as _;
 
-use crate::clause::{extended, projected};
 use crate::log::Log;
-use crate::replace::{self, filtered};
+use crate::replace;
 use crate::scan::Scan;
 use crate::write::prepare_at;
 

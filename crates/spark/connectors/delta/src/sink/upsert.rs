@@ -3,6 +3,8 @@
 use andiron_connectors::changes::{self, Upserts};
 use andiron_connectors::connector::{Batch, ConnectorSession, TargetTable};
 use andiron_connectors::latest_per_key;
+use andiron_dml::merge::{StoredSource, store_source};
+use andiron_dml::relations::filtered;
 use andiron_plan::spec::{
     ChangedTable, DataType, Expr, Literal, MergeAction, MergeActionKind, MergeIntoTable, Relation, RelationNode,
     SaveMode, StructField, StructType,
@@ -14,8 +16,8 @@ use andiron_values::{SparkError, types};
 use super::deleted::DeletedKeys;
 use crate::Txn;
 use crate::log::Log;
-use crate::merge::{self, StoredSource};
-use crate::replace::{self, filtered};
+use crate::merge;
+use crate::replace;
 use crate::scan::Scan;
 
 pub(super) const OPTION: &str = "latestPerKey";
@@ -118,7 +120,7 @@ impl Changes {
         let (flag, latest) =
             (expression("raw_value IS NULL")?.alias(&is_tombstone), latest_per_key::by_column("raw_key", &age)?);
         let latest = |rows| latest(with_stored_columns(rows, batch.rows, Some(flag)));
-        let stored = merge::store_source(session, &session.resolved_over(batch.rows.clone(), latest).await?).await?;
+        let stored = store_source(session, &session.resolved_over(batch.rows.clone(), latest).await?).await?;
         let rows = deleted.apply(session, &stored.rows, [&is_tombstone, &is_absent]).await?;
         Ok(Self { rows, is_tombstone, is_absent, _stored: stored })
     }

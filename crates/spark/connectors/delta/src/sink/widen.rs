@@ -3,13 +3,13 @@
 
 use andiron_connectors::connector::{ConnectorSession, WriteInput};
 use andiron_connectors::widening::{Growth, grown_fields};
+use andiron_dml::relations::{extended, projected};
 use andiron_plan::spec::{Expr, StructField, StructType};
 use andiron_planner::Resolved;
 use andiron_values::{Options, SparkError, types};
 use arrow::compute::cast;
 use futures::TryStreamExt as _;
 
-use crate::clause::{extended, projected};
 use crate::commit::Operation;
 use crate::files::write_files;
 use crate::log::Log;

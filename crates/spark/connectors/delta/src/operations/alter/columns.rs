@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_dml::relations::projected;
 use andiron_functions::scalar::cast_rules::is_up_cast;
 use andiron_plan::spec::{ColumnChange, ColumnPosition, DataType, NameParts, NewColumn, StructField, StructType};
 use andiron_plan::sql;
@@ -11,7 +12,6 @@ use datafusion::datasource::empty::EmptyTable;
 use serde_json::{Value, json};
 
 use super::{Altered, Described};
-use crate::clause::projected;
 use crate::properties::STATS_COLUMNS;
 use crate::rules::{self, CONSTRAINTS};
 use crate::schema::{self, same_name};

@@ -1,23 +1,19 @@
 //! The joins of a MERGE: one finds the files with matched rows, one counts those rows, one computes the rows to write.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 
-use andiron_connectors::connector::{ConnectorSession, TargetTable, count_rows};
-use andiron_connectors::folders::unescaped;
-use andiron_plan::spec::{Aggregate, Expr, GroupKind, Join, JoinCriteria, JoinKind, Literal, Relation, RelationNode};
+use andiron_connectors::connector::{ConnectorSession, count_rows};
+use andiron_plan::spec::{Aggregate, Expr, GroupKind, JoinCriteria, JoinKind, Relation, RelationNode};
 use andiron_planner::Resolved;
-use andiron_values::{Exception, SparkError};
+use andiron_values::SparkError;
 use arrow::array::AsArray;
 use arrow::datatypes::{DataType, Int64Type};
 use futures::TryStreamExt;
 
-use super::super::clause::{Action, COPY, SKIP, extended, number, only_if, projected};
-use super::super::replace;
-use super::super::scan::{FILE_COLUMN, Scan};
 use super::analysis::{When, WhenClause};
-use crate::data_file::DataFile;
-use crate::log::Table;
+use crate::assignments::{COPY, SKIP};
+use crate::relations::{always, extended, joined, number, only_if, projected};
+use crate::target::FILE_COLUMN;
 
 /// Internal qualifiers of the two sides, independent of the user's aliases.
 pub(super) const SOURCE: &str = "__andiron_source";
@@ -25,15 +21,6 @@ const TARGET: &str = "__andiron_target";
 /// Columns that are null in rows that the outer join found only on the other side.
 const IN_TARGET: &str = "__andiron_in_target";
 const IN_SOURCE: &str = "__andiron_in_source";
-
-pub(super) fn joined([left, right]: [Relation; 2], kind: JoinKind, criteria: JoinCriteria) -> Relation {
-    let (left, right) = (Box::new(left), Box::new(right));
-    Relation::new(RelationNode::Join(Join { left, right, kind, criteria, is_lateral: false }))
-}
-
-fn always() -> Expr {
-    Expr::Literal(Literal::Boolean(true))
-}
 
 fn is_present(mark: &str) -> Expr {
     Expr::function("isnotnull", vec![Expr::attribute([mark])])
@@ -45,37 +32,32 @@ fn qualified(mut rows: Resolved, qualifier: &str) -> Resolved {
 }
 
 /// The number of the first of these clauses whose condition is true, or null.
-fn first_clause<'a>(clauses: impl Iterator<Item = (i32, &'a WhenClause)>) -> Expr {
+pub fn first_clause<'a>(clauses: impl Iterator<Item = (i32, &'a WhenClause)>) -> Expr {
     let branches = clauses.map(|(ordinal, clause)| (clause.condition.clone().unwrap_or_else(always), number(ordinal)));
     Expr::Case { operand: None, branches: branches.collect(), otherwise: None }
 }
 
-/// The files that a MERGE rewrites.
+/// What the source matches in the table. Files are values of [`FILE_COLUMN`].
 #[derive(Default)]
-pub(super) struct Touched {
-    pub(super) files: Vec<Arc<DataFile>>,
-    /// Pairs of matching rows beyond one for each row of the table.
-    pub(super) repeated_matches: u64,
+pub struct Matches {
+    /// The files with a matched row.
+    pub files: HashSet<String>,
+    /// Those of them in which a matched row changes.
+    pub changed: HashSet<String>,
+    /// The number of matching pairs of rows.
+    pub pairs: i64,
 }
 
-/// A MERGE into one version of a table.
-pub(super) struct Queries<'a> {
-    pub(super) session: &'a dyn ConnectorSession,
-    pub(super) table: &'a Table,
-    pub(super) target: &'a TargetTable,
-    pub(super) source: &'a Resolved,
-    pub(super) condition: Expr,
+/// A MERGE into one version of a table. Each query gets a scan of some files of that version as `target`.
+pub struct Queries<'a> {
+    pub session: &'a dyn ConnectorSession,
+    pub source: &'a Resolved,
+    pub condition: Expr,
     /// The value of `current_timestamp()` in all queries.
-    pub(super) now_ms: i64,
+    pub now_ms: i64,
 }
 
 impl Queries<'_> {
-    async fn target(&self, files: Option<&[Arc<DataFile>]>, with_file: bool) -> Result<Resolved, SparkError> {
-        let only = files.map(<[_]>::to_vec);
-        let rows = replace::rows(self.session, self.table, Some(self.target), Scan { only, with_file }).await?;
-        Ok(qualified(rows, TARGET))
-    }
-
     fn source(&self) -> Resolved {
         qualified(self.source.clone(), SOURCE)
     }
@@ -84,46 +66,25 @@ impl Queries<'_> {
         joined(sides, kind, JoinCriteria::On(self.condition.clone()))
     }
 
-    /// The files whose rows may change. As in Delta, several source rows may match one row of the table only if the
-    /// MERGE just inserts, or deletes all matched rows; the conditions of the clauses do not matter for that.
-    pub(super) async fn touched(&self, clauses: &[WhenClause]) -> Result<Touched, SparkError> {
-        let has = |when: When| clauses.iter().any(|clause| clause.when == when);
-        if !has(When::Matched) && !has(When::NotMatchedBySource) {
-            return Ok(Touched::default());
+    /// The pairs beyond one for each row of the table. `target` has the files with a matched row.
+    pub async fn repeated_matches(&self, target: Resolved, pairs: i64) -> Result<u64, SparkError> {
+        if pairs <= 1 {
+            return Ok(0);
         }
-
-        // Without INSERT a file whose matched rows meet no condition can stay.
-        let is_matched_only = !has(When::NotMatched) && !has(When::NotMatchedBySource);
-        let changes = if is_matched_only { first_clause((1..).zip(clauses)) } else { number(1) };
-        let (matched, changed, pairs) = self.matches(changes).await?;
-
-        let mut repeated_matches = 0;
-        if pairs > 1 {
-            let rows =
-                self.session.resolved_over(self.matched(&matched).await?, |rows| projected(rows, vec![number(1)]));
-            let rows = count_rows(self.session, &rows.await?).await?;
-            repeated_matches = u64::try_from(pairs - rows).unwrap_or(0);
-        }
-        let deletes_all = clauses.first().is_some_and(|first| {
-            first.when == When::Matched && first.action == Action::Delete && first.condition.is_none()
-        });
-        if repeated_matches > 0 && !deletes_all {
-            return Err(multiple_matches());
-        }
-
-        let files = if has(When::NotMatchedBySource) { self.table.files()?.to_vec() } else { changed };
-        Ok(Touched { files, repeated_matches })
+        let rows = self.session.resolved_over(self.matched(target).await?, |rows| projected(rows, vec![number(1)]));
+        let rows = count_rows(self.session, &rows.await?).await?;
+        Ok(u64::try_from(pairs - rows).unwrap_or(0))
     }
 
-    /// The rows of these files that have a match, each once.
-    pub(super) async fn matched(&self, files: &[Arc<DataFile>]) -> Result<Resolved, SparkError> {
-        let sides = [self.target(Some(files), false).await?, self.source()];
+    /// The rows that have a match, each once.
+    pub async fn matched(&self, target: Resolved) -> Result<Resolved, SparkError> {
+        let sides = [qualified(target, TARGET), self.source()];
         self.session.resolved_over_all(sides, |sides| self.join(sides, JoinKind::LeftSemi)).await?.at_time(self.now_ms)
     }
 
-    /// The files with a matched row, those in which `changes` is not null for one, and the number of matching pairs.
-    async fn matches(&self, changes: Expr) -> Result<(Vec<Arc<DataFile>>, Vec<Arc<DataFile>>, i64), SparkError> {
-        let sides = [self.target(None, true).await?, self.source()];
+    /// Finds the matches in rows that have [`FILE_COLUMN`]. A row changes if `changes` is not null for it.
+    pub async fn matches(&self, target: Resolved, changes: Expr) -> Result<Matches, SparkError> {
+        let sides = [qualified(target, TARGET), self.source()];
         let by_file = self.session.resolved_over_all(sides, |sides| {
             Relation::new(RelationNode::Aggregate(Box::new(Aggregate {
                 input: Box::new(self.join(sides, JoinKind::Inner)),
@@ -136,38 +97,38 @@ impl Queries<'_> {
         });
         let batches: Vec<_> = self.session.run(&by_file.await?.at_time(self.now_ms)?).await?.try_collect().await?;
 
-        let (mut matched, mut changed, mut pairs) = (HashSet::new(), HashSet::new(), 0);
+        let mut matches = Matches::default();
         for batch in &batches {
             let urls = arrow::compute::cast(batch.column(0), &DataType::Utf8View)?;
             let [all, changing] = [1, 2].map(|index| batch.column(index).as_primitive::<Int64Type>());
             for (row, url) in urls.as_string_view().iter().enumerate() {
-                let url = unescaped(url.unwrap_or_default());
-                pairs += all.value(row);
+                let url = url.unwrap_or_default();
+                matches.pairs += all.value(row);
                 if changing.value(row) > 0 {
-                    changed.insert(url.clone());
+                    matches.changed.insert(url.to_owned());
                 }
-                matched.insert(url);
+                matches.files.insert(url.to_owned());
             }
         }
-        Ok((replace::files_at(self.table, &matched)?, replace::files_at(self.table, &changed)?, pairs))
+        Ok(matches)
     }
 
-    /// The input of [`super::super::clause::Clauses::apply`] for INSERT clauses alone. `may_match` is false if it is
-    /// known that no source row has a match.
-    pub(super) async fn inserted(&self, clauses: &[WhenClause], may_match: bool) -> Result<Resolved, SparkError> {
+    /// The [query](crate::assignments) of INSERT clauses alone. There is no `target` if it is known that no source row
+    /// has a match.
+    pub async fn inserted(&self, clauses: &[WhenClause], target: Option<Resolved>) -> Result<Resolved, SparkError> {
         let mut rows = self.source();
-        if may_match {
-            let sides = [rows, self.target(None, false).await?];
+        if let Some(target) = target {
+            let sides = [rows, qualified(target, TARGET)];
             rows = self.session.resolved_over_all(sides, |sides| self.join(sides, JoinKind::LeftAnti)).await?;
         }
         self.with_clauses(rows, clauses, |_| always(), number(SKIP)).await
     }
 
-    /// Like [`Self::inserted`], for all clauses and the rows of the given files.
-    pub(super) async fn merged(&self, clauses: &[WhenClause], files: &[Arc<DataFile>]) -> Result<Resolved, SparkError> {
+    /// Like [`Self::inserted`], for all clauses and the rows of the files to rewrite.
+    pub async fn merged(&self, clauses: &[WhenClause], target: Resolved) -> Result<Resolved, SparkError> {
         let inserts = clauses.iter().any(|clause| clause.when == When::NotMatched);
         let kind = if inserts { JoinKind::FullOuter } else { JoinKind::LeftOuter };
-        let sides = [self.target(Some(files), false).await?, self.source()];
+        let sides = [qualified(target, TARGET), self.source()];
         let rows = self.session.resolved_over_all(sides, |[target, source]| {
             self.join(
                 [extended(target, [always().alias(IN_TARGET)]), extended(source, [always().alias(IN_SOURCE)])],
@@ -243,14 +204,4 @@ impl Queries<'_> {
         }
         Ok(rows)
     }
-}
-
-fn multiple_matches() -> SparkError {
-    SparkError::new(
-        Exception::Unsupported,
-        "DELTA_MULTIPLE_SOURCE_ROW_MATCHING_TARGET_ROW_IN_MERGE",
-        "21506",
-        "Cannot perform Merge as multiple source rows matched and attempted to modify the same target row in the Delta \
-         table in possibly conflicting ways. Remove the duplicates from the source first.",
-    )
 }

@@ -25,19 +25,19 @@ use datafusion::physical_plan::streaming::PartitionStream;
 use futures::{StreamExt, TryStreamExt};
 
 /// The computed source.
-pub(crate) struct StoredSource {
-    pub(crate) rows: Resolved,
-    pub(super) count: u64,
+pub struct StoredSource {
+    pub rows: Resolved,
+    pub count: u64,
     _memory: MemoryReservation,
 }
 
 /// An empty relation with the source's columns, for analysis before the source is computed.
-pub(super) fn without_rows(session: &dyn ConnectorSession, source: &Resolved) -> Result<Resolved, SparkError> {
+pub fn without_rows(session: &dyn ConnectorSession, source: &Resolved) -> Result<Resolved, SparkError> {
     with_columns_of(session, Arc::new(MemTable::try_new(numbered(source), vec![Vec::new()])?), source)
 }
 
 /// Computes the source.
-pub(crate) async fn store(session: &dyn ConnectorSession, source: &Resolved) -> Result<StoredSource, SparkError> {
+pub async fn store(session: &dyn ConnectorSession, source: &Resolved) -> Result<StoredSource, SparkError> {
     let schema = numbered(source);
     let pool = Arc::clone(&session.context().runtime_env().memory_pool);
     let memory = MemoryConsumer::new("the source of a MERGE").register(&pool);
