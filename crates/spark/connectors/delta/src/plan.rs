@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use andiron_connectors::connector::ConnectorSession;
 use andiron_files::parquet::write::parquet_compression;
+use andiron_files::table_files::NewFiles;
 use andiron_plan::spec::{self, DataType as SparkType, NameParts, SaveMode, StructField, StructType};
 use andiron_values::{Options, SparkError, types};
 use arrow::datatypes::SchemaRef;
@@ -13,7 +14,7 @@ use serde_json::{Map, Value, json};
 use super::commit::TableState;
 use super::properties::{self, IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
 use super::rules::{self, Rules};
-use super::target::{NewFiles, Target};
+use super::target::Target;
 use super::{DeltaWrite, change_feed, clustering, features, mapping, options, schema};
 
 /// A table before and after a write.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use andiron_backoff::{Backoff, random_u32};
 use andiron_connectors::connector::ConnectorSession;
+use andiron_files::table_files::NewFiles;
 use andiron_store::durable::{self, StagedFile};
 use andiron_values::datetime::now_ms;
 use andiron_values::limits::DELTA_COMMIT_BACKOFF_MS_MAX;
@@ -29,7 +30,6 @@ use super::properties::{
     IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION, IsolationLevel, Properties,
 };
 use super::reads::{self, Predicate, Read, ReadFiles};
-use super::target::NewFiles;
 use super::{Txn, checkpoint, clustering, features, journal, options};
 
 /// Announces each commit of this process by the id of its table.

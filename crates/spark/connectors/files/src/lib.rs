@@ -22,8 +22,9 @@ pub mod scan;
 mod sink;
 mod source;
 mod spec;
+pub mod table_files;
 mod text;
-pub mod upload;
+mod upload;
 pub mod write;
 mod xml;
 

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use andiron_connectors::connector::{ConnectorSession, TargetTable};
 use andiron_connectors::folders::escaped;
+use andiron_files::table_files;
 use andiron_store::{Listing, Store, StoredFile, local, unaliased};
 use andiron_values::datetime::now_ms;
 use andiron_values::{SparkError, settings};
@@ -16,7 +17,7 @@ use crate::mapping::physical_name;
 use crate::plan::WritePlan;
 use crate::properties::Properties;
 use crate::transaction::{FileChanges, Transaction};
-use crate::{dml, schema, target};
+use crate::{dml, schema};
 
 const RETENTION_CHECK: &str = settings::DELTA_RETENTION_CHECK.key;
 const HOUR_MS: i64 = 3_600_000;
@@ -38,7 +39,7 @@ pub(super) async fn vacuum(
     // In this order, a listed file of a writer in this process is either uncommitted or in the version that is read.
     let store = Store::new(table.log.root());
     let mut files = store.files(Listing::ALL).await?;
-    let tags = target::uncommitted();
+    let tags = table_files::uncommitted();
     let is_uncommitted = |key: &str| tags.iter().any(|tag| key.contains(tag));
     let (table, plan) = dml::open(session, target).await?;
     let needed = Needed::read(&table, cutoff_ms).await?;
@@ -135,7 +136,7 @@ impl Needed {
 async fn delete(store: &Store, files: &[StoredFile]) -> Result<(), SparkError> {
     store.delete(files.iter().map(|file| file.key.clone().into()).collect()).await?;
     // A running writer may be about to create a file in an empty directory.
-    if let Some(root) = store.root().local().filter(|_| target::uncommitted().is_empty()) {
+    if let Some(root) = store.root().local().filter(|_| table_files::uncommitted().is_empty()) {
         files.iter().for_each(|file| local::remove_empty_parents(&root.join(&file.key), root));
     }
     Ok(())
