@@ -27,13 +27,14 @@ use crate::kernel::BoundKernel;
 use crate::records::{Mode, corrupt_row, read_each};
 use crate::registry::{BatchSchemas, SchemaRegistry, Subject, framed_id};
 
-pub use container::{Codec, Container, ContainerWriter};
+pub use container::{BlockWriter, Codec, Container, ContainerWriter};
 pub use names::RecordNames;
 pub use plan::{Matching, Step};
 pub use read::Schemas;
 pub use target::check_target;
 pub use types::{Nulls, Shape, avro_type, avro_type_as, spark_type};
 pub(crate) use write::Writer;
+pub use write::{put_bytes, put_count, put_long};
 
 pub fn parse(text: &str) -> Result<Arc<DataSchema>, SparkError> {
     let parsed = DataSchema::parse(text, &[]).map_err(|why| {

@@ -151,7 +151,7 @@ impl<'a> Input<'a> {
     }
 
     /// Reads bytes that are in no Arrow buffer.
-    pub(crate) fn of_bytes(rest: &'a [u8], free: usize) -> Self {
+    pub fn of_bytes(rest: &'a [u8], free: usize) -> Self {
         Self { rest, len: rest.len(), buffer: NO_BUFFER, offset: 0, free }
     }
 
@@ -231,7 +231,7 @@ impl<'a> Input<'a> {
 
     /// Reads a zigzag-encoded varint.
     #[inline]
-    pub(crate) fn zigzag(&mut self) -> Read<i64> {
+    pub fn zigzag(&mut self) -> Read<i64> {
         let value = self.varint()?;
         Ok((value >> 1).cast_signed() ^ -(value & 1).cast_signed())
     }

@@ -8,7 +8,7 @@ use andiron_schemas::avro::DataSchema;
 use andiron_values::{Exception, SparkError};
 use arrow::array::ArrayRef;
 
-use super::write::put_count;
+use super::write::{put_bytes, put_count};
 use super::{Writer, parse};
 use crate::file_errors::marked;
 use crate::input::Input;
@@ -305,40 +305,59 @@ fn parse_header(bytes: &[u8]) -> Option<Header> {
     Some(Header { len: input.at(), schema, codec, sync_marker, has_legacy_calendar })
 }
 
+/// Writes the rows of Arrow arrays.
 pub struct ContainerWriter<W: Write> {
-    file: BufWriter<W>,
+    blocks: BlockWriter<W>,
     schema: Arc<DataSchema>,
+}
+
+impl<W: Write> ContainerWriter<W> {
+    pub fn create(file: W, schema: Arc<DataSchema>, codec: Codec) -> std::io::Result<Self> {
+        let blocks = BlockWriter::create(file, &schema.text, codec, &[(SPARK_VERSION_KEY, "3.5.0")])?;
+        Ok(Self { blocks, schema })
+    }
+
+    /// Appends each row as a record.
+    pub fn write(&mut self, rows: &ArrayRef) -> Result<(), SparkError> {
+        Writer::new(&self.schema).write_each(rows, &mut |record| self.blocks.push(record))
+    }
+
+    pub fn finish(self) -> Result<(), SparkError> {
+        self.blocks.finish()
+    }
+}
+
+/// Writes records that are encoded already.
+pub struct BlockWriter<W: Write> {
+    file: BufWriter<W>,
     codec: Codec,
     sync_marker: [u8; SYNC_MARKER_BYTES],
     block: Vec<u8>,
     count: usize,
 }
 
-impl<W: Write> ContainerWriter<W> {
-    pub fn create(file: W, schema: Arc<DataSchema>, codec: Codec) -> std::io::Result<Self> {
+impl<W: Write> BlockWriter<W> {
+    /// The header gets the text of the schema and the `metadata` unchanged.
+    pub fn create(file: W, schema: &str, codec: Codec, metadata: &[(&str, &str)]) -> std::io::Result<Self> {
         let sync_marker = *uuid::Uuid::new_v4().as_bytes();
         let mut header = MAGIC.to_vec();
-        put_count(3, &mut header);
-        for text in ["avro.schema", &schema.text, "avro.codec", codec.name(), SPARK_VERSION_KEY, "3.5.0"] {
-            put_count(text.len(), &mut header);
-            header.extend_from_slice(text.as_bytes());
+        put_count(2 + metadata.len(), &mut header);
+        for (key, value) in [("avro.schema", schema), ("avro.codec", codec.name())].iter().chain(metadata) {
+            put_bytes(key.as_bytes(), &mut header);
+            put_bytes(value.as_bytes(), &mut header);
         }
         header.push(0);
         header.extend_from_slice(&sync_marker);
 
         let mut file = BufWriter::new(file);
         file.write_all(&header)?;
-        Ok(Self { file, schema, codec, sync_marker, block: Vec::new(), count: 0 })
+        Ok(Self { file, codec, sync_marker, block: Vec::new(), count: 0 })
     }
 
-    /// Appends each row as a record.
-    pub fn write(&mut self, rows: &ArrayRef) -> Result<(), SparkError> {
-        let schema = Arc::clone(&self.schema);
-        Writer::new(&schema).write_each(rows, &mut |record| {
-            self.block.extend_from_slice(record);
-            self.count += 1;
-            if self.block.len() >= BLOCK_BYTES { self.close_block() } else { Ok(()) }
-        })
+    pub fn push(&mut self, record: &[u8]) -> Result<(), SparkError> {
+        self.block.extend_from_slice(record);
+        self.count += 1;
+        if self.block.len() >= BLOCK_BYTES { self.close_block() } else { Ok(()) }
     }
 
     fn close_block(&mut self) -> Result<(), SparkError> {

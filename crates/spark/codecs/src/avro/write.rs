@@ -51,15 +51,15 @@ enum Encoding {
     Members(Vec<(usize, Node)>),
 }
 
-fn put_long(value: i64, out: &mut Vec<u8>) {
+pub fn put_long(value: i64, out: &mut Vec<u8>) {
     put_varint(((value << 1) ^ (value >> 63)).cast_unsigned(), out);
 }
 
-pub(super) fn put_count(count: usize, out: &mut Vec<u8>) {
+pub fn put_count(count: usize, out: &mut Vec<u8>) {
     put_long(i64::try_from(count).unwrap_or(i64::MAX), out);
 }
 
-fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
+pub fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     put_count(bytes.len(), out);
     out.extend_from_slice(bytes);
 }

@@ -1,0 +1,24 @@
+//! An Iceberg table without its rows: metadata, manifests, the planning of scans, and commits. The format is that of
+//! Iceberg's specification. Versions 1 to 3 are read, and 1 and 2 are written.
+#![allow(dead_code, unused)]
+
+mod avro;
+pub mod catalog;
+pub mod commit;
+pub mod draft;
+pub mod errors;
+pub mod io;
+pub mod limits;
+pub mod maintenance;
+pub mod manifest;
+pub mod metadata;
+pub mod partition;
+pub mod predicate;
+pub mod scan;
+pub mod schema;
+pub mod snapshot;
+pub mod transform;
+pub mod value;
+
+/// The properties of a table or namespace, or the summary of a snapshot.
+pub type Properties = std::collections::BTreeMap<String, String>;
