@@ -232,7 +232,8 @@ pub async fn with_file_property(
         return bound.with_property(property, name).await;
     }
     if let Some(StreamingTable { source }) = (table as &dyn Any).downcast_ref() {
-        let has_files = connectors.get(&source.read.format, Capability::Directory).is_ok();
+        let has_files = connectors.get(&source.read.format, Capability::Directory).is_ok()
+            && !matches!(property, FileProperty::Column(_));
         return Ok(
             has_files.then(|| Arc::new(StreamingTable { source: source.with_property(property, name).into() }) as _)
         );

@@ -37,6 +37,7 @@ use parquet::file::metadata::ParquetMetaData;
 use crate::coalesce::coalesced;
 
 pub use content::LocalFile;
+pub use file::FileName;
 
 type Plan = Arc<dyn ExecutionPlan>;
 type Expression = Arc<dyn PhysicalExpr>;
@@ -83,14 +84,16 @@ fn is_pure(source: &ParquetSource) -> bool {
     source.filter().is_none_or(|filter| effects_of(&filter).is_pure())
 }
 
-/// Lets our reader run the operator, if it is a scan that gains by it.
+/// Lets our reader run the operator, if it is a scan that gains by it, or open the files whose errors get a [`FileName`].
 pub(crate) fn with_flat_reader(plan: Plan) -> Plan {
-    match parquet_scan(&plan) {
-        Some((scan, source)) if is_flat(source) && is_pure(source) && !ends_early(scan, source) => {
-            Arc::new(FlatScanExec(without_flat_reader(plan)))
-        }
-        _ => plan,
+    let Some((scan, source)) = parquet_scan(&plan) else { return plan };
+    let decodes = is_flat(source) && is_pure(source) && !ends_early(scan, source);
+    let decodes = decodes && source.table_schema().virtual_columns().is_empty();
+    let first = scan.file_groups.iter().flat_map(|group| group.iter()).next();
+    if decodes || first.is_some_and(|file| file.extension::<FileName>().is_some()) {
+        return Arc::new(FlatScanExec(without_flat_reader(plan), decodes));
     }
+    plan
 }
 
 pub(crate) fn without_flat_reader(plan: Plan) -> Plan {
@@ -100,14 +103,15 @@ pub(crate) fn without_flat_reader(plan: Plan) -> Plan {
     }
 }
 
-/// Has the rows of the scan in it, and passes for that scan in every other respect.
+/// Has the rows of the scan in it, and passes for that scan in every other respect. Unless the flag is set,
+/// DataFusion decodes each file.
 #[derive(Debug)]
-struct FlatScanExec(Plan);
+struct FlatScanExec(Plan, bool);
 
 impl DisplayAs for FlatScanExec {
     fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt_as(format, f)?;
-        f.write_str(", reader=flat")
+        f.write_str(if self.1 { ", reader=flat" } else { "" })
     }
 }
 
@@ -148,7 +152,7 @@ impl ExecutionPlan for FlatScanExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let opener = |(scan, source)| Some((scan, file::Opener::new(scan, source, self.schema(), &context)?));
+        let opener = |(scan, source)| Some((scan, file::Opener::new(scan, source, self.schema(), self.1, &context)?));
         let Some((scan, opener)) = parquet_scan(&self.0).and_then(opener) else {
             return self.0.execute(partition, context);
         };

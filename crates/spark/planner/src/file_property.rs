@@ -14,22 +14,32 @@ pub enum FileProperty {
     BlockStart,
     /// The size of the file.
     BlockLength,
+    /// One of [`FileProperty::COLUMNS`], whose type the table decides.
+    Column(&'static str),
 }
 
 impl FileProperty {
     pub const ALL: [Self; 3] = [Self::Name, Self::BlockStart, Self::BlockLength];
+
+    /// The metadata columns of Iceberg's tables, which a query gets only by their names.
+    pub const COLUMNS: [&str; 5] = ["_file", "_pos", "_spec_id", "_partition", "_deleted"];
 
     pub const fn function(self) -> &'static str {
         match self {
             Self::Name => "input_file_name",
             Self::BlockStart => "input_file_block_start",
             Self::BlockLength => "input_file_block_length",
+            Self::Column(name) => name,
         }
     }
 
     /// The value for a row that comes from no file.
     pub fn absent(self) -> ScalarValue {
-        if self == Self::Name { ScalarValue::Utf8View(Some(String::new())) } else { (-1i64).into() }
+        match self {
+            Self::Name => ScalarValue::Utf8View(Some(String::new())),
+            Self::BlockStart | Self::BlockLength => (-1i64).into(),
+            Self::Column(_) => ScalarValue::Null,
+        }
     }
 
     /// The schema with the property as its last column.

@@ -1,6 +1,5 @@
 //! Scans a version of a table, or some of its files.
 
-mod counted;
 mod files;
 mod skipping;
 mod statistics;
@@ -12,9 +11,9 @@ use std::sync::Arc;
 use andiron_connectors::connector::{ConnectorSession, FileProperty};
 use andiron_dml::target::FILE_COLUMN;
 use andiron_files::IgnoredFiles;
+use andiron_files::parquet::listed::Planning;
 use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_plan::spec::{StructField, StructType};
-use andiron_planner::cluster::is_for_workers;
 use andiron_values::datetime::Zone;
 use andiron_values::settings::IGNORE_MISSING_FILES;
 use andiron_values::{Options, SparkError, types};
@@ -25,7 +24,6 @@ use datafusion::datasource::TableType;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown};
 use serde_json::Value;
 
-use self::files::Planning;
 pub(super) use self::files::{FileRows, FileScan, Reader};
 use super::data_file::DataFile;
 use super::log::Table;
@@ -125,13 +123,8 @@ impl VersionScan {
             reads::record_scan(&self.table, Predicate::Filters { schema: self.schema(), filters: filters.to_vec() });
         }
 
-        let is_local = !is_for_workers(state.config());
-        let planning = Planning {
-            trusts_counts: is_local && self.rows.reader.ignored == IgnoredFiles::default(),
-            // Within one process, DataFusion divides the files if they are large enough.
-            tasks: if is_local { 1 } else { state.config().target_partitions() },
-            limit: limit.filter(|_| filters.is_empty()),
-        };
+        let mut planning = Planning::of_query(state, filters, limit);
+        planning.trusts_counts &= self.rows.reader.ignored == IgnoredFiles::default();
         self.rows.plan_files(skipping::select(&self.rows, state, filters), state, projection, filters, planning)
     }
 }
@@ -193,7 +186,11 @@ pub(super) async fn with_file_property(
         (_, Some(feed)) => Arc::new(with_file_column(feed)),
         (None, None) => return Ok(None),
     };
-    if property == FileProperty::Name { Ok(Some(with_file)) } else { Err(unsupported_property(property)) }
+    match property {
+        FileProperty::Name => Ok(Some(with_file)),
+        FileProperty::Column(_) => Ok(None),
+        FileProperty::BlockStart | FileProperty::BlockLength => Err(unsupported_property(property)),
+    }
 }
 
 pub(super) fn unsupported_property(property: FileProperty) -> SparkError {

@@ -129,6 +129,9 @@ impl Connector for Files {
         name: &'a str,
     ) -> Pending<'a, Option<Arc<dyn TableProvider>>> {
         Box::pin(async move {
+            if let FileProperty::Column(_) = property {
+                return Ok(None);
+            }
             let table: &dyn Any = table;
             if let Some(files) = table.downcast_ref::<FileTable>() {
                 return Ok(Some(Arc::new(files.with_property(property, name)) as _));

@@ -3,7 +3,10 @@
 mod adapter;
 mod binary_text;
 pub mod conversion;
+mod counted;
+pub mod field_ids;
 mod intervals;
+pub mod listed;
 mod merge;
 pub mod scan;
 mod skipping;

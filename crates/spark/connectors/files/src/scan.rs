@@ -45,6 +45,7 @@ impl TableFile {
         file.values.push(match property {
             FileProperty::Name => ScalarValue::Utf8View(Some(self.file.location.uri())),
             FileProperty::BlockStart => 0i64.into(),
+            FileProperty::Column(_) => property.absent(),
             FileProperty::BlockLength => i64::try_from(self.file.size).unwrap_or(i64::MAX).into(),
         });
         file

@@ -3,9 +3,11 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use andiron_values::{Exception, SparkError};
 use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, SchemaRef, TimeUnit};
-use datafusion_common::{Result, internal_err};
+use arrow::error::ArrowError;
+use datafusion_common::{DataFusionError, Result, internal_err};
 use datafusion_datasource::PartitionedFile;
 use datafusion_datasource::file::FileSource as _;
 use datafusion_datasource::file_groups::FileGroup;
@@ -21,8 +23,8 @@ use datafusion_physical_expr::PhysicalExprSimplifier;
 use datafusion_physical_expr_adapter::{PhysicalExprAdapterFactory, replace_columns_with_literals};
 use datafusion_physical_plan::metrics::{Count, ExecutionPlanMetricsSet};
 use datafusion_pruning::FilePruner;
-use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions};
 use parquet::arrow::parquet_column;
 use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData};
@@ -35,6 +37,26 @@ use super::{Expression, LocalFile, may_change};
 
 type Batches = BoxStream<'static, Result<RecordBatch>>;
 
+/// An extension of a scan's file, by which errors of its store and of decoding name it.
+#[derive(Clone)]
+pub struct FileName(pub String);
+
+impl FileName {
+    fn add_to(name: Option<&Self>, error: DataFusionError) -> DataFusionError {
+        use DataFusionError::{IoError, ObjectStore, ParquetError};
+        let (cause, Some(Self(name))) = (error.find_root(), name) else { return error };
+        let is_of_file = match cause {
+            DataFusionError::ArrowError(cause, _) => matches!(**cause, ArrowError::ParquetError(_)),
+            cause => matches!(cause, ParquetError(_) | ObjectStore(_) | IoError(_)),
+        };
+        if !is_of_file {
+            return error;
+        }
+        let message = format!("Cannot read the file {name}: {}", cause.strip_backtrace());
+        SparkError::plain(Exception::Spark, message).into_datafusion()
+    }
+}
+
 pub(super) struct Opener(Arc<Scan>);
 
 struct Scan {
@@ -43,6 +65,8 @@ struct Scan {
     source: ParquetSource,
     adapters: Arc<dyn PhysicalExprAdapterFactory>,
     output: SchemaRef,
+    /// False if all files are left to DataFusion.
+    decodes: bool,
     context: Arc<TaskContext>,
 }
 
@@ -52,13 +76,14 @@ impl Opener {
         scan: &FileScanConfig,
         source: &ParquetSource,
         output: SchemaRef,
+        decodes: bool,
         context: &Arc<TaskContext>,
     ) -> Option<Self> {
         let adapters = scan.expr_adapter_factory.clone()?;
         let mut config = scan.clone();
         config.file_groups = Vec::new();
         let (source, context) = (source.clone(), Arc::clone(context));
-        Some(Self(Arc::new(Scan { config, source, adapters, output, context })))
+        Some(Self(Arc::new(Scan { config, source, adapters, output, decodes, context })))
     }
 }
 
@@ -66,17 +91,25 @@ impl FileOpener for Opener {
     fn open(&self, file: PartitionedFile) -> Result<FileOpenFuture> {
         let scan = Arc::clone(&self.0);
         Ok(Box::pin(async move {
-            if let Some(batches) = scan.open(&file).await? {
-                return Ok(batches);
-            }
-            let mut alone = scan.config.clone();
-            alone.file_groups = vec![FileGroup::new(vec![file])];
-            Ok(alone.open(0, Arc::clone(&scan.context))?.boxed())
+            let name = file.extension::<FileName>().cloned();
+            let batches = scan.batches(file).await.map_err(|error| FileName::add_to(name.as_ref(), error))?;
+            Ok(batches.map_err(move |error| FileName::add_to(name.as_ref(), error)).boxed())
         }))
     }
 }
 
 impl Scan {
+    async fn batches(&self, file: PartitionedFile) -> Result<Batches> {
+        if self.decodes
+            && let Some(batches) = self.open(&file).await?
+        {
+            return Ok(batches);
+        }
+        let mut alone = self.config.clone();
+        alone.file_groups = vec![FileGroup::new(vec![file])];
+        Ok(alone.open(0, Arc::clone(&self.context))?.boxed())
+    }
+
     /// None for a file that is left to DataFusion.
     async fn open(&self, file: &PartitionedFile) -> Result<Option<Batches>> {
         let (table, options) = (self.source.table_schema(), &self.source.table_parquet_options().global);

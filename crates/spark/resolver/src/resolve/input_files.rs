@@ -1,5 +1,5 @@
-//! `input_file_name`, the file block functions and the column `_metadata`. The scan produces their value, which reaches the call as a hidden
-//! column.
+//! `input_file_name`, the file block functions, the column `_metadata` and Iceberg's metadata columns. The scan produces
+//! their value, which reaches the call as a hidden column.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +10,7 @@ use andiron_plan::spec;
 use andiron_planner::Resolved;
 use andiron_planner::column_ids::ColumnIds;
 use andiron_planner::plans::projected;
+use andiron_planner::resolved::OutputColumn;
 use andiron_rewrites::columns::propagate_column;
 use andiron_values::SparkError;
 use datafusion::datasource::{provider_as_source, source_as_provider};
@@ -83,10 +84,50 @@ impl Resolver<'_> {
             items.push(Item { qualifiers: vec![HIDDEN.to_owned()], ..Item::new(column_name(property), value) });
             input = self.projection(plan, items)?;
         }
-        match metadata.filter(|_| input.columns.len() > columns) {
-            Some(metadata) => Ok(self.with_hidden_column(input, METADATA, &metadata)?.0),
-            None => Ok(input),
+        if let Some(metadata) = metadata.filter(|_| input.columns.len() > columns) {
+            input = self.with_hidden_column(input, METADATA, &metadata)?.0;
         }
+        self.with_metadata_columns(input, expressions).boxed().await
+    }
+
+    /// Adds as hidden columns the metadata columns that the expressions name, and that no column of the input hides.
+    async fn with_metadata_columns(
+        &self,
+        mut input: Resolved,
+        expressions: &[&spec::Expr],
+    ) -> Result<Resolved, SparkError> {
+        let mut pending = expressions.to_vec();
+        while let Some(expr) = pending.pop() {
+            pending.extend(parts(expr));
+            let spec::Expr::Attribute { name, .. } = expr else { continue };
+            let known = |part: &String| FileProperty::COLUMNS.into_iter().find(|known| self.same_name(known, part));
+            let Some((at, known)) = name.iter().enumerate().find_map(|(at, part)| Some((at, known(part)?))) else {
+                continue;
+            };
+            let same = |a: &str, b: &str| self.same_name(a, b);
+            let Some(beside) = input.columns.iter().find(|column| column.has_qualifier(&name[..at], same)) else {
+                continue;
+            };
+            if input.columns.iter().any(|column| same(&column.name, known)) {
+                continue;
+            }
+
+            let added = OutputColumn {
+                name: known.to_owned(),
+                internal: self.ids.column(),
+                qualifiers: [&beside.qualifiers[..], &[HIDDEN.to_owned()]].concat(),
+                plan_ids: Vec::new(),
+                metadata: Default::default(),
+                interval_fields: None,
+                udt: None,
+            };
+            let (property, connectors) = (FileProperty::Column(known), self.session.connectors());
+            if let Some(plan) = with_property(&self.ids, connectors, &input.plan, property, &added.internal).await? {
+                input.columns.push(added);
+                input.plan = projected(plan, input.columns.iter().map(|kept| column(&kept.internal)))?;
+            }
+        }
+        Ok(input)
     }
 }
 
@@ -106,6 +147,7 @@ fn with_property<'a>(
     async move {
         match plan {
             LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_) => Ok(None),
+            LogicalPlan::Union(_) if matches!(property, FileProperty::Column(_)) => Ok(None),
             LogicalPlan::TableScan(scan) => {
                 let table = source_as_provider(&scan.source)?;
                 let Some(table) = bindings::with_file_property(connectors, &*table, property, &ids.alias()).await?
@@ -114,8 +156,10 @@ fn with_property<'a>(
                 };
                 let rows =
                     LogicalPlanBuilder::scan(scan.table_name.clone(), provider_as_source(table), None)?.build()?;
-                let last =
-                    rows.schema().columns().pop().map(|last| cast(Expr::Column(last), property.absent().data_type()));
+                let last = rows.schema().columns().pop().map(|last| match property {
+                    FileProperty::Column(_) => Expr::Column(last),
+                    _ => cast(Expr::Column(last), property.absent().data_type()),
+                });
                 last.map(|last| extended(plan, rows, last.alias(name))).transpose()
             }
             _ => {

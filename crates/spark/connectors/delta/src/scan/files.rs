@@ -1,12 +1,13 @@
 //! Scans files that the log names, for versions, streams and the change feed. Workers can run its plans.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
+use andiron_connectors::connector::Pending;
 use andiron_files::IgnoredFiles;
+use andiron_files::parquet::listed::{self, ListedFiles, OpenedFile, Planning, without};
 use andiron_files::parquet::scan::ParquetScan;
 use andiron_files::paths::FoundFile;
-use andiron_files::scan::{TableFile, may_pass};
 use andiron_functions::scalar::cast::{CastRules, cast_array};
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_operators::codec::Plan;
@@ -14,26 +15,19 @@ use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_store::{Location, remote_error};
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
-use andiron_values::limits::DELTA_REQUESTS_CONCURRENT_MAX;
 use arrow::array::{ArrayRef, StringViewArray};
-use arrow::datatypes::{Field, FieldRef, Schema, SchemaRef};
+use arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
-use datafusion::common::stats::Precision;
 use datafusion::common::{DFSchema, Result, ScalarValue, project_schema};
 use datafusion::datasource::TableType;
 use datafusion::datasource::physical_plan::parquet::metadata::DFParquetMetadata;
 use datafusion::datasource::table_schema::TableSchema;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, ident};
-use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::projection::ProjectionExec;
-use datafusion::physical_plan::union::UnionExec;
-use futures::{StreamExt, TryStreamExt};
 use object_store::ObjectStoreExt;
-use parquet::arrow::arrow_reader::{RowSelection, RowSelector};
 use roaring::RoaringTreemap;
 use url::Url;
 
-use super::counted::Counted;
 use crate::data_file::{DataFile, DeletionVector, object};
 use crate::log::Table;
 use crate::partition_values::is_utc;
@@ -94,7 +88,7 @@ impl Reader {
     }
 
     /// Finds the file and the rows to read in it. None if it cannot be read and that is ignored.
-    async fn open(&self, rows: &FileRows) -> Result<Option<(FoundFile, Option<RowSelection>)>, SparkError> {
+    async fn open(&self, rows: &FileRows) -> Result<Option<OpenedFile>, SparkError> {
         let FileRows { file, only, .. } = rows;
         let (location, has_vector) = (self.locate(file)?, file.deletion_vector.is_some() || only.is_some());
         let (mut size, mut count) = (file.size, file.num_records());
@@ -126,18 +120,8 @@ impl Reader {
         if let Some(deleted) = &file.deletion_vector {
             skipped |= deleted.read(&self.root).await?;
         }
-        Ok(Some((found, Some(without(&skipped, count)))))
+        Ok(Some((found, Some(without(skipped.iter(), count)))))
     }
-}
-
-/// Selects the others of so many rows.
-fn without(skipped: &RoaringTreemap, count: u64) -> RowSelection {
-    let mut next = 0;
-    let runs = skipped.iter().take_while(|&index| index < count).chain([count]).flat_map(|index| {
-        let kept = index - std::mem::replace(&mut next, index + 1);
-        [RowSelector::select(kept as usize), RowSelector::skip(usize::from(index < count))]
-    });
-    runs.collect()
 }
 
 /// The rows of a file that its deletion vector leaves.
@@ -148,18 +132,6 @@ pub(crate) struct FileRows {
     pub(crate) only: Option<DeletionVector>,
     /// Further columns, which have one value in all these rows.
     pub(crate) constants: Vec<(&'static str, ScalarValue)>,
-}
-
-impl FileRows {
-    /// The number of rows, if the log has it.
-    fn count(&self) -> Option<usize> {
-        self.file
-            .num_records()
-            .filter(|_| self.only.is_none())?
-            .checked_sub(self.file.deleted_records())?
-            .try_into()
-            .ok()
-    }
 }
 
 impl From<Arc<DataFile>> for FileRows {
@@ -177,18 +149,6 @@ pub(crate) struct FileScan {
     /// The column of the schema that has the URL of each row's file.
     pub(crate) file_column: Option<String>,
 }
-
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Planning {
-    /// Whether the log's numbers of rows are exact for the planner, and spare opening files of which no column is read.
-    pub(super) trusts_counts: bool,
-    /// The most partitions of the plan.
-    pub(super) tasks: usize,
-    pub(super) limit: Option<usize>,
-}
-
-/// Files with their values of the columns that are not read from them.
-type Group<'a> = Vec<(&'a FileRows, Vec<ScalarValue>)>;
 
 impl TableProvider for FileScan {
     fn schema(&self) -> SchemaRef {
@@ -214,7 +174,7 @@ impl FileScan {
         filters: &'a [Expr],
         limit: Option<usize>,
     ) -> Planned<'a> {
-        let planning = Planning { trusts_counts: false, tasks: state.config().target_partitions(), limit };
+        let planning = Planning::of_batch(state, limit);
         self.plan_files(self.files.iter().collect(), state, projection, filters, planning)
     }
 
@@ -227,51 +187,28 @@ impl FileScan {
         filters: &'a [Expr],
         planning: Planning,
     ) -> Planned<'a> {
-        Box::pin(async move {
-            let output = project_schema(&self.schema, projection)?;
-            let groups = self.groups(files, &output, state, filters).map_err(SparkError::into_datafusion)?;
-            let mut plans = Vec::new();
-            for (constant, files) in groups {
-                let plan = self.plan(&output, &constant, files, planning, state).await;
-                plans.push(plan.map_err(SparkError::into_datafusion)?);
-            }
-            if plans.is_empty() { Ok(Arc::new(EmptyExec::new(output)) as Plan) } else { UnionExec::try_new(plans) }
-        })
-    }
-
-    /// The files that may pass the filters, by the indexes of the columns that are constant in them.
-    fn groups<'a>(
-        &self,
-        files: Vec<&'a FileRows>,
-        output: &Schema,
-        state: &dyn Session,
-        filters: &[Expr],
-    ) -> Result<BTreeMap<Vec<usize>, Group<'a>>, SparkError> {
-        let mut groups = BTreeMap::<_, Group<'_>>::new();
-        let mut passing = HashMap::new();
-        for rows in files {
-            let (mut constant, mut values) = (Vec::new(), Vec::new());
-            for (index, column) in output.fields().iter().enumerate() {
-                if let Some(value) = self.constant(rows, column)? {
-                    constant.push(index);
-                    values.push(value);
-                }
-            }
-
-            // A filter that fails here may not be evaluated for any row.
-            let passes = |(constant, values): &(Vec<_>, Vec<_>)| {
-                let columns = output.project(constant).map(Arc::new);
-                columns.ok().and_then(|columns| may_pass(state, filters, &columns, values).ok()) != Some(false)
-            };
-            if filters.is_empty() || *passing.entry((constant.clone(), values.clone())).or_insert_with_key(passes) {
-                groups.entry(constant).or_default().push((rows, values));
-            }
+        match project_schema(&self.schema, projection) {
+            Ok(output) => listed::plan(self, files, output, state, filters, planning),
+            Err(error) => Box::pin(std::future::ready(Err(error))),
         }
-        Ok(groups)
+    }
+}
+
+impl ListedFiles for FileScan {
+    type File = FileRows;
+
+    const COUNTED: &'static str = "DeltaLogScanExec";
+
+    fn count(rows: &FileRows) -> Option<usize> {
+        let count = rows.file.num_records().filter(|_| rows.only.is_none())?;
+        count.checked_sub(rows.file.deleted_records())?.try_into().ok()
     }
 
-    /// The value of a column that is not read from the file.
-    pub(super) fn constant(&self, rows: &FileRows, column: &FieldRef) -> Result<Option<ScalarValue>, SparkError> {
+    fn size(rows: &FileRows) -> u64 {
+        rows.file.size
+    }
+
+    fn constant(&self, rows: &FileRows, column: &FieldRef) -> Result<Option<ScalarValue>, SparkError> {
         if self.file_column.as_ref() == Some(column.name()) {
             return Ok(Some(ScalarValue::Utf8View(Some(self.reader.url_of(&rows.file)))));
         }
@@ -281,55 +218,23 @@ impl FileScan {
         }
     }
 
-    async fn plan(
-        &self,
-        output: &SchemaRef,
-        constant: &[usize],
-        files: Group<'_>,
-        planning: Planning,
-        state: &dyn Session,
-    ) -> Result<Plan, SparkError> {
-        let counts: Option<Vec<usize>> = files.iter().map(|(rows, _)| rows.count()).collect();
-        if let Some(counts) =
-            counts.as_ref().filter(|_| planning.trusts_counts && constant.len() == output.fields().len())
-        {
-            let values = files.into_iter().map(|(_, values)| values);
-            return Ok(Counted(counts.iter().copied().zip(values).collect()).plan(Arc::clone(output)));
-        }
+    fn physical<'a>(&'a self, column: &'a FieldRef) -> &'a FieldRef {
+        self.reader.physical(column)
+    }
 
-        let (mut names, mut data, mut constants) = (Vec::new(), Vec::new(), Vec::new());
-        for (index, column) in output.fields().iter().enumerate() {
-            let physical = self.reader.physical(column);
-            let (fields, typed) =
-                if constant.contains(&index) { (&mut constants, column) } else { (&mut data, physical) };
-            let field = Field::clone(column).with_name(physical.name()).with_data_type(typed.data_type().clone());
-            fields.push(Arc::new(field));
-            names.push(physical.name());
-        }
-        let table = TableSchema::builder(Arc::new(Schema::new(data))).with_table_partition_cols(constants).build();
-        let order = names.iter().map(|name| table.table_schema().index_of(name)).collect::<Result<_, _>>()?;
-
+    fn empty_scan(&self, stored: Vec<FieldRef>, constants: Vec<FieldRef>) -> Result<ParquetScan, SparkError> {
+        let table = TableSchema::builder(Arc::new(Schema::new(stored))).with_table_partition_cols(constants).build();
         let mut scan = ParquetScan::new(table, false);
-        (scan.ignored, scan.tasks) = (self.reader.ignored, Some(planning.tasks));
-        let count = counts.map_or(Precision::Absent, |counts| Precision::Exact(counts.iter().sum()));
-        // The statistics of a scan do not reflect its limit.
-        let is_exact = planning.trusts_counts && planning.limit.is_none();
-        scan.statistics.num_rows = if is_exact { count } else { count.to_inexact() };
-        if planning.trusts_counts {
-            scan.statistics.total_byte_size = Precision::Inexact(files.iter().map(|it| it.0.file.size as usize).sum());
-        }
+        scan.ignored = self.reader.ignored;
+        Ok(scan)
+    }
 
-        let opening = Vec::from_iter(files.iter().map(|(rows, _)| self.reader.open(rows)));
-        let opened: Vec<_> =
-            futures::stream::iter(opening).buffered(DELTA_REQUESTS_CONCURRENT_MAX).try_collect().await?;
-        for (opened, (_, values)) in opened.into_iter().zip(files) {
-            if let Some((file, selection)) = opened {
-                scan.add(&TableFile { file, values }, selection, state)?;
-            }
-        }
+    fn open<'a>(&'a self, rows: &'a FileRows) -> Pending<'a, Option<OpenedFile>> {
+        Box::pin(self.reader.open(rows))
+    }
 
-        let plan = scan.plan(Some(order), planning.limit, state)?;
-        Ok(if self.reader.physical.is_empty() { plan } else { with_logical_names(plan, output, state)? })
+    fn finish(&self, scan: Plan, output: &Schema, state: &dyn Session) -> Result<Plan> {
+        if self.reader.physical.is_empty() { Ok(scan) } else { with_logical_names(scan, output, state) }
     }
 }
 

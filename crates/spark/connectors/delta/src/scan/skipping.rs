@@ -4,6 +4,7 @@ use std::cell::OnceCell;
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use andiron_files::parquet::listed::ListedFiles as _;
 use andiron_functions::scalar::field::GetField;
 use andiron_traversal::Traverse as _;
 use arrow::array::{ArrayRef, BooleanArray, UInt64Array};

@@ -27,19 +27,19 @@ use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_adapter::{PhysicalExprAdapter, PhysicalExprAdapterFactory};
 
 use super::binary_text::BinaryText;
-use super::conversion::{Conversion, mismatch, position};
+use super::conversion::{Conversion, Matching, mismatch, position};
 
 /// Creates the adapter of each file.
 #[derive(Debug)]
 pub(super) struct ByName {
-    pub(super) case_sensitive: bool,
+    pub(super) matching: Arc<Matching>,
     pub(super) binary_text: Arc<BinaryText>,
 }
 
 impl PhysicalExprAdapterFactory for ByName {
     fn create(&self, table: SchemaRef, file: SchemaRef) -> DataFusionResult<Arc<dyn PhysicalExprAdapter>> {
         let validates_text = self.binary_text.is_found();
-        Ok(Arc::new(FileAdapter { table, file, case_sensitive: self.case_sensitive, validates_text }))
+        Ok(Arc::new(FileAdapter { table, file, matching: Arc::clone(&self.matching), validates_text }))
     }
 }
 
@@ -47,7 +47,7 @@ impl PhysicalExprAdapterFactory for ByName {
 struct FileAdapter {
     table: SchemaRef,
     file: SchemaRef,
-    case_sensitive: bool,
+    matching: Arc<Matching>,
     validates_text: bool,
 }
 
@@ -100,15 +100,24 @@ impl FileAdapter {
         })
     }
 
+    /// The value at the end of a path, in a file that lacks the field at `depth`, if that has a default.
+    fn default(&self, path: &[&str], depth: usize) -> Result<Option<ScalarValue>, SparkError> {
+        let Some(value) = self.matching.defaults.get(&path[..=depth].join(", ")) else { return Ok(None) };
+        let value = path[depth + 1..].iter().try_fold(value.to_array()?, |parent, name| field_values(&parent, name))?;
+        Ok(Some(ScalarValue::try_from_array(&value, 0)?))
+    }
+
     /// The expression over the file's columns for a column or field of the table. `has_fraction` says whether it may be
     /// compared with a timestamp between two seconds.
     fn read(&self, path: &[&str], target: &DataType, has_fraction: bool) -> Result<Arc<dyn PhysicalExpr>, SparkError> {
         let null = || Ok(lit(ScalarValue::try_new_null(target)?));
-        let Some(index) = position(self.file.fields(), path[0], self.case_sensitive)? else { return null() };
+        let Some(index) = position(self.file.fields(), path[0], self.matching.case_sensitive)? else {
+            return self.default(path, 0)?.map_or_else(null, |value| Ok(lit(value)));
+        };
         let mut stored = self.file.field(index);
         let column: Arc<dyn PhysicalExpr> = Arc::new(Column::new(stored.name(), index));
 
-        let mut arguments = vec![Arc::clone(&column)];
+        let (mut arguments, mut default) = (vec![Arc::clone(&column)], None);
         for (depth, name) in path.iter().enumerate().skip(1) {
             let fields = match stored.data_type() {
                 DataType::Struct(fields) => fields,
@@ -118,18 +127,23 @@ impl FileAdapter {
                     return Err(mismatch(other, self.table_type(parent).unwrap_or(target), &parent.join(", ")));
                 }
             };
-            let Some(index) = position(fields, name, self.case_sensitive)? else { return null() };
+            let Some(index) = position(fields, name, self.matching.case_sensitive)? else {
+                let Some(value) = self.default(path, depth)? else { return null() };
+                default = Some(Conversion::Constant(value));
+                break;
+            };
             stored = &fields[index];
             arguments.push(lit(stored.name().as_str()));
         }
 
-        let conversion = match Conversion::new(stored.data_type(), target, &path.join(", "), self.case_sensitive)? {
+        let of_stored = || Conversion::new(stored.data_type(), target, &path.join(", "), &self.matching);
+        let conversion = match default.map_or_else(of_stored, Ok)? {
             Conversion::Unchanged if self.validates_text && *target == DataType::Utf8View => Conversion::Text,
             conversion => conversion,
         };
 
         let source = match conversion {
-            _ if path.len() > 1 => {
+            _ if arguments.len() > 1 => {
                 Arc::new(ScalarFunctionExpr::try_new(get_field(), arguments, &self.file, Arc::default())?)
             }
             // Workaround: DataFusion would move the cast to the literal, and truncate that to the file's unit.

@@ -19,6 +19,8 @@ use parquet::basic::{ConvertedType, Type};
 use parquet::errors::Result as ParquetResult;
 use parquet::file::metadata::ParquetMetaData;
 
+use super::field_ids::FieldIds;
+
 /// Whether a scan has opened a file with a binary column where the table has a string.
 #[derive(Debug)]
 pub(super) struct BinaryText {
@@ -46,11 +48,12 @@ impl BinaryText {
     }
 }
 
-/// A reader of files, or a factory of them, that inspects each footer.
+/// A reader of files, or a factory of them, that inspects each footer, after it has renamed the fields by their ids.
 #[derive(Debug)]
 pub(super) struct Inspecting<T> {
     pub(super) inner: T,
     pub(super) binary_text: Arc<BinaryText>,
+    pub(super) ids: Option<Arc<FieldIds>>,
 }
 
 impl<T: ParquetFileReaderFactory> ParquetFileReaderFactory for Inspecting<T> {
@@ -62,7 +65,7 @@ impl<T: ParquetFileReaderFactory> ParquetFileReaderFactory for Inspecting<T> {
         metrics: &ExecutionPlanMetricsSet,
     ) -> DataFusionResult<Box<dyn AsyncFileReader + Send>> {
         let inner = self.inner.create_reader(partition, file, footer_bytes, metrics)?;
-        Ok(Box::new(Inspecting { inner, binary_text: Arc::clone(&self.binary_text) }))
+        Ok(Box::new(Inspecting { inner, binary_text: Arc::clone(&self.binary_text), ids: self.ids.clone() }))
     }
 }
 
@@ -80,7 +83,10 @@ impl AsyncFileReader for Inspecting<Box<dyn AsyncFileReader + Send>> {
         options: Option<&'a ArrowReaderOptions>,
     ) -> BoxFuture<'a, ParquetResult<Arc<ParquetMetaData>>> {
         Box::pin(async move {
-            let footer = self.inner.as_mut().get_metadata(options).await?;
+            let mut footer = self.inner.as_mut().get_metadata(options).await?;
+            if let Some(ids) = &self.ids {
+                footer = ids.rename(footer)?;
+            }
             self.binary_text.inspect(&footer);
             Ok(footer)
         })

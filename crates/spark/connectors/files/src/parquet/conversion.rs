@@ -1,6 +1,7 @@
 //! Converts the values of a Parquet file to the types of a table with another schema. Fields of structs match by name
 //! at every depth.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use andiron_plan::spec::DataType as SparkType;
@@ -9,11 +10,24 @@ use andiron_values::nulls::field_of;
 use andiron_values::print::to_text;
 use andiron_values::types::{self, is_bytes, is_text, is_variant, type_name};
 use andiron_values::{Exception, SparkError};
-use arrow::array::{Array, ArrayRef, AsArray, ListArray, MapArray, StructArray, new_null_array};
-use arrow::compute::{CastOptions, cast, cast_with_options};
+use arrow::array::{Array, ArrayRef, AsArray, ListArray, MapArray, StringViewArray, StructArray, new_null_array};
+use arrow::compute::{CastOptions, cast, cast_with_options, is_null, nullif};
 use arrow::datatypes::{DataType, FieldRef, Fields, TimeUnit};
+use datafusion::common::ScalarValue;
+use uuid::Uuid;
 
+use super::field_ids::FieldIds;
 use super::{intervals, variants};
+
+/// How the fields of a table are found in its files.
+#[derive(Debug, Clone, Default)]
+pub struct Matching {
+    pub case_sensitive: bool,
+    /// Of an Iceberg table, whose strings may also be stored as UUIDs.
+    pub ids: Option<Arc<FieldIds>>,
+    /// The values of fields in the files that lack them, by the names of their paths with `, ` between.
+    pub defaults: HashMap<String, ScalarValue>,
+}
 
 /// The conversion from a type of a file to a type of a table.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -23,11 +37,14 @@ pub(super) enum Conversion {
     Cast(DataType),
     /// Bytes as text, with U+FFFD for invalid UTF-8.
     Text,
+    Uuid,
     Null(DataType),
+    /// The value wherever the input is not null.
+    Constant(ScalarValue),
     Variant,
     WholeDays,
-    /// For each of the table's fields, the index and conversion of the file's, if it has one.
-    Struct(Fields, Vec<Option<(usize, Conversion)>>),
+    /// For each of the table's fields, the index of the file's and its conversion, or else a conversion of the struct.
+    Struct(Fields, Vec<(Option<usize>, Conversion)>),
     List(FieldRef, Box<Conversion>),
     /// The field of the entries, and the conversions of keys and values.
     Map(FieldRef, Box<[Conversion; 2]>),
@@ -35,9 +52,9 @@ pub(super) enum Conversion {
 
 impl Conversion {
     /// Refuses the types that Spark refuses. `path` names the column in the error.
-    pub(super) fn new(from: &DataType, to: &DataType, path: &str, case_sensitive: bool) -> Result<Self, SparkError> {
+    pub(super) fn new(from: &DataType, to: &DataType, path: &str, matching: &Matching) -> Result<Self, SparkError> {
         let inner = |from: &FieldRef, to: &FieldRef| {
-            Self::new(from.data_type(), to.data_type(), &format!("{path}, {}", to.name()), case_sensitive)
+            Self::new(from.data_type(), to.data_type(), &format!("{path}, {}", to.name()), matching)
         };
 
         Ok(match (from, to) {
@@ -47,8 +64,13 @@ impl Conversion {
             _ if is_variant(to) && variants::has_variant_fields(from) => Self::Variant,
             (DataType::Struct(stored), DataType::Struct(target)) if !is_variant(to) => {
                 let fields = target.iter().map(|field| {
-                    let found = position(stored, field.name(), case_sensitive)?;
-                    found.map(|index| Ok((index, inner(&stored[index], field)?))).transpose()
+                    let found = position(stored, field.name(), matching.case_sensitive)?;
+                    let conversion = match (found, matching.defaults.get(&format!("{path}, {}", field.name()))) {
+                        (Some(index), _) => inner(&stored[index], field)?,
+                        (None, Some(value)) => Self::Constant(value.clone()),
+                        (None, None) => Self::Null(field.data_type().clone()),
+                    };
+                    Ok((found, conversion))
                 });
                 Self::Struct(target.clone(), fields.collect::<Result<_, SparkError>>()?)
             }
@@ -67,6 +89,7 @@ impl Conversion {
                 }
                 _ => return Err(mismatch(from, to, path)),
             },
+            (DataType::FixedSizeBinary(16), DataType::Utf8View) if matching.ids.is_some() => Self::Uuid,
             _ if !is_readable(from, &types::from_arrow_type(from)?, &types::from_arrow_type(to)?) => {
                 return Err(mismatch(from, to, path));
             }
@@ -81,13 +104,18 @@ impl Conversion {
             Self::Cast(to) => cast_with_options(values, to, &CastOptions { safe: false, ..CastOptions::default() })?,
             Self::Text => Arc::new(to_text(&cast(values, &DataType::BinaryView)?, Zone::UTC)?),
             Self::Null(to) => new_null_array(to, values.len()),
+            Self::Uuid => {
+                let text = |bytes: Option<&[u8]>| Some(Uuid::from_slice(bytes?).ok()?.to_string());
+                Arc::new(StringViewArray::from_iter(values.as_fixed_size_binary().iter().map(text)))
+            }
+            Self::Constant(value) => nullif(&value.to_array_of_size(values.len())?, &is_null(values)?)?,
             Self::WholeDays => intervals::whole_days(values),
             Self::Variant => variants::read(values.as_struct())?,
             Self::Struct(fields, sources) => {
                 let stored = values.as_struct();
-                let columns = fields.iter().zip(sources).map(|(field, source)| match source {
-                    Some((index, conversion)) => conversion.apply(&field_of(stored, *index)?),
-                    None => Ok(new_null_array(field.data_type(), stored.len())),
+                let columns = sources.iter().map(|(index, conversion)| match index {
+                    Some(index) => conversion.apply(&field_of(stored, *index)?),
+                    None => conversion.apply(values),
                 });
                 let columns = columns.collect::<Result<_, _>>()?;
                 Arc::new(StructArray::try_new_with_length(

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use andiron_operators::codec::{Blob, Decoder, Encoder, NodeCodec, Plan, file_bytes};
-use andiron_operators::parquet_scan::LocalFile;
+use andiron_operators::parquet_scan::{FileName, LocalFile};
 use andiron_store::{Location, Locations, local};
+use arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session;
 use datafusion::common::{Result, Statistics, internal_datafusion_err, internal_err};
 use datafusion::datasource::listing::PartitionedFile;
@@ -20,16 +21,18 @@ use serde::{Deserialize, Serialize};
 
 use super::adapter::ByName;
 use super::binary_text::{BinaryText, Inspecting};
+use super::conversion::Matching;
+use super::field_ids::FieldIds;
 use super::skipping::Skipping;
 use super::stores::{ReaderFactory, object, store_of};
 use crate::IgnoredFiles;
 use crate::scan::TableFile;
-use andiron_connectors::connector::spec::shared;
+use andiron_connectors::connector::spec::{decode_values, encode_values, shared};
 
 /// Collects the files of a scan, in the order of their rows.
 pub struct ParquetScan {
     table: TableSchema,
-    case_sensitive: bool,
+    matching: Arc<Matching>,
     files: Vec<PartitionedFile>,
     /// Of all columns of the table; unknown at first.
     pub statistics: Statistics,
@@ -42,7 +45,7 @@ pub struct ParquetScan {
 /// An extension of each file with what a plan's reader and adapter do not reveal.
 struct Origin {
     location: Location,
-    case_sensitive: bool,
+    matching: Arc<Matching>,
 }
 
 impl Origin {
@@ -55,6 +58,9 @@ impl Origin {
         if let Some(rows) = rows {
             file = file.with_extension(ParquetRowSelection::new(rows));
         }
+        if self.matching.ids.is_some() {
+            file = file.with_extension(FileName(self.location.plain()));
+        }
         if let Location::Local(path) = self.location.clone() {
             file = file.with_extension(LocalFile(Box::new(move || local::open(&path))));
         }
@@ -64,19 +70,27 @@ impl Origin {
 
 impl ParquetScan {
     pub fn new(table: TableSchema, case_sensitive: bool) -> Self {
+        Self::matching(table, Matching { case_sensitive, ..Matching::default() })
+    }
+
+    pub fn matching(table: TableSchema, matching: Matching) -> Self {
         Self {
             statistics: Statistics::new_unknown(table.table_schema()),
             table,
-            case_sensitive,
+            matching: Arc::new(matching),
             files: Vec::new(),
             ignored: IgnoredFiles::default(),
             tasks: None,
         }
     }
 
+    pub(super) fn schema(&self) -> &SchemaRef {
+        self.table.table_schema()
+    }
+
     /// Adds a file, or only some of its rows.
     pub fn add(&mut self, file: &TableFile, rows: Option<RowSelection>, state: &dyn Session) -> Result<()> {
-        let origin = Origin { location: file.file.location.clone(), case_sensitive: self.case_sensitive };
+        let origin = Origin { location: file.file.location.clone(), matching: Arc::clone(&self.matching) };
         let file = PartitionedFile::new_from_meta(object(&file.file)?).with_partition_values(file.values.clone());
         self.files.push(origin.extend(file, rows, state.runtime_env())?);
         Ok(())
@@ -95,7 +109,7 @@ impl ParquetScan {
         if scan.file_groups.is_empty() {
             return Ok(Arc::new(EmptyExec::new(scan.projected_schema()?)));
         }
-        with_own_reader(scan, self.case_sensitive, self.ignored, state.runtime_env())
+        with_own_reader(scan, self.matching, self.ignored, state.runtime_env())
     }
 }
 
@@ -121,7 +135,7 @@ fn task_groups(files: Vec<PartitionedFile>, tasks: usize) -> Vec<Vec<Partitioned
 
 fn with_own_reader(
     mut scan: FileScanConfig,
-    case_sensitive: bool,
+    matching: Arc<Matching>,
     ignored: IgnoredFiles,
     runtime: &RuntimeEnv,
 ) -> Result<Plan> {
@@ -133,9 +147,9 @@ fn with_own_reader(
     }
     let binary_text = Arc::new(BinaryText::new(Arc::clone(scan.file_schema())));
     let inner = ReaderFactory(runtime.cache_manager.get_file_metadata_cache());
-    let readers = Inspecting { inner, binary_text: Arc::clone(&binary_text) };
+    let readers = Inspecting { inner, binary_text: Arc::clone(&binary_text), ids: matching.ids.clone() };
     scan.file_source = Skipping::wrap(Arc::new(source.with_parquet_file_reader_factory(Arc::new(readers))), ignored);
-    scan.expr_adapter_factory = Some(Arc::new(ByName { case_sensitive, binary_text }));
+    scan.expr_adapter_factory = Some(Arc::new(ByName { matching, binary_text }));
     Ok(DataSourceExec::from_data_source(scan))
 }
 
@@ -156,6 +170,9 @@ pub struct ScanSpec {
     /// For each file, the lengths of runs of rows, and whether they are skipped.
     selections: Vec<Option<Vec<(usize, bool)>>>,
     case_sensitive: bool,
+    ids: Option<FieldIds>,
+    /// Paths and their values.
+    defaults: (Vec<String>, Vec<Blob>),
     ignored: IgnoredFiles,
     preserve_order: bool,
 }
@@ -165,7 +182,9 @@ impl NodeCodec for ParquetScan {
     type Spec = ScanSpec;
 
     fn accepts(node: &DataSourceExec) -> bool {
-        files_of(node).next().and_then(PartitionedFile::extension::<Origin>).is_some()
+        // DataFusion's form lacks the columns with the numbers of rows.
+        config_of(node).is_some_and(|scan| scan.file_source.table_schema().virtual_columns().is_empty())
+            && files_of(node).next().and_then(PartitionedFile::extension::<Origin>).is_some()
     }
 
     fn input_bytes(node: &DataSourceExec) -> u64 {
@@ -179,18 +198,24 @@ impl NodeCodec for ParquetScan {
             Some((scan, ignored)) => (node.clone().with_data_source(Arc::new(scan)), ignored),
             None => (node.clone(), IgnoredFiles::default()),
         };
+        let matching = origins().next().map(|origin| Arc::clone(&origin.matching)).unwrap_or_default();
+        let (paths, values): (_, Vec<_>) = matching.defaults.clone().into_iter().unzip();
         Ok(ScanSpec {
             ignored,
             locations: Locations(origins().map(|origin| shared(&origin.location, encoder)).collect::<Result<_>>()?),
             scan: encoder.built_in(&(Arc::new(plain) as Plan))?,
             selections: files_of(node).map(|file| file.extension().map(runs)).collect(),
-            case_sensitive: origins().all(|origin| origin.case_sensitive),
+            case_sensitive: matching.case_sensitive,
+            ids: matching.ids.as_deref().cloned(),
+            defaults: (paths, encode_values(&values, encoder)?),
             preserve_order: config_of(node).is_some_and(|scan| scan.preserve_order),
         })
     }
 
     fn decode(spec: ScanSpec, _: Vec<Plan>, decoder: &Decoder<'_>) -> Result<Plan> {
-        let ScanSpec { scan, locations, selections, case_sensitive, ignored, preserve_order } = spec;
+        let ScanSpec { scan, locations, selections, case_sensitive, ids, defaults, ignored, preserve_order } = spec;
+        let defaults = defaults.0.into_iter().zip(decode_values(&defaults.1, decoder)?).collect();
+        let matching = Arc::new(Matching { case_sensitive, ids: ids.map(Arc::new), defaults });
         let malformed = || internal_datafusion_err!("an encoded Parquet scan is malformed");
         let mut scan = decoder.built_in(scan, &[])?.downcast_ref().and_then(config_of).ok_or_else(malformed)?.clone();
         scan.preserve_order = preserve_order;
@@ -201,10 +226,10 @@ impl NodeCodec for ParquetScan {
                 let (location, runs) = origins.next().ok_or_else(malformed)?;
                 let rows = runs
                     .map(|runs| runs.into_iter().map(|(row_count, skip)| RowSelector { row_count, skip }).collect());
-                Origin { location, case_sensitive }.extend(file.clone(), rows, runtime)
+                Origin { location, matching: Arc::clone(&matching) }.extend(file.clone(), rows, runtime)
             });
             *group = files.collect::<Result<_>>()?;
         }
-        with_own_reader(scan, case_sensitive, ignored, runtime)
+        with_own_reader(scan, matching, ignored, runtime)
     }
 }

@@ -1,6 +1,8 @@
-//! Scans files without opening them: the log has their numbers of rows, and the values of all columns that are read.
+//! Scans files without opening them: the table's metadata has their numbers of rows, and the values of all columns that
+//! are read.
 
 use std::fmt;
+use std::marker::PhantomData;
 use std::sync::Arc;
 
 use andiron_operators::codec::Plan;
@@ -12,17 +14,19 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::ExecutionPlan as _;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 
-/// For each file, its number of rows and its value of each column.
-pub(super) struct Counted(pub(super) Vec<(usize, Vec<ScalarValue>)>);
+use super::listed::ListedFiles;
 
-impl Counted {
-    pub(super) fn plan(self, schema: SchemaRef) -> Plan {
-        self.into_plan(Vec::new(), properties(schema, 1))
+/// For each file, its number of rows and its value of each column.
+pub(super) struct Counted<T>(Vec<(usize, Vec<ScalarValue>)>, PhantomData<fn() -> T>);
+
+impl<T: ListedFiles> Counted<T> {
+    pub(super) fn plan(files: Vec<(usize, Vec<ScalarValue>)>, schema: SchemaRef) -> Plan {
+        Self(files, PhantomData).into_plan(Vec::new(), properties(schema, 1))
     }
 }
 
-impl Operator for Counted {
-    const NAME: &'static str = "DeltaLogScanExec";
+impl<T: ListedFiles> Operator for Counted<T> {
+    const NAME: &'static str = T::COUNTED;
 
     fn describe(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, ": files={}", self.0.len())
