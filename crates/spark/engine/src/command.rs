@@ -338,7 +338,7 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
         }
         Statement::Merge(merge) => merge_into(session, merge).await,
         Statement::OnTable { table, operation } => table_command::on_table(session, table, operation).await,
-        Statement::Drop { kind: DropKind::Database, name, if_exists, cascade } => {
+        Statement::Drop { kind: DropKind::Database, name, if_exists, cascade, .. } => {
             database_command::drop(session, name, *if_exists, *cascade).await.map(done)
         }
         Statement::Drop { kind: DropKind::Function { is_temporary }, name, if_exists, .. } => {
@@ -356,6 +356,7 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
         }
         Statement::Reset { key: None } => Ok(session_command::reset_all(session)),
         Statement::Routine(routine) => Box::pin(session_command::run(session, routine)).await,
+        Statement::Call { .. } => Err(SparkError::unsupported("the statement CALL")),
         Statement::Other { name } => Err(SparkError::unsupported(format!("the statement {name}"))),
     }
 }

@@ -1,4 +1,4 @@
-//! A recursive-descent parser of Spark's SQL, with Delta's statements. It builds the unresolved plan directly.
+//! A recursive-descent parser of Spark's SQL, with Delta's and Iceberg's statements. It builds the unresolved plan directly.
 
 mod alter_table;
 mod cache;
@@ -14,6 +14,7 @@ mod identifiers;
 mod interval;
 mod interval_literal;
 mod keywords;
+mod layout;
 mod literals;
 mod names;
 mod operands;

@@ -35,16 +35,18 @@ pub fn redacted<'a>(key: &str, value: &'a str) -> &'a str {
     // Elasticsearch's passwords and API keys.
     const HTTP_PATTERNS: [&str; 4] = [".pass", "_pass", "http.header.", "http_header_"];
     // Those of an Iceberg catalog and its store.
-    const CATALOG_PATTERNS: [&str; 4] = [".credential", ".header.", ".sse.key", ".decryption-key"];
+    const CATALOG_PATTERNS: [&str; 5] = [".credential", ".header.", ".sse.key", "-key", "connection-string"];
 
-    let has_user_info =
-        value.split_once("://").is_some_and(|(scheme, rest)| scheme.contains("mongodb") && rest.contains('@'));
+    let is_of_catalog = key.starts_with(crate::settings::CATALOG_PREFIX);
+    let has_user_info = value.split_once("://").is_some_and(|(scheme, rest)| {
+        (scheme.contains("mongodb") || is_of_catalog && scheme.starts_with("http")) && rest.contains('@')
+    });
     let has = |text: &str, words: &[&str]| words.iter().any(|word| text.to_ascii_lowercase().contains(word));
     if has(key, &SPARK_PATTERNS)
         || has(value, &SPARK_PATTERNS)
         || has(key, &STORE_PATTERNS)
         || has(key, &HTTP_PATTERNS)
-        || (key.starts_with("spark.sql.catalog.") && has(key, &CATALOG_PATTERNS))
+        || (is_of_catalog && has(key, &CATALOG_PATTERNS))
         || is_secret(key)
         || has_user_info
     {

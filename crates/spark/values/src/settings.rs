@@ -1,4 +1,4 @@
-//! The settings of Spark and Delta: one table of their types, defaults and support, and a constant for each that the
+//! The settings of Spark, Delta and Iceberg: one table of their types, defaults and support, and a constant for each that the
 //! engine reads with [`Conf::value`](crate::conf::Conf::value). Sizes are read in bytes and times in milliseconds.
 
 mod table;
@@ -37,6 +37,12 @@ pub struct Setting<T> {
 /// The prefix of the settings that give new Delta tables their properties.
 pub const DELTA_PROPERTY_DEFAULTS: &str = "spark.databricks.delta.properties.defaults.";
 
+/// The prefix of the settings that define catalogs.
+pub const CATALOG_PREFIX: &str = "spark.sql.catalog.";
+
+/// The operation that refuses the settings of Iceberg's staged writes.
+pub const ICEBERG_TABLES: &str = "Iceberg tables";
+
 /// Its default is none from Spark 4.0 on, so no [`Setting`] has its type.
 pub const NULL_IN_EMPTY_LIST: &str = "spark.sql.legacy.nullInEmptyListBehavior";
 
@@ -70,6 +76,9 @@ constants! {
     ELT_OUTPUT_AS_STRING: bool = "spark.sql.function.eltOutputAsString";
     ENFORCE_RESERVED_KEYWORDS: bool = "spark.sql.ansi.enforceReservedKeywords";
     WAREHOUSE_DIR: String = "spark.sql.warehouse.dir";
+    DEFAULT_CATALOG: String = "spark.sql.defaultCatalog";
+    // What USE has selected in a catalog of a plug-in. As a setting, it is kept by views and functions.
+    CURRENT_NAMESPACE: Option<String> = "spark.andiron.currentNamespace";
     SHUFFLE_PARTITIONS: i64 = "spark.sql.shuffle.partitions";
     CROSS_JOINS: bool = "spark.sql.crossJoin.enabled";
     STRICT_COLUMN_RESOLUTION: bool = "spark.sql.analyzer.strictDataFrameColumnResolution";
@@ -156,4 +165,9 @@ constants! {
         "spark.databricks.delta.changeDataFeed.unsafeBatchReadOnIncompatibleSchemaChanges.enabled";
     DELTA_STREAM_UNSAFE_MAPPING_CHANGES: bool =
         "spark.databricks.delta.streaming.unsafeReadOnIncompatibleColumnMappingSchemaChanges.enabled";
+
+    ICEBERG_CHECK_NULLABILITY: bool = "spark.sql.iceberg.check-nullability";
+    ICEBERG_CHECK_ORDERING: bool = "spark.sql.iceberg.check-ordering";
+    ICEBERG_CODEC: Option<String> = "spark.sql.iceberg.compression-codec";
+    ICEBERG_MERGE_SCHEMA: bool = "spark.sql.iceberg.merge-schema";
 }

@@ -1,5 +1,6 @@
 //! The interface of a data source, for batch and streaming reads and writes. `format(name)` selects one.
 
+pub mod catalog_plugin;
 mod counted;
 mod namespace;
 mod session;
@@ -17,6 +18,7 @@ use datafusion::catalog::TableProvider;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 
+pub use self::catalog_plugin::CatalogPlugin;
 pub use self::namespace::{NamedRead, Namespace};
 pub use self::session::ConnectorSession;
 pub use self::sink::{

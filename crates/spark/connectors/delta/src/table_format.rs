@@ -233,5 +233,10 @@ async fn details_at(path: &str, conf: &Conf) -> Result<TableDetails, SparkError>
     properties.extend(andiron_plan::spec::clustering::property(&clustering::columns(&table, &state).await?));
     properties.sort();
 
-    Ok(TableDetails { partition_by: state.partition_by(), comment: text(&state.metadata["description"]), properties })
+    Ok(TableDetails {
+        partition_by: state.partition_by(),
+        comment: text(&state.metadata["description"]),
+        properties,
+        ..TableDetails::default()
+    })
 }

@@ -181,6 +181,7 @@ pub(super) async fn change_entry(
             TableChange::RenameColumn { .. } => return Err(not_supported(&shown, "RENAME COLUMN")),
             TableChange::AddConstraint { .. } => return Err(not_supported(&shown, "ADD CONSTRAINT")),
             TableChange::DropConstraint { .. } => return Err(not_supported(&shown, "DROP CONSTRAINT")),
+            TableChange::Layout(change) => return Err(not_supported(&shown, change.name())),
         }
         if is_of_columns {
             entry.schema = Some(to_json(&DataType::Struct(schema)));

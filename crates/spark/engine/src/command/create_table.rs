@@ -66,6 +66,10 @@ pub(crate) async fn create_table(
         return Err(SparkError::unsupported(format!("CREATE OR REPLACE TABLE USING {provider}")));
     }
 
+    if let Some(transform) = create.transforms.iter().find(|transform| transform.as_column().is_none()) {
+        return Err(SparkError::unsupported(format!("PARTITIONED BY {transform} of a {provider} table")));
+    }
+
     let mut entry = new_entry(session, create, provider.clone(), existing).await?;
     let mut options = Options::new(create.options.iter().cloned());
     Location::check_options(&entry.location, &options, "a table")?;

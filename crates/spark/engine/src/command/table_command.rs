@@ -198,7 +198,7 @@ pub(crate) async fn details(session: &ResolverSession, entry: &TableEntry) -> Re
         return format.details(&entry.location, session.conf()).await;
     }
     let TableEntry { partition_by, comment, properties, .. } = entry.clone();
-    Ok(TableDetails { partition_by, comment, properties })
+    Ok(TableDetails { partition_by, comment, properties, ..TableDetails::default() })
 }
 
 /// TRUNCATE TABLE.

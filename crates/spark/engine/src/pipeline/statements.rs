@@ -270,6 +270,7 @@ fn check_clauses(create: &CreateTable) -> Result<(), SparkError> {
         return Err(SparkError::new(Exception::Parse, class, "42908", message));
     }
     let clauses = [
+        ("PARTITIONED BY a transform or a nested field", !create.transforms.is_empty()),
         ("OPTIONS", !create.options.is_empty()),
         ("CLUSTERED BY", create.bucket_by.is_some()),
         ("DEFAULT COLLATION", create.collation.is_some()),

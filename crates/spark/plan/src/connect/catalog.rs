@@ -13,7 +13,8 @@ pub(super) fn catalog(message: &proto::Catalog) -> Result<Op, PlanError> {
     let proto::Catalog { cat_type } = message;
     let statement = |statement| Op::Statement(Box::new(statement));
     let shown = |show| Op::Report(Box::new(Statement::Show(show)));
-    let dropped = |kind, name, if_exists, cascade| statement(Statement::Drop { kind, name, if_exists, cascade });
+    let dropped =
+        |kind, name, if_exists, cascade| statement(Statement::Drop { kind, name, if_exists, cascade, purge: false });
     Ok(match required(cat_type.as_ref(), "a catalog operation")? {
         CatType::CurrentDatabase(proto::CurrentDatabase {}) => Op::CurrentDatabase,
         CatType::SetCurrentDatabase(proto::SetCurrentDatabase { db_name }) => {
@@ -88,8 +89,9 @@ pub(super) fn catalog(message: &proto::Catalog) -> Result<Op, PlanError> {
             Op::SetCurrentCatalog { catalog: catalog_name.clone() }
         }
         CatType::ListCatalogs(proto::ListCatalogs { pattern }) => Op::ListCatalogs { pattern: pattern.clone() },
-        CatType::DropTable(proto::DropTable { table_name, if_exists, purge: _ }) => {
-            dropped(DropKind::Table, name_parts(table_name)?, *if_exists, false)
+        CatType::DropTable(proto::DropTable { table_name, if_exists, purge }) => {
+            let (name, if_exists, purge) = (name_parts(table_name)?, *if_exists, *purge);
+            statement(Statement::Drop { kind: DropKind::Table, name, if_exists, cascade: false, purge })
         }
         CatType::DropView(proto::DropView { view_name, if_exists }) => {
             dropped(DropKind::View, name_parts(view_name)?, *if_exists, false)

@@ -181,6 +181,7 @@ fn created(create: messages::Create) -> Result<CreateTable, PlanError> {
         options: Vec::new(),
         properties: properties.into_iter().chain(clustering_property(&clustering)?).collect(),
         partitioning,
+        transforms: Vec::new(),
         comment,
         query: None,
         mode: match mode {

@@ -1,6 +1,6 @@
 //! SQL statements that are not queries.
 
-use super::{Expr, MergeIntoTable, NameParts, Options, Relation, SaveMode, StructType, TableOperation};
+use super::{Expr, MergeIntoTable, NameParts, Options, Relation, SaveMode, StructType, TableOperation, Transform};
 
 /// A parsed SQL statement.
 #[derive(Debug, Clone, PartialEq)]
@@ -52,6 +52,7 @@ pub enum Statement {
         name: NameParts,
         if_exists: bool,
         cascade: bool,
+        purge: bool,
     },
     /// INSERT INTO or OVERWRITE.
     Insert {
@@ -82,6 +83,11 @@ pub enum Statement {
     OnTable {
         table: NameParts,
         operation: TableOperation,
+    },
+    /// CALL of a catalog's procedure. An argument may have a name.
+    Call {
+        procedure: NameParts,
+        arguments: Vec<(Option<String>, Expr)>,
     },
     Show(super::Show),
     Describe(super::Describe),
@@ -165,8 +171,10 @@ pub struct CreateTable {
     pub options: Options,
     /// TBLPROPERTIES.
     pub properties: Options,
-    /// PARTITIONED BY.
+    /// PARTITIONED BY, if it has only columns.
     pub partitioning: Vec<String>,
+    /// All of PARTITIONED BY otherwise. See [`CreateTable::partition_transforms`].
+    pub transforms: Vec<Transform>,
     pub comment: Option<String>,
     /// AS SELECT.
     pub query: Option<Box<Relation>>,
@@ -195,6 +203,7 @@ impl CreateTable {
             options: Vec::new(),
             properties: Vec::new(),
             partitioning: Vec::new(),
+            transforms: Vec::new(),
             comment: None,
             query: None,
             mode,
@@ -204,5 +213,18 @@ impl CreateTable {
             like: None,
             collation: None,
         }
+    }
+
+    /// PARTITIONED BY, whether or not it has only columns.
+    pub fn partition_transforms(&self) -> Vec<Transform> {
+        let columns = self.partitioning.iter().map(|name| Transform::identity(vec![name.clone()]));
+        columns.chain(self.transforms.clone()).collect()
+    }
+
+    pub fn set_partition_transforms(&mut self, transforms: Vec<Transform>) {
+        (self.partitioning, self.transforms) = match transforms.iter().map(|it| it.as_column().cloned()).collect() {
+            Some(columns) => (columns, Vec::new()),
+            None => (Vec::new(), transforms),
+        };
     }
 }

@@ -62,6 +62,7 @@ pub enum TableChange {
     ChangeColumns(Vec<(NameParts, ColumnChange)>),
     AddConstraint { name: String, condition: String },
     DropConstraint { name: String, if_exists: bool },
+    Layout(super::LayoutChange),
 }
 
 impl TableChange {
@@ -77,6 +78,7 @@ impl TableChange {
             Self::ChangeColumns(_) => "ALTER TABLE ... CHANGE COLUMN",
             Self::AddConstraint { .. } => "ALTER TABLE ... ADD CONSTRAINT",
             Self::DropConstraint { .. } => "ALTER TABLE ... DROP CONSTRAINT",
+            Self::Layout(change) => change.name(),
         }
     }
 }

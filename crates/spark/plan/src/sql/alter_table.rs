@@ -69,6 +69,12 @@ impl Parser<'_> {
 
     fn alter_table(&mut self) -> Parsed<Statement> {
         let (table, start) = (self.dotted_name()?, self.at);
+        if let Some(action) = self.branch_action() {
+            return Ok(self.refused(&format!("ALTER TABLE with {action}: Iceberg's branches and tags")));
+        }
+        if let Some(change) = self.layout_change()? {
+            return Ok(altered(table, TableChange::Layout(change)));
+        }
         let partition = self.after("PARTITION", Self::partition_list)?;
         if let Some(action) = self.eat_any(&HIVE_ACTIONS) {
             self.rest();

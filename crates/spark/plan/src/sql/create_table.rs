@@ -2,7 +2,7 @@
 
 use super::Parser;
 use super::columns::NOT_ALLOWED;
-use crate::spec::{CreateTable, DropKind, SaveMode, Statement, StructType, clustering};
+use crate::spec::{CreateTable, DropKind, SaveMode, Statement, StructType, Transform, clustering};
 use crate::syntax::{Leniency, Parsed};
 
 const CREATE: [&str; 5] = [
@@ -140,7 +140,8 @@ impl Parser<'_> {
         } else if self.eat("COMMENT") {
             table.comment = Some(self.text_constant()?);
         } else if self.eat("PARTITIONED BY") {
-            table.partitioning = self.enclosed_list(|parser| parser.partition_column(&mut table.schema))?;
+            let transforms = self.enclosed_list(|parser| parser.partition_column(&mut table.schema))?;
+            table.set_partition_transforms(transforms);
         } else if self.eat("CLUSTER BY") {
             table.properties.extend(clustering::property(&self.lenient_list(Self::dotted_name)?));
         } else if self.eat("CLUSTERED BY") {
@@ -180,22 +181,16 @@ impl Parser<'_> {
         self.enclosed_list(|parser| parser.constant()?.map_or_else(|| parser.error(), Ok)).map(drop)
     }
 
-    /// A column's name, or its definition, which is then added to the schema.
-    fn partition_column(&mut self, schema: &mut Option<StructType>) -> Parsed<String> {
-        let name = self.identifier()?;
-        if self.is("(") {
-            self.enclosed_list(
-                |parser| if parser.constant()?.is_some() { Ok(()) } else { parser.dotted_name().map(drop) },
-            )?;
-            self.refuse(format!("PARTITIONED BY {name}(..)"));
-        } else if self.after(".", Self::dotted_name)?.is_some() {
-            self.refuse("PARTITIONED BY a nested field");
-        } else if !self.is_any(&[",", ")"]) {
-            schema
-                .get_or_insert_default()
-                .fields
-                .push(self.before_default_collation(|parser| parser.column_definition(name.clone()))?);
+    /// A transform, or the definition of a column, which is then added to the schema.
+    fn partition_column(&mut self, schema: &mut Option<StructType>) -> Parsed<Transform> {
+        let name = self.dotted_name()?;
+        if let [name] = &name[..]
+            && !self.is_any(&["(", ",", ")"])
+        {
+            let field = self.before_default_collation(|parser| parser.column_definition(name.clone()))?;
+            schema.get_or_insert_default().fields.push(field);
+            return Ok(Transform::identity(vec![name.clone()]));
         }
-        Ok(name)
+        self.transform_from(name)
     }
 }

@@ -86,9 +86,10 @@ impl Parser<'_> {
         let (if_exists, name) = (self.eat("IF EXISTS"), self.dotted_name()?);
         let is_of_database = self.is_any(&["CASCADE", "RESTRICT"]);
         let cascade = self.eat_any(&["CASCADE", "RESTRICT"]) == Some("CASCADE");
-        if self.eat("PURGE") && kind != DropKind::Table || is_of_database && kind != DropKind::Database {
+        let purge = self.eat("PURGE");
+        if purge && kind != DropKind::Table || is_of_database && kind != DropKind::Database {
             self.lenient(Leniency::ForeignKeyword);
         }
-        Ok(Statement::Drop { kind, name, if_exists, cascade })
+        Ok(Statement::Drop { kind, name, if_exists, cascade, purge })
     }
 }

@@ -33,7 +33,7 @@ impl Parser<'_> {
         if let Some(drop) = self.eat_any(&["DROP FUNCTION", "DROP TEMPORARY FUNCTION", "DROP TEMP FUNCTION"]) {
             let kind = DropKind::Function { is_temporary: drop != "DROP FUNCTION" };
             let (if_exists, name) = (self.eat("IF EXISTS"), self.dotted_name()?);
-            return Ok(Some(Statement::Drop { kind, name, if_exists, cascade: false }));
+            return Ok(Some(Statement::Drop { kind, name, if_exists, cascade: false, purge: false }));
         }
         if !self.eat("CREATE") {
             return Ok(None);

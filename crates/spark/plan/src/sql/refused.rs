@@ -1,4 +1,4 @@
-//! Statements that are only recognized: scripts, procedures, resources, and the commands of Hive that Spark refuses too.
+//! Statements that are only recognized: scripts, resources, and the commands of Hive that Spark refuses too.
 
 use super::Parser;
 use crate::spec::Statement;
@@ -50,10 +50,6 @@ impl Parser<'_> {
             let kind = self.name()?.to_uppercase();
             self.rest();
             format!("{verb} {kind}")
-        } else if self.eat("CALL") {
-            self.dotted_name()?;
-            self.arguments(Self::argument)?;
-            "CALL".to_owned()
         } else if self.eat("BEGIN") {
             // The statements within a script are not parsed.
             self.rest();

@@ -1,7 +1,7 @@
 //! Tells the statements apart by their first words.
 
 use super::Parser;
-use crate::spec::Statement;
+use crate::spec::{Expr, Statement};
 use crate::syntax::{Leniency, Parsed};
 
 impl Parser<'_> {
@@ -10,6 +10,7 @@ impl Parser<'_> {
         let kinds = [
             Self::explain,
             Self::refused_statement,
+            Self::procedure_call,
             Self::function_statement,
             Self::variable_statement,
             Self::table_operation,
@@ -34,6 +35,17 @@ impl Parser<'_> {
             }
         }
         self.query_or_change()
+    }
+
+    fn procedure_call(&mut self) -> Parsed<Option<Statement>> {
+        self.after("CALL", |parser| {
+            let (procedure, arguments) = (parser.dotted_name()?, parser.arguments(Self::argument)?);
+            let named = |argument| match argument {
+                Expr::NamedArgument { name, value } => (Some(name), *value),
+                value => (None, value),
+            };
+            Ok(Statement::Call { procedure, arguments: arguments.into_iter().map(named).collect() })
+        })
     }
 
     fn explain(&mut self) -> Parsed<Option<Statement>> {

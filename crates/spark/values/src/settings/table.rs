@@ -15,7 +15,8 @@ use super::SparkVersion;
 use super::types::Type;
 use crate::SparkError;
 
-const FILES: [&str; 3] = [include_str!("spark.tsv"), include_str!("delta.tsv"), include_str!("own.tsv")];
+const FILES: [&str; 4] =
+    [include_str!("spark.tsv"), include_str!("delta.tsv"), include_str!("iceberg.tsv"), include_str!("own.tsv")];
 
 pub(super) static DEFINITIONS: LazyLock<Vec<Definition>> =
     LazyLock::new(|| rows().filter_map(Definition::parse).collect());

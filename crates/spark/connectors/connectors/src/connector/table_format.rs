@@ -1,7 +1,7 @@
 //! Table formats, such as Delta. Unlike a directory of plain files, such a table keeps its schema, partitioning and
 //! properties in a transaction log, has versions, and supports DELETE, UPDATE and MERGE.
 
-use andiron_plan::spec::{CreateTable, Expr, MergeIntoTable, Relation, StructType, TableOperation};
+use andiron_plan::spec::{CreateTable, Expr, MergeIntoTable, Relation, StructType, TableOperation, Transform};
 use andiron_planner::Resolved;
 use andiron_store::Location;
 use andiron_values::SparkError;
@@ -9,13 +9,13 @@ use andiron_values::conf::Conf;
 use datafusion::catalog::TableProvider;
 use serde::{Deserialize, Serialize};
 
-use super::{Pending, SinkWrite, SourceRead};
+use super::{CatalogPlugin, Pending, SinkWrite, SourceRead};
 use crate::connector::ConnectorSession;
 
 /// The table of a statement.
 #[derive(Debug, Clone, Default)]
 pub struct TargetTable {
-    /// The table's directory.
+    /// The table's directory, or its [reference](super::catalog_plugin).
     pub path: String,
     /// The name or alias by which expressions refer to it.
     pub alias: String,
@@ -34,9 +34,13 @@ pub struct RowCounts {
 }
 
 /// The metadata of a table apart from its schema.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct TableDetails {
     pub partition_by: Vec<String>,
+    /// The partitioning of a table of a [`CatalogPlugin`], which has no `partition_by`.
+    pub transforms: Vec<Transform>,
+    /// The directory of such a table.
+    pub location: Option<String>,
     pub comment: Option<String>,
     /// TBLPROPERTIES, sorted by key.
     pub properties: Vec<(String, String)>,
@@ -44,6 +48,11 @@ pub struct TableDetails {
 
 /// The operations on tables with a transaction log.
 pub trait TableFormat: Send + Sync {
+    /// The format's own catalogs. With them it has Spark's rules for V2 tables, and without them Delta's.
+    fn catalogs(&self) -> Option<&dyn CatalogPlugin> {
+        None
+    }
+
     /// Whether a directory holds a table. The catalog needs no entry for such a directory in the warehouse.
     fn is_table<'a>(&'a self, directory: &'a Location) -> Pending<'a, bool>;
 

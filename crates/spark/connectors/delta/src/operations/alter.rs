@@ -69,6 +69,9 @@ pub(super) async fn alter(
             altered.add_constraint(name, condition).await?
         }
         TableChange::DropConstraint { name, if_exists } => altered.drop_constraint(name, *if_exists)?,
+        TableChange::Layout(change) => {
+            return Err(SparkError::unsupported(format!("{} of a Delta table", change.name())));
+        }
     };
 
     let Altered { mut schema, partition_by, configuration, description, .. } = altered;
