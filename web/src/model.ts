@@ -256,6 +256,8 @@ export interface Mirror {
   partitionBy: string[];
   deadLetterTopic: string | null;
   options: [string, string][];
+  format?: "iceberg";
+  checkpoint?: string;
 }
 
 export interface QueryRewind {

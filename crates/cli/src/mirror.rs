@@ -1,4 +1,4 @@
-//! `andiron mirror`: starts a streaming query from the table of a topic into a Delta table, and reports on it.
+//! `andiron mirror`: starts a streaming query from the table of a topic into a Delta or Iceberg table, and reports on it.
 
 mod watch;
 
@@ -8,11 +8,12 @@ use std::process::ExitCode;
 
 use andiron_client::Admin;
 use andiron_connect_client::{QueriesClient, QueriesError, SparkSession, mirror};
-use andiron_jobs::definition::{self, Program};
+use andiron_jobs::definition::{self, Format, Program};
 use andiron_tools::commands::dead_letters::DEFAULT_SUFFIX;
 use andiron_tools::print::print_line;
 use anyhow::Context as _;
 use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use crate::sql::{open_session, setting};
 use crate::status::Server;
@@ -20,15 +21,23 @@ use crate::submit;
 
 const BOOTSTRAP_SERVERS: &str = "kafka.bootstrap.servers";
 
-/// Keep a Delta table up to date with a topic
+/// Keep a Delta or Iceberg table up to date with a topic
 ///
 /// Reads the topic from its beginning, and writes each record once. The same command continues after a stop or a crash.
 #[derive(Debug, Args)]
 pub(crate) struct Mirror {
     /// Topic to read
     topic: String,
-    /// Directory of the table on the server, or its URL in an object store
-    path: String,
+    /// Directory of the table on the server, or its URL in an object store. An Iceberg table may have a name instead, such as
+    /// lake.db.orders (default for Iceberg: iceberg.kafka.TOPIC)
+    #[arg(required_unless_present = "format", required_if_eq("format", "delta"))]
+    path: Option<String>,
+    /// Format of the table (default: delta)
+    #[arg(long, value_parser = formats())]
+    format: Option<Format>,
+    /// Directory or URL of the query's checkpoint (default: _checkpoint/TOPIC in the table's directory)
+    #[arg(long, value_name = "PATH")]
+    checkpoint: Option<String>,
     /// Stop at the current end of the topic
     #[arg(long, conflicts_with = "interval")]
     available_now: bool,
@@ -44,8 +53,8 @@ pub(crate) struct Mirror {
     /// Columns of JSON values, such as "id BIGINT, name STRING" (default: the registry's schema, else inferred)
     #[arg(long, value_name = "COLUMNS")]
     schema: Option<String>,
-    /// Columns by which a new table is partitioned
-    #[arg(long, value_name = "COLUMN,...", value_delimiter = ',')]
+    /// Columns by which a new table is partitioned; for Iceberg also transforms, such as "days(timestamp)"
+    #[arg(long, value_name = "COLUMN,...")]
     partition_by: Vec<String>,
     /// Topic for the records that cannot be decoded (default: TOPIC.dead-letters)
     #[arg(long, value_name = "TOPIC", conflicts_with = "no_dead_letters")]
@@ -73,19 +82,15 @@ pub(crate) struct Mirror {
 }
 
 impl Mirror {
-    pub(crate) fn run(mut self) -> anyhow::Result<ExitCode> {
-        // The server has another working directory.
-        if !self.path.contains(":/") {
-            self.path = std::path::absolute(&self.path).context("invalid PATH")?.to_string_lossy().into_owned();
-        }
-        self.path.truncate(self.path.trim_end_matches('/').len().max(1));
-
+    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
+        let definition = self.definition()?;
         let few_files = ["optimizeWrite", "autoCompact"]
             .map(|feature| (format!("spark.databricks.delta.{feature}.enabled"), true.to_string()));
-        let settings = [&few_files[..], &self.conf].concat();
+        let of_format = if definition.format == Format::Delta { &few_files[..] } else { &[] };
+        let settings = [of_format, &self.conf].concat();
         if let Some(name) = &self.name {
             let definition =
-                submit::definition(Program::Mirror(self.definition()), self.job_config.as_deref(), settings)?;
+                submit::definition(Program::Mirror(definition), self.job_config.as_deref(), settings)?;
             return submit::submit(&self.server, name, definition, self.json);
         }
 
@@ -93,7 +98,7 @@ impl Mirror {
             let admin = self.server.admin()?;
             let (session, remote) = open_session(&self.server, &settings).await?;
             let outcome = tokio::select! {
-                outcome = self.mirror(&admin, &remote, &session) => outcome.map(|()| ExitCode::SUCCESS),
+                outcome = self.mirror(definition, &admin, &remote, &session) => outcome.map(|()| ExitCode::SUCCESS),
                 code = andiron_tools::signals::stopped() => Ok(code.into()),
             };
             session.close().await;
@@ -101,8 +106,7 @@ impl Mirror {
         })
     }
 
-    async fn mirror(&self, admin: &Admin, remote: &str, session: &SparkSession) -> anyhow::Result<()> {
-        let mut definition = self.definition();
+    async fn mirror(&self, mut definition: definition::Mirror, admin: &Admin, remote: &str, session: &SparkSession) -> anyhow::Result<()> {
         let is_given = definition.options.iter().any(|(key, _)| key == BOOTSTRAP_SERVERS);
         if !is_given && !is_broker_of(admin, remote).await {
             definition.options.push((BOOTSTRAP_SERVERS.to_owned(), self.server.bootstrap_server.clone()));
@@ -116,19 +120,52 @@ impl Mirror {
         watch::report(session, id).await
     }
 
-    fn definition(&self) -> definition::Mirror {
+    fn definition(&self) -> anyhow::Result<definition::Mirror> {
+        let format = self.format.unwrap_or_default();
+        let path = match &self.path {
+            None => mirror::default_name(&self.topic),
+            Some(name) if mirror::is_name(format, name) => mirror::split_name(name).map(|_| name.clone())?,
+            Some(path) => for_server(path)?,
+        };
         let dead_letters = self.dead_letter_topic.clone().unwrap_or_else(|| format!("{}{DEFAULT_SUFFIX}", self.topic));
-        definition::Mirror {
+        Ok(definition::Mirror {
             topic: self.topic.clone(),
-            path: self.path.clone(),
+            path,
             interval: (!self.available_now).then(|| self.interval.clone()),
             upsert: (self.upsert || self.append).then_some(self.upsert),
             schema: self.schema.clone(),
-            partition_by: self.partition_by.clone(),
+            partition_by: self.partition_by.iter().flat_map(|list| partition_terms(list, format)).collect(),
             dead_letter_topic: Some(dead_letters).filter(|_| !self.no_dead_letters),
             options: self.option.clone(),
-        }
+            format,
+            checkpoint: self.checkpoint.as_deref().map(for_server).transpose()?,
+        })
     }
+}
+
+fn formats() -> impl TypedValueParser<Value = Format> {
+    let names = PossibleValuesParser::new([Format::Delta, Format::Iceberg].map(Format::name));
+    names.map(|name| if name == Format::Iceberg.name() { Format::Iceberg } else { Format::Delta })
+}
+
+/// The server has another working directory.
+fn for_server(path: &str) -> anyhow::Result<String> {
+    let mut path = match path.contains(":/") {
+        true => path.to_owned(),
+        false => std::path::absolute(path).context("invalid PATH")?.to_string_lossy().into_owned(),
+    };
+    path.truncate(path.trim_end_matches('/').len().max(1));
+    Ok(path)
+}
+
+/// Splits a list at its commas, except for those of a transform such as `bucket(16, id)`.
+fn partition_terms(list: &str, format: Format) -> Vec<String> {
+    let mut depth = 0;
+    let is_separator = |c| {
+        depth += i32::from(c == '(') - i32::from(c == ')');
+        c == ',' && (depth == 0 || format == Format::Delta)
+    };
+    list.split(is_separator).map(str::to_owned).collect()
 }
 
 /// A server reaches its own broker and registry without an address.

@@ -65,6 +65,7 @@ pub enum Content {
 #[serde(rename_all = "camelCase")]
 pub struct Mirror {
     pub topic: String,
+    /// For Iceberg also a table's name.
     pub path: String,
     /// Without one, the mirror stops at the current end of the topic.
     pub interval: Option<String>,
@@ -76,6 +77,34 @@ pub struct Mirror {
     pub dead_letter_topic: Option<String>,
     /// The options of the topic's table. Values may refer to config providers.
     pub options: Vec<(String, String)>,
+    #[serde(default, skip_serializing_if = "Format::is_default")]
+    pub format: Format,
+    /// By default it is in the table's directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checkpoint: Option<String>,
+}
+
+/// The format of a mirror's table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Format {
+    #[default]
+    Delta,
+    Iceberg,
+}
+
+impl Format {
+    /// The name of its data source.
+    pub fn name(self) -> &'static str {
+        match self {
+            Format::Delta => "delta",
+            Format::Iceberg => "iceberg",
+        }
+    }
+
+    fn is_default(&self) -> bool {
+        *self == Format::default()
+    }
 }
 
 impl Kind {
@@ -107,7 +136,12 @@ impl Program {
 
     /// Whether this can be a later version of `earlier`.
     pub(crate) fn may_replace(&self, earlier: &Program) -> bool {
-        self.kind() == earlier.kind() && (self.kind() != Kind::Mirror || self.summary() == earlier.summary())
+        match (self, earlier) {
+            (Program::Mirror(own), Program::Mirror(other)) => {
+                own.format == other.format && self.summary() == earlier.summary()
+            }
+            _ => self.kind() == earlier.kind(),
+        }
     }
 }
 

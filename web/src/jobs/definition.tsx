@@ -41,6 +41,8 @@ function MirrorOptions(mirror: Mirror) {
         values={{
           Topic: topicLink(mirror.topic),
           Table: mirror.path,
+          Format: mirror.format === "iceberg" ? "Iceberg" : "Delta",
+          Checkpoint: mirror.checkpoint ?? false,
           Interval: mirror.interval ?? "None: it ends at the end of the topic",
           Upserts: mirror.upsert != null && (mirror.upsert ? "Yes" : "No"),
           Schema: mirror.schema != null && <code>{mirror.schema}</code>,

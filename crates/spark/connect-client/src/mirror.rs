@@ -1,5 +1,7 @@
-//! The streaming query of a mirror, from the table of a topic into a Delta table. `andiron mirror` and jobs both start it as
-//! clients of Spark Connect.
+//! The streaming query of a mirror, from the table of a topic into a Delta or Iceberg table. `andiron mirror` and jobs both
+//! start it as clients of Spark Connect.
+
+mod table;
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -8,11 +10,13 @@ use andiron_client::{Admin, Isolation, MetadataError, TopicPartition};
 use andiron_jobs::definition::Mirror;
 use anyhow::{Context as _, bail};
 
+use self::table::Table;
+pub use self::table::{default_name, is_name, split_name};
 use crate::proto::command::CommandType;
 use crate::proto::execute_plan_response::ResponseType;
 use crate::proto::write_stream_operation_start::{SinkDestination, Trigger};
 use crate::proto::{StreamingQueryInstanceId, WriteStreamOperationStart};
-use crate::{Column, QueriesError, SparkSession, proto};
+use crate::{Column, SparkSession, proto};
 
 const EMPTY_TOPIC_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -43,11 +47,7 @@ pub async fn plan(
         }
         found => Vec::from_iter(found?.partitions.iter().map(|it| TopicPartition::new(&**topic, it.partition))),
     };
-    let existing = existing_columns(session, "delta", path).await?;
-    let metadata = without_patterns(&format!("{}/metadata", checkpoint(mirror)));
-    if !existing.is_empty() && existing_columns(session, "text", &metadata).await?.is_empty() {
-        bail!("{path} has a table that is not a mirror of {topic}, or has lost its checkpoint; choose another path");
-    }
+    let Table { columns: existing, checkpoint } = Table::find(mirror, session).await?;
     let upserts = upserts(mirror, admin, &existing).await?;
 
     // Producers register their schema with their first record, and there is no sample before it.
@@ -63,7 +63,7 @@ pub async fn plan(
 
     let is_captured = is_captured(mirror, session, &existing).await?;
     let upserts = if is_captured && existing.is_empty() { mirror.upsert != Some(false) } else { upserts };
-    let query = query(mirror, read_options(mirror, &existing, upserts, is_captured), upserts);
+    let query = query(mirror, read_options(mirror, &existing, upserts, is_captured), upserts, checkpoint);
     let what = match (is_captured, upserts) {
         (true, true) => ", the rows of the table that Debezium captures",
         (true, false) => ", the changes that Debezium captures",
@@ -89,11 +89,6 @@ pub async fn start(
 async fn is_empty(admin: &Admin, partitions: &[TopicPartition]) -> anyhow::Result<bool> {
     let ranges = admin.client().offset_ranges(partitions, Isolation::ReadCommitted).await?;
     Ok(ranges.iter().all(std::ops::Range::is_empty))
-}
-
-/// VACUUM skips names that begin with an underscore.
-fn checkpoint(mirror: &Mirror) -> String {
-    format!("{}/_checkpoint/{}", mirror.path, mirror.topic)
 }
 
 fn has_changes(columns: &[Column]) -> bool {
@@ -166,17 +161,17 @@ fn topic_table(mirror: &Mirror, options: HashMap<String, String>) -> proto::Rela
     proto::Relation { common: None, rel_type: Some(proto::relation::RelType::Read(read)) }
 }
 
-fn query(mirror: &Mirror, options: HashMap<String, String>, upserts: bool) -> WriteStreamOperationStart {
+fn query(mirror: &Mirror, options: HashMap<String, String>, upserts: bool, checkpoint: String) -> WriteStreamOperationStart {
     let input = Some(topic_table(mirror, options));
     let options = [
-        ("checkpointLocation", checkpoint(mirror)),
+        ("checkpointLocation", checkpoint),
         ("schemaEvolution", true.to_string()),
         ("mergeSchema", true.to_string()),
         ("latestPerKey", upserts.to_string()),
     ];
     WriteStreamOperationStart {
         input,
-        format: "delta".to_owned(),
+        format: mirror.format.name().to_owned(),
         options: options.map(|(key, value)| (key.to_owned(), value)).into(),
         partitioning_column_names: mirror.partition_by.clone(),
         query_name: format!("mirror {} to {}", mirror.topic, mirror.path),
@@ -211,20 +206,6 @@ fn spark_interval(time: &str) -> String {
 
 fn quoted(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
-}
-
-/// A reader of files takes its path for a glob.
-fn without_patterns(path: &str) -> String {
-    path.chars().flat_map(|c| r"\*?[]{}".contains(c).then_some('\\').into_iter().chain([c])).collect()
-}
-
-/// Empty if there is no such table or file.
-async fn existing_columns(session: &SparkSession, format: &str, path: &str) -> Result<Vec<Column>, QueriesError> {
-    const MISSING: [&str; 3] = ["PATH_NOT_FOUND", "DELTA_MISSING_DELTA_TABLE", "DELTA_PATH_DOES_NOT_EXIST"];
-    match session.sql(&format!("SELECT * FROM {format}.{}", quoted(path)), Some(0)).await {
-        Err(QueriesError::Failed { class: Some(class), .. }) if MISSING.contains(&class.as_str()) => Ok(Vec::new()),
-        rows => Ok(rows?.columns),
-    }
 }
 
 fn ddl(columns: &[Column]) -> String {
