@@ -22,7 +22,7 @@ pub use self::catalog_plugin::CatalogPlugin;
 pub use self::namespace::{NamedRead, Namespace};
 pub use self::session::ConnectorSession;
 pub use self::sink::{
-    Batch, MicroBatchSink, RealTimeWriter, Replaced, SinkWrite, StreamWrite, TableWrite, path_missing,
+    Batch, MicroBatchSink, REPEATED_PATHS, RealTimeWriter, Replaced, SinkWrite, StreamWrite, TableWrite, path_missing,
 };
 pub use self::source::linger;
 pub use self::source::{BoundedRows, MicroBatchSource, TopicPosition, refuse_schema};

@@ -119,6 +119,9 @@ pub trait RealTimeWriter: Send + Sync {
     fn flush(&self) -> Pending<'_, ()>;
 }
 
+/// As a name that a table cannot have, it stands for all that repeat a path, as `a.b` does beside a struct `a`.
+pub const REPEATED_PATHS: &str = ".";
+
 /// A streaming sink of one query.
 pub trait MicroBatchSink: Send {
     /// The sink's name in progress reports.

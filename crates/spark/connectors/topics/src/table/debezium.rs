@@ -34,8 +34,10 @@ const SOURCE: &str = "named_struct('position', change._source.position, 'committ
     'partition', `partition`, 'offset', `offset`, 'timestamp', `timestamp`) AS _source";
 
 /// The columns of the table that is mirrored into; none for a new one.
+/// The columns of a mirror's table, without the names that it cannot have.
 fn target(options: &Options) -> Result<StructType, SparkError> {
-    schema_option(options, super::TARGET_SCHEMA)
+    let columns = schema_option(options, super::TARGET_SCHEMA)?.fields.into_iter();
+    Ok(StructType::new(columns.filter(|column| column.data_type != DataType::Null)))
 }
 
 fn schema_option(options: &Options, name: &str) -> Result<StructType, SparkError> {
@@ -169,8 +171,7 @@ pub(super) fn row_type(
     let found = found.fields.iter().filter(|column| !column.name.is_empty());
     let found = found.filter_map(|it| Some(StructField::new(&it.name, settled(&it.data_type, is_mirror)?, true)));
     let target = target(options)?;
-    let held = changes::captured_columns(&target).filter(|column| column.data_type != DataType::Null);
-    let held = held.map(|column| StructField::new(&column.name, column.data_type.clone(), true));
+    let held = changes::captured_columns(&target).map(|column| StructField::new(&column.name, column.data_type.clone(), true));
     Ok(grown_fields(&StructType::new(held), &StructType::new(found), Growth::FieldsAndNumbers))
 }
 

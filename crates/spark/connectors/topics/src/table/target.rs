@@ -6,6 +6,7 @@ use std::collections::HashSet;
 use andiron_codecs::json::{JsonReadOptions, JsonReader};
 use andiron_codecs::lossless;
 use andiron_codecs::registry::AnySchema;
+use andiron_connectors::connector::REPEATED_PATHS;
 use andiron_connectors::widening::{Growth, grown};
 use andiron_plan::spec::{DataType, Expr, NamedExpr, Relation, RelationNode, StructField, StructType};
 use andiron_plan::types::{struct_from_text, to_json};
@@ -86,7 +87,10 @@ impl Target {
             return Ok(Some(column.bytes()));
         }
 
-        let Some(target) = merged(held.iter().chain(&declared), inferred.as_ref(), column)? else { return Ok(None) };
+        let Some(mut target) = merged(held.iter().chain(&declared), inferred.as_ref(), column)? else { return Ok(None) };
+        if column.schema.is_none() && self.columns.field(REPEATED_PATHS).is_some() {
+            drop_repeated_paths(&mut target, if is_value { &["key", "headers"] } else { &[] });
+        }
         let is_json = is_json_subject || has_rescued || inferred.is_some();
         let options = column.options.clone();
         Ok(Some(match target {
@@ -234,6 +238,32 @@ fn merged<'a>(
         }
         (declared, inferred) => declared.or(inferred),
     })
+}
+
+/// Of a nested field and one whose name continues that name after a dot, keeps the first. `others` are nested columns
+/// that come before all fields.
+fn drop_repeated_paths(of: &mut DataType, others: &[&str]) {
+    let continues = |name: &str, nested: &str| name.strip_prefix(nested).is_some_and(|rest| rest.starts_with('.'));
+    match of {
+        DataType::Array { element: inner, .. } | DataType::Map { value: inner, .. } => drop_repeated_paths(inner, &[]),
+        DataType::Struct(of) => {
+            let (mut nested, mut dotted) = (Vec::from_iter(others.iter().map(|&it| it.to_owned())), Vec::<String>::new());
+            of.fields.retain_mut(|field| {
+                let name = field.name.to_lowercase();
+                let is_nested = matches!(field.data_type, DataType::Struct(_) | DataType::Array { .. } | DataType::Map { .. });
+                if nested.iter().any(|other| continues(&name, other))
+                    || (is_nested && dotted.iter().any(|other| continues(other, &name)))
+                {
+                    return false;
+                }
+                drop_repeated_paths(&mut field.data_type, &[]);
+                dotted.extend(name.contains('.').then(|| name.clone()));
+                nested.extend(is_nested.then_some(name));
+                true
+            });
+        }
+        _ => {}
+    }
 }
 
 fn is_json_type(of: &DataType) -> bool {

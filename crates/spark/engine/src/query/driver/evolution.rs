@@ -47,7 +47,7 @@ impl Evolution {
         };
         if sink.table_format().is_none() || rows.plan.exists(is_other)? {
             let what =
-                format!("the option `{OPTION}` for a query that does more than select, filter and write to Delta");
+                format!("the option `{OPTION}` for a query that does more than select, filter and write to Delta or Iceberg");
             return Err(SparkError::unsupported(what));
         }
         let is_mirror = matches!(&start.input.node, RelationNode::ReadTable { options, .. } if {
