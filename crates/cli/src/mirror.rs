@@ -89,8 +89,7 @@ impl Mirror {
         let of_format = if definition.format == Format::Delta { &few_files[..] } else { &[] };
         let settings = [of_format, &self.conf].concat();
         if let Some(name) = &self.name {
-            let definition =
-                submit::definition(Program::Mirror(definition), self.job_config.as_deref(), settings)?;
+            let definition = submit::definition(Program::Mirror(definition), self.job_config.as_deref(), settings)?;
             return submit::submit(&self.server, name, definition, self.json);
         }
 
@@ -106,7 +105,13 @@ impl Mirror {
         })
     }
 
-    async fn mirror(&self, mut definition: definition::Mirror, admin: &Admin, remote: &str, session: &SparkSession) -> anyhow::Result<()> {
+    async fn mirror(
+        &self,
+        mut definition: definition::Mirror,
+        admin: &Admin,
+        remote: &str,
+        session: &SparkSession,
+    ) -> anyhow::Result<()> {
         let is_given = definition.options.iter().any(|(key, _)| key == BOOTSTRAP_SERVERS);
         if !is_given && !is_broker_of(admin, remote).await {
             definition.options.push((BOOTSTRAP_SERVERS.to_owned(), self.server.bootstrap_server.clone()));

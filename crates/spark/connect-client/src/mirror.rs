@@ -161,7 +161,12 @@ fn topic_table(mirror: &Mirror, options: HashMap<String, String>) -> proto::Rela
     proto::Relation { common: None, rel_type: Some(proto::relation::RelType::Read(read)) }
 }
 
-fn query(mirror: &Mirror, options: HashMap<String, String>, upserts: bool, checkpoint: String) -> WriteStreamOperationStart {
+fn query(
+    mirror: &Mirror,
+    options: HashMap<String, String>,
+    upserts: bool,
+    checkpoint: String,
+) -> WriteStreamOperationStart {
     let input = Some(topic_table(mirror, options));
     let options = [
         ("checkpointLocation", checkpoint),

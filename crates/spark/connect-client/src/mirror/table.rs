@@ -38,7 +38,8 @@ impl Table {
     /// Creates the namespace of a name. Fails at a table that the mirror cannot continue.
     pub async fn find(mirror: &Mirror, session: &SparkSession) -> anyhow::Result<Self> {
         let Mirror { topic, path, format, .. } = mirror;
-        let directory = if is_name(*format, path) { directory_of_name(session, path).await? } else { Some(path.clone()) };
+        let directory =
+            if is_name(*format, path) { directory_of_name(session, path).await? } else { Some(path.clone()) };
         // VACUUM and the removal of orphans skip names that begin with an underscore.
         let checkpoint = mirror.checkpoint.clone().or_else(|| Some(format!("{}/_checkpoint/{topic}", directory?)));
         let checkpoint =
@@ -47,7 +48,9 @@ impl Table {
         let columns = existing_columns(session, format.name(), path).await?;
         let metadata = without_patterns(&format!("{checkpoint}/metadata"));
         if !columns.is_empty() && existing_columns(session, "text", &metadata).await?.is_empty() {
-            bail!("{path} has a table that is not a mirror of {topic}, or has lost its checkpoint; choose another path");
+            bail!(
+                "{path} has a table that is not a mirror of {topic}, or has lost its checkpoint; choose another path"
+            );
         }
         let other = if *format == Format::Delta { Format::Iceberg } else { Format::Delta }.name();
         if columns.is_empty()
@@ -88,8 +91,11 @@ async fn existing_columns(session: &SparkSession, format: &str, path: &str) -> R
     const MISSING: [&str; 4] =
         ["PATH_NOT_FOUND", "DELTA_MISSING_DELTA_TABLE", "DELTA_PATH_DOES_NOT_EXIST", "TABLE_OR_VIEW_NOT_FOUND"];
     let columns = if format == Format::Iceberg.name() {
-        let source =
-            proto::read::DataSource { format: Some(format.to_owned()), paths: vec![path.to_owned()], ..Default::default() };
+        let source = proto::read::DataSource {
+            format: Some(format.to_owned()),
+            paths: vec![path.to_owned()],
+            ..Default::default()
+        };
         let read = proto::Read { is_streaming: false, read_type: Some(proto::read::ReadType::DataSource(source)) };
         session.columns(proto::Relation { common: None, rel_type: Some(proto::relation::RelType::Read(read)) }).await
     } else {

@@ -5,10 +5,8 @@ mod auto;
 use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, WriteInput};
-use andiron_dml::relations::{extended, projected};
-use andiron_plan::spec::{Expr, NameParts, RelationNode, SortOrder};
-use andiron_plan::sql;
-use andiron_planner::Resolved;
+use andiron_dml::rewrite::{in_z_order, packed};
+use andiron_plan::spec::NameParts;
 use andiron_values::{Options, SparkError};
 use futures::{StreamExt, TryStreamExt};
 use serde_json::json;
@@ -27,8 +25,6 @@ use crate::transaction::{FileChanges, Transaction};
 
 /// The share of deleted rows from which a file is rewritten; Delta's `optimize.maxDeletedRowsRatio`.
 const DELETED_ROWS_PERCENT_MAX: u64 = 5;
-/// A Z-value has at most so many bits of each column.
-const COLUMN_BITS_MAX: usize = 16;
 
 /// In bytes.
 pub(super) struct FileSizes {
@@ -50,17 +46,7 @@ impl FileSizes {
         files.retain(|file| self.is_small(file) || has_many_deleted(file));
         files.sort_by_key(|file| (file.size, file.modification_time));
 
-        let (mut bins, mut bytes) = (Vec::<Vec<_>>::new(), 0);
-        for file in files {
-            bytes += file.size.cast_signed();
-            match bins.last_mut().filter(|_| bytes <= self.merged) {
-                Some(bin) => bin.push(file),
-                None => {
-                    bytes = file.size.cast_signed();
-                    bins.push(vec![file]);
-                }
-            }
-        }
+        let mut bins = packed(files, |file| file.size.cast_signed(), self.merged, usize::MAX);
         bins.retain(|bin| bin.len() > 1);
         bins
     }
@@ -131,41 +117,4 @@ async fn rewrite(
         rows = in_z_order(session, rows, z_order, replace::count(session, table, files).await?).await?;
     }
     write_files(in_one_task(WriteInput::new(session, &rows).await?), target).await
-}
-
-/// Sorts by the interleaved bits of the columns' ranks, so that each file has a narrow range of each column.
-async fn in_z_order(
-    session: &dyn ConnectorSession,
-    rows: Resolved,
-    columns: &[NameParts],
-    count: u64,
-) -> Result<Resolved, SparkError> {
-    let quoted = |name: &NameParts| {
-        name.iter().map(|part| format!("`{}`", part.replace('`', "``"))).collect::<Vec<_>>().join(".")
-    };
-    let bits = (62 / columns.len()).min(COLUMN_BITS_MAX);
-    let rank = |(index, name)| {
-        format!(
-            "(rank() OVER (ORDER BY {}) - 1L) * {} DIV {} AS __andiron_rank_{index}",
-            quoted(name),
-            1 << bits,
-            count.max(1)
-        )
-    };
-    let bit = |bit: usize| {
-        format!("shiftleft(shiftright(__andiron_rank_{}, {}) & 1L, {bit})", bit % columns.len(), bit / columns.len())
-    };
-    let (ranks, key) = match columns {
-        [name] => (Vec::new(), quoted(name)),
-        _ => (
-            columns.iter().enumerate().map(rank).collect(),
-            (0..bits * columns.len()).map(bit).collect::<Vec<_>>().join(" + "),
-        ),
-    };
-
-    let ranks: Vec<Expr> = ranks.iter().map(|rank| sql::expression(rank)).collect::<Result<_, _>>()?;
-    let order = vec![SortOrder { child: sql::expression(&key)?, ascending: true, nulls_first: true }];
-    let names = rows.columns.iter().map(|column| Expr::attribute([&column.name])).collect();
-    let sorted = |rows| RelationNode::Sort { input: Box::new(extended(rows, ranks)), order, is_global: true }.into();
-    session.resolved_over(rows, |rows| projected(sorted(rows), names)).await
 }

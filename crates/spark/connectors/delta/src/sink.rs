@@ -1,19 +1,18 @@
 //! The streaming sink. Each batch is one commit with the query id and batch id, so a batch that runs again after a
 //! crash is recognised and skipped. In complete mode that commit also removes all earlier rows.
 
-mod deleted;
 mod upsert;
 mod widen;
 
 use andiron_connectors::connector::{
     Batch, ConnectorSession, MicroBatchSink, OutputMode, Pending, StreamWrite, TableWrite, WriteInput, path_missing,
 };
+use andiron_dml::upserts::{self, Changes};
 use andiron_plan::spec::{DataType, SaveMode, StructField, StructType};
 use andiron_planner::Resolved;
 use andiron_values::{Exception, Options, SparkError};
 
-use self::deleted::DeletedKeys;
-use self::upsert::Changes;
+use self::upsert::DeletedTable;
 use super::commit::{Operation, TableState};
 use super::log::Log;
 use super::plan::WritePlan;
@@ -33,7 +32,7 @@ pub(super) struct DeltaSink {
     overwrite_schema: bool,
     user_metadata: Option<String>,
     /// Set for upserts.
-    deleted: Option<DeletedKeys>,
+    deleted: Option<DeletedTable>,
     widens: bool,
     /// The columns of the last batch for which the table was changed to fit, and those of the table then.
     fitted: Option<(StructType, StructType)>,
@@ -58,11 +57,11 @@ impl DeltaSink {
         let merge_schema = options::merge_schema(session, &options)?;
         let overwrite_schema = mode == SaveMode::Overwrite && options.bool("overwriteSchema")?.unwrap_or(false);
         let user_metadata = options::user_metadata(session, &options);
-        let upserts = options.bool(upsert::OPTION)?.unwrap_or(false);
+        let upserts = options.bool(upserts::OPTION)?.unwrap_or(false);
         if upserts {
-            upsert::check(rows, mode)?;
+            upserts::check(rows, mode == SaveMode::Append)?;
         }
-        let deleted = upserts.then(|| DeletedKeys::new(session, &path, &options)).transpose()?;
+        let deleted = upserts.then(|| DeletedTable::new(session, &path, &options)).transpose()?;
         let widens = merge_schema && options.bool("schemaEvolution")?.unwrap_or(false);
         Ok(Self {
             path,
@@ -134,7 +133,7 @@ impl DeltaSink {
         }
         if self.deleted.is_some() {
             // An append of no rows creates the table or adds columns, by the rules for streams.
-            let (empty, write) = (upsert::columns(batch).await?, DeltaWrite { txn: None, ..write.clone() });
+            let (empty, write) = (upserts::columns(batch).await?, DeltaWrite { txn: None, ..write.clone() });
             if let Some(prepared) =
                 prepare_at(batch.session, &self.log, &empty.schema()?.without_udts(), &write).await?
             {
@@ -148,7 +147,7 @@ impl DeltaSink {
     async fn mirror(&mut self, batch: &Batch<'_>, write: &DeltaWrite) -> Result<Option<i64>, SparkError> {
         let incoming = batch.rows.schema()?;
         let mut known = self.fitted.take().filter(|(last, _)| *last == incoming).map(|(_, table)| table);
-        let changes = match self.deleted.as_ref().filter(|_| !upsert::is_captured(batch.rows)) {
+        let changes = match self.deleted.as_ref().filter(|_| !upserts::is_captured(batch.rows)) {
             Some(deleted) => Some(transaction::rerun_after_conflict(|| Changes::of(batch, deleted)).await?),
             None => None,
         };
@@ -166,7 +165,9 @@ impl DeltaSink {
             }
             if let Some(table) = known {
                 let written = match changes {
-                    Some(changes) => changes.write(batch.session, &sink.path, &table, write.txn.clone()).await,
+                    Some(changes) => {
+                        upsert::write(batch.session, changes, (&sink.path, &table), write.txn.clone()).await
+                    }
                     None => sink.append(batch, write, batch.input()).await,
                 };
                 // Such an error shows that the table has other columns by now.
@@ -176,7 +177,7 @@ impl DeltaSink {
             }
             let table = Box::pin(sink.fit(batch, write)).await?;
             let rows = match changes {
-                Some(changes) => changes.write(batch.session, &sink.path, &table, write.txn.clone()).await,
+                Some(changes) => upsert::write(batch.session, changes, (&sink.path, &table), write.txn.clone()).await,
                 None => sink.append(batch, write, WriteInput::new(batch.session, batch.rows)).await,
             };
             Ok((rows?, table))

@@ -1,10 +1,13 @@
 //! What DELETE, UPDATE and MERGE have in common in all table formats: their analysis, and the queries that find the
 //! files to rewrite and compute the new rows. A format scans its files, casts and writes the values, and commits.
+//! The upserts of mirrors and the rewrites of files are built from the same parts.
 
 pub mod assignments;
 pub mod merge;
 pub mod relations;
+pub mod rewrite;
 pub mod target;
+pub mod upserts;
 
 use andiron_planner::Resolved;
 use andiron_values::SparkError;

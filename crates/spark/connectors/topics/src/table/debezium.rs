@@ -171,7 +171,8 @@ pub(super) fn row_type(
     let found = found.fields.iter().filter(|column| !column.name.is_empty());
     let found = found.filter_map(|it| Some(StructField::new(&it.name, settled(&it.data_type, is_mirror)?, true)));
     let target = target(options)?;
-    let held = changes::captured_columns(&target).map(|column| StructField::new(&column.name, column.data_type.clone(), true));
+    let held =
+        changes::captured_columns(&target).map(|column| StructField::new(&column.name, column.data_type.clone(), true));
     Ok(grown_fields(&StructType::new(held), &StructType::new(found), Growth::FieldsAndNumbers))
 }
 

@@ -87,7 +87,9 @@ impl Target {
             return Ok(Some(column.bytes()));
         }
 
-        let Some(mut target) = merged(held.iter().chain(&declared), inferred.as_ref(), column)? else { return Ok(None) };
+        let Some(mut target) = merged(held.iter().chain(&declared), inferred.as_ref(), column)? else {
+            return Ok(None);
+        };
         if column.schema.is_none() && self.columns.field(REPEATED_PATHS).is_some() {
             drop_repeated_paths(&mut target, if is_value { &["key", "headers"] } else { &[] });
         }
@@ -247,10 +249,12 @@ fn drop_repeated_paths(of: &mut DataType, others: &[&str]) {
     match of {
         DataType::Array { element: inner, .. } | DataType::Map { value: inner, .. } => drop_repeated_paths(inner, &[]),
         DataType::Struct(of) => {
-            let (mut nested, mut dotted) = (Vec::from_iter(others.iter().map(|&it| it.to_owned())), Vec::<String>::new());
+            let (mut nested, mut dotted) =
+                (Vec::from_iter(others.iter().map(|&it| it.to_owned())), Vec::<String>::new());
             of.fields.retain_mut(|field| {
                 let name = field.name.to_lowercase();
-                let is_nested = matches!(field.data_type, DataType::Struct(_) | DataType::Array { .. } | DataType::Map { .. });
+                let is_nested =
+                    matches!(field.data_type, DataType::Struct(_) | DataType::Array { .. } | DataType::Map { .. });
                 if nested.iter().any(|other| continues(&name, other))
                     || (is_nested && dotted.iter().any(|other| continues(other, &name)))
                 {

@@ -46,8 +46,9 @@ impl Evolution {
             Ok(!matches!(node, LogicalPlan::TableScan(_) | LogicalPlan::Projection(_) | LogicalPlan::Filter(_)))
         };
         if sink.table_format().is_none() || rows.plan.exists(is_other)? {
-            let what =
-                format!("the option `{OPTION}` for a query that does more than select, filter and write to Delta or Iceberg");
+            let what = format!(
+                "the option `{OPTION}` for a query that does more than select, filter and write to Delta or Iceberg"
+            );
             return Err(SparkError::unsupported(what));
         }
         let is_mirror = matches!(&start.input.node, RelationNode::ReadTable { options, .. } if {
