@@ -17,6 +17,8 @@ pub enum Conversion {
     /// Takes each field from the input field with the given index, or makes it null. As in Delta 3.2, a null struct
     /// becomes a struct of nulls.
     Struct(Fields, Vec<Option<(usize, Conversion)>>),
+    /// The same, but a null struct stays null.
+    NullableStruct(Fields, Vec<Option<(usize, Conversion)>>),
     Array(FieldRef, Box<Conversion>),
     /// The field of the entries, and the conversions of keys and values.
     Map(FieldRef, Box<[Conversion; 2]>),
@@ -27,7 +29,7 @@ impl Conversion {
     pub fn data_type(&self) -> DataType {
         match self {
             Self::Cast(to) => to.clone(),
-            Self::Struct(fields, _) => DataType::Struct(fields.clone()),
+            Self::Struct(fields, _) | Self::NullableStruct(fields, _) => DataType::Struct(fields.clone()),
             Self::Array(element, _) => DataType::List(Arc::clone(element)),
             Self::Map(entries, _) => DataType::Map(Arc::clone(entries), false),
         }
@@ -39,14 +41,15 @@ impl Conversion {
 
         Ok(match self {
             Self::Cast(to) => cast_array(input, to, rules)?,
-            Self::Struct(fields, sources) => {
+            Self::Struct(fields, sources) | Self::NullableStruct(fields, sources) => {
                 let input = input.as_struct_opt().ok_or_else(unexpected)?;
                 let columns = fields.iter().zip(sources).map(|(field, source)| match source {
                     Some((index, conversion)) => conversion.apply(input.column(*index), rules),
                     None => Ok(new_null_array(field.data_type(), input.len())),
                 });
                 let columns = columns.collect::<Result<_, _>>()?;
-                Arc::new(StructArray::try_new_with_length(fields.clone(), columns, None, input.len())?)
+                let nulls = nulls.filter(|_| matches!(self, Self::NullableStruct(..)));
+                Arc::new(StructArray::try_new_with_length(fields.clone(), columns, nulls, input.len())?)
             }
             Self::Array(element, conversion) => {
                 let list = input.as_list_opt::<i32>().ok_or_else(unexpected)?;
