@@ -1,15 +1,32 @@
 //! Commits: of new snapshots, and of other changes to a table's metadata.
 
+mod conflicts;
+mod manifests;
+mod retry;
+mod summary;
+
+use std::collections::HashSet;
+
 use andiron_values::SparkError;
 use futures::future::BoxFuture;
 
+use self::manifests::Manifests;
+use self::retry::{Attempt, with_retries};
 use crate::Properties;
-use crate::catalog::{CommitError, Table};
+use crate::catalog::{CommitError, Pending, Table};
 use crate::draft::Draft;
+use crate::errors::validation;
 use crate::manifest::{DataFile, Entry};
 use crate::metadata::TableMetadata;
 use crate::predicate::Predicate;
-use crate::snapshot::Operation;
+use crate::snapshot::{Operation, Snapshot};
+
+/// The keys of a summary by which Spark's sink recognises a batch.
+const QUERY_ID: &str = "spark.sql.streaming.queryId";
+const EPOCH_ID: &str = "spark.sql.streaming.epochId";
+
+/// With a query's id, the table property that has its last batch. Unlike a summary it does not expire.
+const EPOCH_PROPERTY: &str = "andiron.streaming.epoch.";
 
 /// Changes a draft. After a conflict it is called again, with a draft of the latest version.
 pub type Edit<'a> = &'a (dyn Fn(&mut Draft) -> Result<(), SparkError> + Send + Sync);
@@ -20,7 +37,13 @@ pub type Committing<'a> = BoxFuture<'a, Result<Table, CommitError>>;
 
 /// Commits changes without a snapshot, or creates a staged table.
 pub fn update<'a>(table: &'a Table, edit: Edit<'a>) -> Committing<'a> {
-    Box::pin(async { Err(CommitError::Failed(SparkError::unsupported("OWNER: lead"))) })
+    Box::pin(async move {
+        let attempt = |base: Table| -> Pending<'a, _> {
+            let mut draft = base.draft();
+            Box::pin(std::future::ready(edit(&mut draft).map(|()| Attempt { draft, files: Vec::new() })))
+        };
+        with_retries(table, None, &attempt).await
+    })
 }
 
 /// A new snapshot. The default one is an append of nothing.
@@ -74,13 +97,83 @@ pub struct Epoch {
 
 /// The last batch of a query that a table has, even if its snapshot has expired.
 pub fn last_epoch(metadata: &TableMetadata, query_id: &str) -> Option<i64> {
-    None
+    let kept = metadata.properties.get(&format!("{EPOCH_PROPERTY}{query_id}")).and_then(|id| id.parse().ok());
+    let mut ancestors = metadata.ancestors(metadata.current_snapshot_id);
+    let last = ancestors.find(|snapshot| snapshot.summary.get(QUERY_ID).is_some_and(|id| id == query_id));
+    kept.max(last.and_then(|snapshot| snapshot.count(EPOCH_ID)))
 }
 
 impl Change<'_> {
     /// Commits to `table`, the version that the writer has read, or after a conflict to the latest one. A staged table
     /// is created. The lease of the session's job is checked before each attempt.
     pub fn commit<'a>(&'a self, table: &'a Table) -> Committing<'a> {
-        Box::pin(async { Err(CommitError::Failed(SparkError::unsupported("OWNER: lead"))) })
+        Box::pin(async move {
+            let id = new_snapshot_id();
+            with_retries(table, Some(id), &|base| Box::pin(self.attempt(table, base, id))).await
+        })
     }
+
+    async fn attempt(&self, read: &Table, base: Table, id: i64) -> Result<Attempt, SparkError> {
+        let mut draft = base.draft();
+        if self.epoch.as_ref().is_some_and(|it| last_epoch(&base.metadata, &it.query_id) >= Some(it.batch_id)) {
+            return Ok(Attempt { draft, files: self.added.iter().map(|file| file.path.clone()).collect() });
+        }
+        if let Some(edit) = self.edit {
+            let ids = |it: &TableMetadata| (it.current_schema_id, it.last_column_id, it.partition_specs.len());
+            if ids(&read.metadata) != ids(&base.metadata) {
+                return Err(validation(format!("The schema or spec of {} has changed during the write", base.name())));
+            }
+            edit(&mut draft)?;
+        }
+        conflicts::check(&base, self).await?;
+
+        let mut summary = self.summary.clone();
+        if let Some(Epoch { query_id, batch_id }) = &self.epoch {
+            summary.extend([(QUERY_ID.to_owned(), query_id.clone()), (EPOCH_ID.to_owned(), batch_id.to_string())]);
+            draft.set_properties([(format!("{EPOCH_PROPERTY}{query_id}"), batch_id.to_string())].into());
+        }
+        if matches!(self.removed, Removal::Partitions) {
+            summary.insert("replace-partitions".to_owned(), true.to_string());
+        }
+        let mut manifests = Manifests::load(base, draft, id).await?;
+        let read_id = self.read.as_ref().map_or(read.metadata.current_snapshot_id, |it| it.snapshot_id);
+        let read_snapshot = read_id.and_then(|id| read.metadata.snapshot(id));
+        manifests.remove(self, read_snapshot.map_or(0, |snapshot| snapshot.sequence_number)).await?;
+        manifests.add(self)?;
+        manifests.merge().await?;
+        manifests.finish(self.operation, summary).await
+    }
+
+    /// For [`Removal::Partitions`], whether a file is in a replaced partition. None if all are replaced.
+    fn replaced_partitions(&self, metadata: &TableMetadata) -> Option<impl Fn(&DataFile) -> bool + use<'_>> {
+        let replaced: HashSet<_> = self.added.iter().map(|it| (it.spec_id, &it.partition)).collect();
+        let spec = self.added.first().and_then(|file| metadata.spec_by_id(file.spec_id)).unwrap_or(metadata.spec());
+        (!spec.is_unpartitioned()).then_some(move |file: &DataFile| replaced.contains(&(file.spec_id, &file.partition)))
+    }
+}
+
+/// Regroups the manifests of one spec by partition. Returns the snapshot, or none if there was nothing to regroup.
+pub fn rewrite_manifests(table: &Table, spec_id: i32) -> Pending<'_, Option<Snapshot>> {
+    Box::pin(async move {
+        let id = new_snapshot_id();
+        let attempt = |base: Table| -> Pending<'_, _> {
+            Box::pin(async move {
+                let mut manifests = Manifests::load(base.clone(), base.draft(), id).await?;
+                match manifests.regroup(spec_id).await? {
+                    Some(count) => {
+                        manifests
+                            .finish(Operation::Replace, [("entries-processed".to_owned(), count.to_string())].into())
+                            .await
+                    }
+                    None => Ok(Attempt { draft: base.draft(), files: Vec::new() }),
+                }
+            })
+        };
+        Ok(with_retries(table, Some(id), &attempt).await?.metadata.snapshot(id).cloned())
+    })
+}
+
+fn new_snapshot_id() -> i64 {
+    let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
+    (high ^ low).cast_signed() & i64::MAX
 }

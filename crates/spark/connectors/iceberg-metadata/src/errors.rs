@@ -19,3 +19,13 @@ pub fn exception(name: &str, message: impl Display) -> SparkError {
 pub fn validation(message: impl Display) -> SparkError {
     exception("ValidationException", message)
 }
+
+/// Spark's error for a new table whose name is taken.
+pub fn table_exists(name: &impl Display) -> SparkError {
+    let name = andiron_values::error::quote_name(&name.to_string());
+    let message = format!(
+        "Cannot create table or view {name} because it already exists.\nChoose a different name, drop or replace the \
+         existing object, or add the IF NOT EXISTS clause to tolerate pre-existing objects."
+    );
+    SparkError::analysis("TABLE_OR_VIEW_ALREADY_EXISTS", "42P07", message).with("relationName", name)
+}

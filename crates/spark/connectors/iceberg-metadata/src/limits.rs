@@ -5,3 +5,14 @@ pub const REQUESTS_CONCURRENT_MAX: usize = 16;
 
 /// The deepest nesting of a record in a manifest. The specification's is 4.
 pub(crate) const AVRO_DEPTH_MAX: usize = 32;
+
+/// The defaults of `commit.retry.*`. Iceberg's own, 4 retries from 100 ms on, fail beside a writer that commits often.
+pub(crate) const COMMIT_RETRIES: u32 = 20;
+pub(crate) const COMMIT_WAIT_MS_MIN: i64 = 10;
+pub(crate) const COMMIT_WAIT_MS_MAX: i64 = 1000;
+
+/// How often a commit is sent again after it has had no answer.
+pub(crate) const COMMIT_UNANSWERED_MAX: u32 = 3;
+
+/// The most new files in one manifest.
+pub(crate) const MANIFEST_ENTRIES_MAX: usize = 20_000;

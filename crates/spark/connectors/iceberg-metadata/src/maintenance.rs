@@ -1,10 +1,23 @@
 //! Expiry of snapshots, removal of orphan files, and rollback.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 
+use andiron_store::{Listing, Store};
 use andiron_values::SparkError;
+use andiron_values::datetime::now_ms;
+use futures::{StreamExt as _, TryStreamExt as _};
 
 use crate::catalog::{Pending, Table};
+use crate::commit::update;
+use crate::draft::Draft;
+use crate::errors::validation;
+use crate::limits::REQUESTS_CONCURRENT_MAX;
+use crate::manifest::{Content, DataFile, Manifest, read_entries, read_list};
+use crate::metadata::TableMetadata;
+use crate::snapshot::{MAIN, ReferenceKind, Snapshot};
+
+const DAY_MS: i64 = 86_400_000;
 
 /// Which snapshots expire. What is not given comes from the table's properties.
 #[derive(Debug, Clone, Default)]
@@ -24,18 +37,169 @@ pub struct Expired {
     pub statistics_files: usize,
 }
 
-/// OWNER: lead. Removes snapshots, and then the files that only they had. Returns the latest version.
+/// Tables that share their files with others switch deletions off.
+fn check_deletable(metadata: &TableMetadata, action: &str) -> Result<(), SparkError> {
+    match metadata.flag("gc.enabled", true) {
+        true => Ok(()),
+        false => Err(validation(format!("Cannot {action}: GC is disabled (deleting files may corrupt other tables)"))),
+    }
+}
+
+impl Expiry {
+    fn apply(&self, draft: &mut Draft) -> Result<(), SparkError> {
+        let (metadata, now) = (draft.metadata().clone(), now_ms());
+        check_deletable(&metadata, "expire snapshots")?;
+        let age = metadata.property("history.expire.max-snapshot-age-ms", 5 * DAY_MS)?;
+        let older_than = self.older_than_ms.unwrap_or(now.saturating_sub(age));
+        let count =
+            self.retain_last.map_or_else(|| metadata.property("history.expire.min-snapshots-to-keep", 1), Ok)?;
+        let reference_age = metadata.property("history.expire.max-ref-age-ms", i64::MAX)?;
+
+        let (mut kept, mut referenced) = (HashSet::new(), HashSet::new());
+        for (name, reference) in &metadata.refs {
+            let id = reference.snapshot_id;
+            let age = metadata.snapshot(id).map_or(i64::MAX, |snapshot| now.saturating_sub(snapshot.timestamp_ms));
+            if name != MAIN && age > reference.max_ref_age_ms.unwrap_or(reference_age) {
+                draft.remove_reference(name);
+                continue;
+            }
+            if self.snapshot_ids.contains(&id) {
+                return Err(SparkError::illegal_argument(format!(
+                    "Cannot expire {id}. Still referenced by refs: [{name}]"
+                )));
+            }
+            kept.insert(id);
+            if reference.kind == ReferenceKind::Branch {
+                let older_than = reference.max_snapshot_age_ms.map_or(older_than, |age| now.saturating_sub(age));
+                let count = reference.min_snapshots_to_keep.map_or(count, |count| count.max(1) as usize);
+                let ancestors = Vec::from_iter(metadata.ancestors(Some(id)));
+                let recent =
+                    ancestors.iter().enumerate().take_while(|(at, it)| *at < count || it.timestamp_ms >= older_than);
+                kept.extend(recent.map(|(_, snapshot)| snapshot.snapshot_id));
+                referenced.extend(ancestors.iter().map(|snapshot| snapshot.snapshot_id));
+            }
+        }
+        let stays = |Snapshot { snapshot_id: id, timestamp_ms, .. }: &Snapshot| {
+            !self.snapshot_ids.contains(id)
+                && (kept.contains(id) || !referenced.contains(id) && *timestamp_ms >= older_than)
+        };
+        draft.remove_snapshots(&metadata.snapshots.iter().filter(|it| !stays(it)).map(|it| it.snapshot_id).collect());
+        Ok(())
+    }
+}
+
+/// The manifests of some snapshots, by their paths.
+async fn manifests(table: &Table, snapshots: &[Arc<Snapshot>]) -> Result<HashMap<String, Manifest>, SparkError> {
+    let reads = Vec::from_iter(snapshots.iter().map(|snapshot| read_list(table, snapshot)));
+    let (mut lists, mut all) = (futures::stream::iter(reads).buffered(REQUESTS_CONCURRENT_MAX), HashMap::new());
+    while let Some(list) = lists.try_next().await? {
+        all.extend(list.into_iter().map(|manifest| (manifest.path.clone(), manifest)));
+    }
+    Ok(all)
+}
+
+async fn visit_live_files(
+    table: &Table,
+    manifests: &HashMap<String, Manifest>,
+    visit: &mut (dyn FnMut(&DataFile) + Send),
+) -> Result<(), SparkError> {
+    let reads = Vec::from_iter(manifests.values().map(|manifest| read_entries(table, manifest)));
+    let mut lists = futures::stream::iter(reads).buffered(REQUESTS_CONCURRENT_MAX);
+    while let Some(entries) = lists.try_next().await? {
+        entries.iter().filter(|entry| entry.is_live()).for_each(|entry| visit(&entry.file));
+    }
+    Ok(())
+}
+
+/// Removes snapshots, and then the files that only they had. Returns the latest version.
 pub fn expire<'a>(table: &'a Table, expiry: &'a Expiry) -> Pending<'a, (Table, Expired)> {
-    Box::pin(async { Err(SparkError::unsupported("expire")) })
+    Box::pin(async move {
+        let latest = update(table, &|draft| expiry.apply(draft)).await?;
+        let kept: HashSet<i64> = latest.metadata.snapshots.iter().map(|snapshot| snapshot.snapshot_id).collect();
+        let mut expired = table.metadata.snapshots.clone();
+        expired.retain(|snapshot| !kept.contains(&snapshot.snapshot_id));
+        if expired.is_empty() {
+            return Ok((latest, Expired::default()));
+        }
+
+        let (mut old, needed) =
+            (manifests(table, &expired).await?, manifests(&latest, &latest.metadata.snapshots).await?);
+        old.retain(|path, _| !needed.contains_key(path));
+        let mut files = HashMap::new();
+        visit_live_files(table, &old, &mut |file| _ = files.insert(file.path.clone(), file.content)).await?;
+        if !files.is_empty() {
+            visit_live_files(&latest, &needed, &mut |file| _ = files.remove(&file.path)).await?;
+        }
+
+        let mut counts = Expired::default();
+        for content in [Content::Data, Content::PositionDeletes, Content::EqualityDeletes] {
+            let paths = Vec::from_iter(files.iter().filter(|(_, of)| **of == content).map(|(path, _)| path.clone()));
+            counts.content_files[content as usize] = table.io.discard(&paths).await;
+        }
+        counts.manifests = table.io.discard(&Vec::from_iter(old.into_keys())).await;
+        counts.manifest_lists =
+            table.io.discard(&Vec::from_iter(expired.iter().filter_map(|it| it.manifest_list.clone()))).await;
+        let is_needed = |path: &&str| latest.metadata.statistics_files().any(|kept| kept == *path);
+        let statistics =
+            Vec::from_iter(table.metadata.statistics_files().filter(|path| !is_needed(path)).map(str::to_owned));
+        counts.statistics_files = table.io.discard(&statistics).await;
+        Ok((latest, counts))
+    })
 }
 
-/// OWNER: lead. The paths of the files below `folder` that are older than a time and that the latest version does not
-/// refer to. `FileIo::discard` deletes them.
+/// The paths of the files below `folder` that are older than a time and that the latest version does not refer to.
+/// `FileIo::discard` deletes them.
+///
+/// Files are compared by their names alone. A folder has many spellings, such as by a symbolic link or by `s3a:`, and
+/// under the wrong one every file would be an orphan.
 pub fn orphans<'a>(table: &'a Table, folder: &'a str, older_than_ms: i64) -> Pending<'a, Vec<String>> {
-    Box::pin(async { Err(SparkError::unsupported("orphans")) })
+    Box::pin(async move {
+        check_deletable(&table.metadata, "delete orphan files")?;
+        let listed = Store::new(table.io.location(folder)?).files(Listing::ALL).await?;
+        let needed = reachable_files(&table.refresh().await?).await?;
+        let name = |path: &str| path.rsplit('/').next().unwrap_or_default().to_owned();
+        let needed: HashSet<String> =
+            needed.iter().map(|path| name(path)).chain(["version-hint.text".to_owned()]).collect();
+
+        let is_hidden = |part: &str| part.starts_with(['.', '_']) && !part.contains('=');
+        let old = listed.into_iter().filter(|file| file.modified_ms() < older_than_ms);
+        let orphans = old.filter(|file| !needed.contains(&name(&file.key)) && !file.key.split('/').any(is_hidden));
+        Ok(orphans.map(|file| format!("{}/{}", folder.trim_end_matches('/'), file.key)).collect())
+    })
 }
 
-/// OWNER: lead. The paths of all files that a version refers to, for DROP TABLE PURGE.
+/// The paths of all files that a version refers to.
 pub fn reachable_files(table: &Table) -> Pending<'_, Vec<String>> {
-    Box::pin(async { Err(SparkError::unsupported("reachable_files")) })
+    Box::pin(async move {
+        let metadata = &table.metadata;
+        let (listed, mut paths) = (manifests(table, &metadata.snapshots).await?, BTreeSet::new());
+        visit_live_files(table, &listed, &mut |file| _ = paths.insert(file.path.clone())).await?;
+        paths.extend(listed.into_keys());
+        paths.extend(metadata.snapshots.iter().filter_map(|snapshot| snapshot.manifest_list.clone()));
+        paths.extend(metadata.statistics_files().map(str::to_owned));
+        paths.extend(
+            metadata.metadata_log.iter().map(|entry| entry.metadata_file.clone()).chain(table.metadata_file.clone()),
+        );
+        Ok(Vec::from_iter(paths))
+    })
+}
+
+/// Makes a snapshot the current one. For a rollback it must be an ancestor of that.
+pub fn set_current_snapshot(table: &Table, id: i64, is_rollback: bool) -> Pending<'_, Table> {
+    Box::pin(async move {
+        let edit = |draft: &mut Draft| {
+            let metadata = draft.metadata();
+            if metadata.snapshot(id).is_none() {
+                return Err(validation(format!("Cannot roll back to unknown snapshot id: {id}")));
+            }
+            if is_rollback && metadata.ancestors(metadata.current_snapshot_id).all(|it| it.snapshot_id != id) {
+                return Err(validation(format!(
+                    "Cannot roll back to snapshot, not an ancestor of the current state: {id}"
+                )));
+            }
+            draft.set_current_snapshot(id);
+            Ok(())
+        };
+        Ok(update(table, &edit).await?)
+    })
 }

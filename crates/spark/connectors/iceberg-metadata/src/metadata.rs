@@ -241,10 +241,9 @@ impl TableMetadata {
         }
     }
 
-    /// The files of statistics, with the ids of their snapshots.
-    pub fn statistics_files(&self) -> impl Iterator<Item = (i64, &str)> {
+    pub(crate) fn statistics_files(&self) -> impl Iterator<Item = &str> {
         let files = STATISTICS.iter().filter_map(|key| self.other.get(*key)?.as_array()).flatten();
-        files.filter_map(|file| Some((file["snapshot-id"].as_i64()?, file["statistics-path"].as_str()?)))
+        files.filter_map(|file| file["statistics-path"].as_str())
     }
 
     /// Refuses a table that can only be read. Writers call this before they write a file.
