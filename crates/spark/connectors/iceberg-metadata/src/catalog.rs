@@ -70,13 +70,16 @@ pub trait Catalog: fmt::Debug + Send + Sync {
     /// None if the namespace does not exist.
     fn tables<'a>(&'a self, namespace: &'a [String]) -> Pending<'a, Option<Vec<String>>>;
 
+    /// The properties of a table that is created or replaced: the catalog's `table-default.*`, then the given ones, then
+    /// its `table-override.*`.
+    fn table_properties(&self, given: Properties) -> Pending<'_, Properties>;
+
     fn load(self: Arc<Self>, identifier: &Identifier) -> Pending<'_, Option<Table>>;
 
     /// The latest version under the name of a table that was loaded or staged before. Cheap if that is the same one.
     fn refresh<'a>(&'a self, table: &'a Table) -> Pending<'a, Option<Table>>;
 
-    /// A table that its first commit creates. The catalog adds its default properties, and the location if that is
-    /// empty. It may change ids.
+    /// A table that its first commit creates. The catalog adds the location if that is empty. It may change ids.
     fn stage(self: Arc<Self>, identifier: &Identifier, metadata: TableMetadata) -> Pending<'_, Table>;
 
     /// One attempt to make the draft the version after `base`. The files that it names are durable already.
@@ -96,6 +99,8 @@ pub struct Table {
     pub metadata: Arc<TableMetadata>,
     /// None for a staged table.
     pub metadata_file: Option<String>,
+    /// By this the catalog recognises the version.
+    pub version_tag: Option<String>,
     pub io: FileIo,
 }
 
