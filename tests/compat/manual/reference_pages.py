@@ -111,7 +111,7 @@ OPTION_SECTIONS = {
     "Others": {"The console sink": "engine/connectors/console OPTIONS", "The state reader": "engine/connectors/state OPTIONS"},
 }
 OPTION_TABLE = re.compile(r"const (\w+): &OptionTable =\s*&\[(.*?)\];", re.DOTALL)
-OPTION = re.compile(r'\(\s*"([\w.-]+)",\s*(?:OptionUse::)?(\w+)(?:\(("(?:\\.|[^"\\])*"|[^()]*)\))?,?\s*\),?')
+OPTION = re.compile(r'\(\s*"([\w.*-]+)",\s*(?:OptionUse::)?(\w+)(?:\(("(?:\\.|[^"\\])*"|[^()]*)\))?,?\s*\),?')
 
 
 def option_tables() -> dict[str, list[tuple[str, str, str]]]:

@@ -1,14 +1,91 @@
-//! The streaming sink.
+//! The streaming sink. Each batch is one snapshot with the query id and batch id, so a batch that runs again after a
+//! crash is recognised and skipped. In complete mode that snapshot also removes all earlier rows.
 
-use andiron_connectors::connector::ConnectorSession;
-use andiron_connectors::connector::MicroBatchSink;
-use andiron_connectors::connector::StreamWrite;
-use andiron_values::SparkError;
+use andiron_connectors::connector::{
+    Batch, ConnectorSession, MicroBatchSink, OutputMode, Pending, StreamWrite, WriteInput,
+};
+use andiron_iceberg_metadata::catalog::Table;
+use andiron_iceberg_metadata::commit::{Change, Epoch, Removal, last_epoch};
+use andiron_iceberg_metadata::predicate::Predicate;
+use andiron_values::{Options, SparkError};
 
-/// OWNER: write. The sink of one query; `request.path` is the reference.
+use crate::files::settings::Settings;
+use crate::{files, reference, write};
+
+/// The sink of one query; `request.path` is the reference.
 pub(crate) async fn open(
     session: &dyn ConnectorSession,
     request: StreamWrite<'_>,
 ) -> Result<Box<dyn MicroBatchSink>, SparkError> {
-    Err(SparkError::unsupported("sink"))
+    let StreamWrite { path, options, mode, .. } = request;
+    let path = path.ok_or_else(|| SparkError::illegal_argument("Cannot open table: path is not set"))?;
+    let table = reference::open(session.conf(), &path).await?;
+    Settings { options: &options, conf: session.conf(), metadata: &table.metadata }.check()?;
+    let removed = match mode {
+        OutputMode::Append => Removal::Nothing,
+        OutputMode::Complete => Removal::Rows(Predicate::True),
+        OutputMode::Update => {
+            let message = format!("requirement failed: {} does not support Update mode.", table.name());
+            return Err(SparkError::illegal_argument(message));
+        }
+    };
+    if mode == OutputMode::Complete
+        && options.get("overwrite-mode").is_some_and(|it| it.eq_ignore_ascii_case("dynamic"))
+    {
+        return Err(SparkError::illegal_argument("Unsupported streaming operation: dynamic partition overwrite"));
+    }
+    Ok(Box::new(IcebergSink { table, options, removed }))
+}
+
+struct IcebergSink {
+    /// The latest version that the sink has seen.
+    table: Table,
+    options: Options,
+    /// What each batch replaces.
+    removed: Removal,
+}
+
+impl IcebergSink {
+    /// Writes and commits a batch, and returns the number of its rows.
+    async fn write(&mut self, batch: &Batch<'_>, epoch: Epoch) -> Result<u64, SparkError> {
+        let (session, options) = (batch.session, &self.options);
+        let (table, converted) = write::fitted(session, self.table.clone(), batch.rows, options).await?;
+        let rows = match converted {
+            Some(rows) => WriteInput::new(session, &rows).await?,
+            None => batch.input().await?,
+        };
+        let added = files::write(session, &table, &table.metadata, rows, options).await?;
+        let change = Change {
+            operation: write::operation(&self.removed, !added.is_empty()),
+            added,
+            removed: self.removed.clone(),
+            summary: write::summary(options),
+            epoch: Some(epoch),
+            ..Change::default()
+        };
+        self.table = files::commit(&table, &change).await?;
+        Ok(change.added.iter().map(|file| file.record_count).sum())
+    }
+}
+
+impl MicroBatchSink for IcebergSink {
+    fn description(&self) -> String {
+        self.table.name()
+    }
+
+    fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {
+        Box::pin(async move { Ok(last_epoch(&self.table.metadata, query_id).is_some()) })
+    }
+
+    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
+        Box::pin(async move {
+            self.table = self.table.refresh().await?;
+            if last_epoch(&self.table.metadata, batch.query_id) >= Some(batch.id) {
+                tracing::info!("batch {} of query {} is in {} already", batch.id, batch.query_id, self.table.name());
+                return Ok(None);
+            }
+            let epoch = Epoch { query_id: batch.query_id.to_owned(), batch_id: batch.id };
+            Ok(Some(self.write(batch, epoch).await?.cast_signed()))
+        })
+    }
 }

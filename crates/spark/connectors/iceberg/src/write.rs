@@ -1,27 +1,201 @@
 //! Appends and overwrites.
 
-use andiron_connectors::connector::ConnectorSession;
-use andiron_connectors::connector::SinkWrite;
-use andiron_iceberg_metadata::catalog::Table;
-use andiron_iceberg_metadata::metadata::TableMetadata;
-use andiron_planner::Resolved;
-use andiron_values::SparkError;
+pub(crate) mod assignment;
+mod compatibility;
 
-/// OWNER: write. A write to a table that exists.
+use andiron_connectors::connector::{ConnectorSession, SinkWrite, WriteInput};
+use andiron_iceberg_metadata::Properties;
+use andiron_iceberg_metadata::catalog::Table;
+use andiron_iceberg_metadata::commit::{self, Change, ReadSet, Removal};
+use andiron_iceberg_metadata::draft::Draft;
+use andiron_iceberg_metadata::metadata::TableMetadata;
+use andiron_iceberg_metadata::predicate::Predicate;
+use andiron_iceberg_metadata::snapshot::Operation;
+use andiron_iceberg_metadata::transform::Transform;
+use andiron_plan::spec::{SaveMode, StructType};
+use andiron_planner::Resolved;
+use andiron_values::error::quote_name;
+use andiron_values::{Exception, Options, SparkError};
+use arrow::datatypes::Fields;
+
+use self::assignment::{Assignment, Matching, is_same_name};
+use crate::files::settings::Settings;
+use crate::{alter, files, scan, types};
+
+/// A write to a table that exists.
 pub(crate) async fn write(
     session: &dyn ConnectorSession,
     table: &Table,
     rows: &Resolved,
     request: &SinkWrite,
 ) -> Result<(), SparkError> {
-    Err(SparkError::unsupported("write"))
+    let options = &request.options;
+    match request.mode {
+        SaveMode::Ignore => return Ok(()),
+        SaveMode::ErrorIfExists => return Err(already_exists(table)),
+        SaveMode::Append | SaveMode::Overwrite => {}
+    }
+    Settings { options, conf: session.conf(), metadata: &table.metadata }.check()?;
+    check_partitioning(session, &table.metadata, &request.partition_by)?;
+
+    let (table, converted) = if table.metadata.flag("write.spark.accept-any-schema", false) {
+        fitted(session, table.clone(), rows, options).await?
+    } else {
+        (table.clone(), Assignment::by_name(session, &table.name()).rows(rows, &columns(&table.metadata)?)?)
+    };
+    let rows = converted.as_ref().unwrap_or(rows);
+    let removed = removal(session, &table, request).await?;
+    let read = read_set(options, &removed)?;
+
+    let added = files::write(session, &table, &table.metadata, WriteInput::new(session, rows).await?, options).await?;
+    if added.is_empty() && matches!(removed, Removal::Partitions) {
+        return Ok(());
+    }
+    let operation = operation(&removed, !added.is_empty());
+    let change = Change { operation, added, removed, read, summary: summary(options), ..Change::default() };
+    files::commit(&table, &change).await.map(drop)
 }
 
-/// OWNER: write. Matches the columns with the table's by name, and casts them.
+/// Matches the columns with the table's by name, and casts them.
 pub(crate) async fn assigned(
     session: &dyn ConnectorSession,
     metadata: &TableMetadata,
     rows: Resolved,
 ) -> Result<Resolved, SparkError> {
-    Err(SparkError::unsupported("write"))
+    let assignment = Assignment { session, table: None, matching: Matching::ByName };
+    Ok(assignment.rows(&rows, &columns(metadata)?)?.unwrap_or(rows))
+}
+
+/// Gives the columns of an INSERT, and their fields, the names of the table's by position.
+pub(crate) fn inserted_rows(
+    session: &dyn ConnectorSession,
+    rows: Resolved,
+    table: &StructType,
+    names: &[String],
+) -> Result<Resolved, SparkError> {
+    let is_exact = session.conf().case_sensitive();
+    let fields = names.iter().map(|name| {
+        let field = table.fields.iter().find(|field| is_same_name(name, &field.name, is_exact)).cloned();
+        let known = || Vec::from_iter(table.fields.iter().map(|field| field.name.clone()));
+        field.ok_or_else(|| SparkError::unresolved_column(name, &known()))
+    });
+    let fields = andiron_values::types::arrow_fields(&StructType::new(fields.collect::<Result<Vec<_>, _>>()?))?;
+    let rows = andiron_strings::tables::without_collations(rows)?;
+    Assignment { session, table: None, matching: Matching::ByPosition }.projected(&rows, &fields)
+}
+
+/// Checks the columns by Iceberg's own rules, after `mergeSchema` has added them to the table. Returns the table, and
+/// the rows with its columns unless they have these already.
+pub(crate) async fn fitted(
+    session: &dyn ConnectorSession,
+    mut table: Table,
+    rows: &Resolved,
+    options: &Options,
+) -> Result<(Table, Option<Resolved>), SparkError> {
+    let (conf, name, given) = (session.conf(), table.name(), rows.arrow_schema());
+    let check =
+        |metadata: &TableMetadata| compatibility::check(Settings { options, conf, metadata }, &name, given.fields());
+    let merges = options.get("merge-schema").or(options.get("mergeSchema")).map(str::to_owned);
+    if merges.or_else(|| conf.get("spark.sql.iceberg.merge-schema")).is_some_and(|it| it.eq_ignore_ascii_case("true")) {
+        let incoming = rows.schema()?.without_udts();
+        let merge = |draft: &mut Draft| {
+            alter::union_by_name(draft, &incoming, conf.case_sensitive())?;
+            check(draft.metadata())
+        };
+        let mut draft = table.draft();
+        merge(&mut draft)?;
+        if draft.has_changes() {
+            table = commit::update(&table, &merge).await?;
+        }
+    } else {
+        check(&table.metadata)?;
+    }
+    let assignment = Assignment { session, table: Some(&name), matching: Matching::Partly };
+    let converted = assignment.rows(rows, &columns(&table.metadata)?)?;
+    Ok((table, converted))
+}
+
+/// The options `snapshot-property.*`. Spark passes their keys on in lower case.
+pub(crate) fn summary(options: &Options) -> Properties {
+    let entry = |(key, value): (&str, &str)| {
+        Some((key.to_lowercase().strip_prefix("snapshot-property.")?.to_owned(), value.to_owned()))
+    };
+    options.iter().filter_map(entry).collect()
+}
+
+/// The operation by which Iceberg records a write.
+pub(crate) fn operation(removed: &Removal, adds_files: bool) -> Operation {
+    match (removed, adds_files) {
+        (Removal::Nothing, _) | (Removal::Rows(Predicate::False), true) => Operation::Append,
+        (Removal::Rows(Predicate::False), false) | (_, true) => Operation::Overwrite,
+        (_, false) => Operation::Delete,
+    }
+}
+
+fn columns(metadata: &TableMetadata) -> Result<Fields, SparkError> {
+    Ok(types::to_arrow(metadata.schema())?.fields().clone())
+}
+
+fn already_exists(table: &Table) -> SparkError {
+    let name = quote_name(&table.identifier.to_string());
+    let message = format!("Cannot create table or view {name} because it already exists.");
+    SparkError::analysis("TABLE_OR_VIEW_ALREADY_EXISTS", "42P07", message).with("relationName", name)
+}
+
+/// `partitionBy` may only repeat the table's spec.
+fn check_partitioning(
+    session: &dyn ConnectorSession,
+    metadata: &TableMetadata,
+    given: &[String],
+) -> Result<(), SparkError> {
+    let fields = metadata.spec().fields.iter().filter(|field| field.transform != Transform::Void);
+    let source = |id| metadata.schema().name_of(id).unwrap_or_default();
+    let own =
+        Vec::from_iter(fields.map(|field| format!("{}({})", field.transform, source(field.source_id)))).join(", ");
+    let given = Vec::from_iter(given.iter().map(|name| format!("identity({name})"))).join(", ");
+    if given.is_empty() || is_same_name(&given, &own, session.conf().case_sensitive()) {
+        return Ok(());
+    }
+    Err(SparkError::illegal_argument(format!(
+        "requirement failed: The provided partitioning does not match of the table.\n - provided: {given}\n - table: {own}"
+    )))
+}
+
+async fn removal(session: &dyn ConnectorSession, table: &Table, request: &SinkWrite) -> Result<Removal, SparkError> {
+    if request.mode != SaveMode::Overwrite {
+        return Ok(Removal::Nothing);
+    }
+    let is_dynamic = |key| request.options.get(key).map(|mode| mode.eq_ignore_ascii_case("dynamic"));
+    let filter = match &request.table.replaced {
+        Some(replaced) => {
+            let current = session.table(scan::of_files(session, table, Vec::new(), None)?, &[])?;
+            let (filter, is_exact) = scan::predicate(session, table, &current, &replaced.condition).await?;
+            let text = session.expression_text(&replaced.condition);
+            let message = format!("Exec update failed: cannot translate expression to source filter: {text}.");
+            is_exact.then_some(filter).ok_or_else(|| SparkError::plain(Exception::Analysis, message))?
+        }
+        // As in Spark, `save` replaces all rows whatever `partitionOverwriteMode` says.
+        None if request.table.by_name
+            && is_dynamic("partitionOverwriteMode").unwrap_or_else(|| session.conf().overwrites_dynamically()) =>
+        {
+            return Ok(Removal::Partitions);
+        }
+        None => Predicate::True,
+    };
+    let is_dynamic = filter == Predicate::True && is_dynamic("overwrite-mode") == Some(true);
+    Ok(if is_dynamic { Removal::Partitions } else { Removal::Rows(filter) })
+}
+
+/// An overwrite conflicts with other commits only if it has an isolation level.
+fn read_set(options: &Options, removed: &Removal) -> Result<Option<ReadSet>, SparkError> {
+    let (filter, level) = match (removed, options.get("isolation-level")) {
+        (Removal::Rows(filter), Some(level)) => (filter.clone(), level),
+        (Removal::Partitions, Some(level)) => (Predicate::True, level),
+        _ => return Ok(None),
+    };
+    let is_serializable = level.eq_ignore_ascii_case("serializable");
+    if !is_serializable && !level.eq_ignore_ascii_case("snapshot") {
+        return Err(SparkError::illegal_argument(format!("Invalid isolation level: {level}")));
+    }
+    Ok(Some(ReadSet { snapshot_id: options.integer("validate-from-snapshot-id")?, filter, is_serializable }))
 }
