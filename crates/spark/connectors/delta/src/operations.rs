@@ -9,12 +9,10 @@ pub(crate) mod restore;
 mod vacuum;
 
 use andiron_connectors::connector::{ConnectorSession, TargetTable};
-use andiron_plan::spec::{LocalRelation, Relation, RelationNode, TableOperation};
-use andiron_plan::types::schema_from_ddl;
+use andiron_dml::results::relation;
+use andiron_plan::spec::{Relation, TableOperation};
 use andiron_store::Location;
-use andiron_values::{SparkError, types};
-use arrow::ipc::writer::StreamWriter;
-use serde_json::Value;
+use andiron_values::SparkError;
 use tokio::sync::RwLock;
 
 /// Keeps VACUUM, which holds it for reading, from deleting the files that a RESTORE of this process brings back.
@@ -50,17 +48,4 @@ pub(super) async fn run(
 /// A table's directory in a result.
 fn shown(root: &Location) -> String {
     root.to_string().trim_end_matches('/').to_owned()
-}
-
-/// A relation of JSON objects, in which timestamps are microseconds. The schema is in DDL.
-fn relation(schema: &str, rows: &[Value]) -> Result<Relation, SparkError> {
-    let schema = schema_from_ddl(schema)?;
-    let arrow = types::client_schema(&*types::arrow_schema(&schema)?, "+00:00");
-    let mut decoder = arrow::json::ReaderBuilder::new(arrow.clone()).build_decoder()?;
-    decoder.serialize(rows)?;
-
-    let mut writer = StreamWriter::try_new(Vec::new(), &arrow)?;
-    decoder.flush()?.iter().try_for_each(|batch| writer.write(batch))?;
-    let data = Some(writer.into_inner()?.into());
-    Ok(RelationNode::LocalRelation(LocalRelation { data, schema: Some(schema) }).into())
 }

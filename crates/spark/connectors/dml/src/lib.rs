@@ -5,6 +5,7 @@
 pub mod assignments;
 pub mod merge;
 pub mod relations;
+pub mod results;
 pub mod rewrite;
 pub mod target;
 pub mod upserts;
