@@ -62,7 +62,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("delta", &["delta-log", "dml"]),
     ("iceberg-metadata", &["codecs", "store"]),
     ("iceberg-catalog", &["iceberg-metadata"]),
-    ("iceberg", &["iceberg-catalog", "files", "strings"]),
+    ("iceberg", &["iceberg-catalog", "files", "strings", "dml"]),
     ("jdbc", &["connectors"]),
     ("topics", &["connectors"]),
     ("nosql", &["connectors"]),

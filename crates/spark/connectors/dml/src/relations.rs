@@ -1,6 +1,6 @@
 //! Builds and inspects the relations and expressions of these statements.
 
-use andiron_plan::spec::{Expr, Join, JoinCriteria, JoinKind, Literal, Relation, RelationNode, walk};
+use andiron_plan::spec::{DataType, Expr, Join, JoinCriteria, JoinKind, Literal, Relation, RelationNode, walk};
 use andiron_planner::Resolved;
 use andiron_traversal::TraversePlan as _;
 use andiron_values::SparkError;
@@ -8,6 +8,10 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 
 pub fn number(value: i32) -> Expr {
     Expr::Literal(Literal::Integer(value))
+}
+
+pub fn null() -> Expr {
+    Expr::Literal(Literal::Null(DataType::Null))
 }
 
 pub fn projected(input: Relation, expressions: Vec<Expr>) -> Relation {

@@ -20,6 +20,11 @@ pub fn validation(message: impl Display) -> SparkError {
     exception("ValidationException", message)
 }
 
+/// Whether an error is a [`validation`], as which a conflict with another writer is reported.
+pub fn is_validation(error: &SparkError) -> bool {
+    error.message().starts_with(validation("").message())
+}
+
 /// Spark's error for a new table whose name is taken.
 pub fn table_exists(name: &impl Display) -> SparkError {
     let name = andiron_values::error::quote_name(&name.to_string());

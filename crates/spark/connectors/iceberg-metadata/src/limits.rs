@@ -14,5 +14,10 @@ pub(crate) const COMMIT_WAIT_MS_MAX: i64 = 1000;
 /// How often a commit is sent again after it has had no answer.
 pub(crate) const COMMIT_UNANSWERED_MAX: u32 = 3;
 
+/// How often DELETE, UPDATE or MERGE runs again after a conflict, and the pauses before that.
+pub const DML_RERUNS_MAX: u32 = 31;
+pub const DML_WAIT_MS_MIN: i64 = 2;
+pub const DML_WAIT_MS_MAX: i64 = 1000;
+
 /// The most new files in one manifest.
 pub(crate) const MANIFEST_ENTRIES_MAX: usize = 20_000;
