@@ -75,6 +75,11 @@ impl Call<'_> {
         if console.options.needs_login && session.credentials.is_none() {
             return Err(Code::LoginRequired.with("log in as a user of the broker"));
         }
+        // NUL separates the fields of SASL's messages.
+        let is_invalid = |text: &str| text.is_empty() || text.contains('\0');
+        if session.credentials.iter().any(|given| is_invalid(&given.user) || is_invalid(given.password.expose())) {
+            return Err(Code::LoginFailed.with("invalid user or password"));
+        }
         let Access { config, transport, rights } = console.broker.connect(session.credentials.as_ref(), peer)?;
         let client = Client::with_transport(config, Arc::clone(&transport));
         match client.brokers().await {

@@ -84,6 +84,14 @@ impl ApiError {
         ApiError::unavailable("the coordinator of jobs sent an unexpected response")
     }
 
+    pub fn status(&self) -> StatusCode {
+        self.code.status()
+    }
+
+    pub fn message(&self) -> &str {
+        &self.message
+    }
+
     pub fn into_reply(self) -> Reply {
         let mut reply = reply::new("application/json", json!({"error": self}).to_string());
         *reply.status_mut() = self.code.status();

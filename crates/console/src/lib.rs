@@ -4,6 +4,7 @@
 //! For each request the console is a new Kafka client with the user's password, so the brokers authenticate and authorize
 //! it like any other. Nothing runs between requests.
 
+mod admission;
 mod api;
 mod assets;
 mod call;
@@ -25,6 +26,7 @@ use futures::future::BoxFuture;
 use hyper::{HeaderMap, Method};
 use tokio::sync::Semaphore;
 
+pub use admission::Admission;
 pub use error::{ApiError, Code};
 use host::{Broker, Engine};
 use limits::{BODY_BYTES_MAX, LOGIN_BODY_BYTES_MAX, REQUEST_TIME_MAX, SCANS_MAX};
@@ -78,20 +80,28 @@ impl Console {
     }
 
     async fn reply(&self, request: Request, peer: SocketAddr) -> Reply {
-        let outcome = match (assets::find(request.uri().path()), &self.options.refusal) {
+        let outcome = match (assets::find(request.uri().path()), self.check_served(request.headers())) {
             (Some(file), _) if [Method::GET, Method::HEAD].contains(request.method()) => Ok(file),
             (Some(_), _) => Err(Code::MethodNotAllowed.with("only GET and HEAD are supported")),
-            (None, Some(refusal)) => Err(Code::NotServed.with(refusal)),
-            (None, None) if self.options.needs_login && self.options.needs_tls && was_in_clear(request.headers()) => {
-                Err(Code::NotServed.with("the proxy must be reached by https://, because Kafka's clients need TLS"))
-            }
-            (None, None) => {
+            (None, Err(refusal)) => Err(refusal),
+            (None, Ok(())) => {
                 let cancelled =
                     |_| Err(ApiError::unavailable(format!("the request was cancelled after {REQUEST_TIME_MAX:?}")));
                 tokio::time::timeout(REQUEST_TIME_MAX, api::route(self, &request, peer)).await.unwrap_or_else(cancelled)
             }
         };
         outcome.unwrap_or_else(ApiError::into_reply)
+    }
+
+    /// Fails if the request came in a way that protects it less than Kafka's listeners do.
+    fn check_served(&self, headers: &HeaderMap) -> Result<(), ApiError> {
+        match &self.options.refusal {
+            Some(refusal) => Err(Code::NotServed.with(refusal)),
+            None if self.options.needs_login && self.options.needs_tls && was_in_clear(headers) => {
+                Err(Code::NotServed.with("the proxy must be reached by https://, because Kafka's clients need TLS"))
+            }
+            None => Ok(()),
+        }
     }
 }
 

@@ -64,16 +64,30 @@ pub(crate) async fn answer(console: Arc<Console>, request: Request<Incoming>) ->
 }
 
 async fn handle(console: Arc<Console>, request: Request<Incoming>) -> Result<Reply, ApiError> {
+    let bytes_max = console.body_bytes_max(request.headers());
+    let (request, peer) = receive(request, Some(bytes_max)).await?;
+    run(async move { console.handle(request, peer).await }).await
+}
+
+/// A request and the client's address. Without `bytes_max` the body is passed over.
+pub(crate) async fn receive(
+    request: Request<Incoming>,
+    bytes_max: Option<usize>,
+) -> Result<(Request<Vec<u8>>, SocketAddr), ApiError> {
     let peer = request.extensions().get::<SocketAddr>().copied();
     let peer = peer.ok_or_else(|| ApiError::unavailable("the client's address is unknown"))?;
-    let bytes_max = console.body_bytes_max(request.headers());
+    let Some(bytes_max) = bytes_max else { return Ok((http::body::without_body(request), peer)) };
     let request = http::body::read(request, bytes_max).await.map_err(|error| match error {
         BodyError::TooLarge(_) => Code::TooLarge.with(error),
         _ => ApiError::invalid(error),
     })?;
+    Ok((request, peer))
+}
 
+/// Handles a request on the console's threads.
+pub(crate) async fn run<T: Send + 'static>(handling: impl Future<Output = T> + Send + 'static) -> Result<T, ApiError> {
     // The set cancels the task when the client disconnects.
     let (mut task, threads) = (JoinSet::new(), THREADS.as_ref().map_err(ApiError::unavailable)?);
-    task.spawn_on(async move { console.handle(request, peer).await }, threads.handle());
+    task.spawn_on(handling, threads.handle());
     task.join_next().await.and_then(Result::ok).ok_or_else(|| ApiError::unavailable("the request could not be handled"))
 }

@@ -104,7 +104,10 @@ impl EngineProcess {
         protection: Protection,
     ) -> io::Result<Self> {
         andiron_engine::make_entries_private(&options.warehouse_dir);
-        Self::listen_in(Cluster::default(), sockets, options, connect_url, protection)
+        let mut options = options.clone();
+        let warehouse = crate::iceberg::warehouse_below(&options.warehouse_dir);
+        options.settings.entry(andiron_iceberg_catalog::DEFAULT_WAREHOUSE.to_owned()).or_insert(warehouse);
+        Self::listen_in(Cluster::default(), sockets, &options, connect_url, protection)
     }
 
     pub(crate) fn listen_in(

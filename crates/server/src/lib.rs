@@ -1,11 +1,13 @@
-//! Starts a node: binds its ports, serves HTTP (schema registry, metrics, console) and supervises the engine process. Kafka's
-//! connections are served by `network`, those of Spark Connect by `connect`.
+//! Starts a node: binds its ports, serves HTTP (schema registry, metrics, console, Iceberg catalog) and supervises the engine
+//! process. Kafka's connections are served by `network`, those of Spark Connect by `connect`.
 
 mod console;
 #[cfg(feature = "spark")]
 mod engine_process;
 mod error;
 mod http;
+#[cfg(feature = "spark")]
+mod iceberg;
 mod instance;
 mod jobs;
 mod limits;

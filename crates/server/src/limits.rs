@@ -20,6 +20,18 @@ pub(crate) const HTTP_HEAD_BYTES_MAX: usize = 64 * 1024;
 /// The threads that handle the requests of the console.
 pub(crate) const CONSOLE_THREADS: usize = 2;
 
+/// The body of a login to the Iceberg catalog. Other bodies are not read.
+#[cfg(feature = "spark")]
+pub(crate) const ICEBERG_LOGIN_BYTES_MAX: usize = 16 * 1024;
+
+/// How long a request to that catalog may take.
+#[cfg(feature = "spark")]
+pub(crate) const ICEBERG_REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// How long its tokens are valid: as long as a session of the console.
+#[cfg(feature = "spark")]
+pub(crate) const ICEBERG_TOKEN_TIME_MAX: Duration = Duration::from_secs(12 * 3600);
+
 /// Connections to the schema registry; the next waits until one ends.
 pub(crate) const REGISTRY_CONNECTIONS_MAX: usize = 1_024;
 

@@ -1,5 +1,5 @@
-//! The HTTP port of a node: `/metrics`, `/livez`, `/readyz` and the console. It answers from before the logs are opened until
-//! after they are closed.
+//! The HTTP port of a node: `/metrics`, `/livez`, `/readyz`, the console and the Iceberg catalog. It answers from before the logs
+//! are opened until after they are closed.
 
 mod process;
 
@@ -70,6 +70,8 @@ struct Routes {
     sources: Mutex<Vec<Source>>,
     /// Locked during a scrape, so that any number of clients occupy one thread.
     process: Arc<tokio::sync::Mutex<Process>>,
+    #[cfg(feature = "spark")]
+    iceberg: Arc<crate::iceberg::RestCatalog>,
 }
 
 impl Monitoring {
@@ -77,7 +79,14 @@ impl Monitoring {
     pub(crate) fn open(config: &BrokerConfig) -> Result<Monitoring, StartError> {
         let process = Arc::new(Process::new().into());
         let state = Mutex::new(BrokerState::Recovery);
-        let routes = Arc::new(Routes { node: OnceLock::new(), state, sources: Mutex::default(), process });
+        let routes = Arc::new(Routes {
+            node: OnceLock::new(),
+            state,
+            sources: Mutex::default(),
+            process,
+            #[cfg(feature = "spark")]
+            iceberg: Arc::new(crate::iceberg::RestCatalog::new(config)),
+        });
         let (server, closing) =
             (HttpServer::new(NAME, config, CONNECTIONS_MAX, Console::has_path), watch::Sender::new(false));
         let (mut listeners, mut accepting) = (Vec::new(), Vec::new());
@@ -149,6 +158,10 @@ fn client_auth(config: &BrokerConfig) -> Result<ClientAuth, StartError> {
 
 impl Routes {
     async fn answer(self: Arc<Self>, request: Request<Incoming>, console: Option<Arc<Console>>) -> Answer {
+        #[cfg(feature = "spark")]
+        if request.uri().path().starts_with(crate::iceberg::PREFIX) {
+            return Arc::clone(&self.iceberg).answer(console, self.state(), request).await;
+        }
         if let Some(console) = console.filter(|_| Console::has_path(request.uri().path())) {
             return console::answer(console, request).await;
         }

@@ -11,6 +11,7 @@ use andiron_broker::config::{BrokerConfig, Listener};
 use andiron_engine::EngineOptions;
 use andiron_engine::conf::{Conf, Settings};
 use andiron_engine::settings::{DELTA_PROPERTY_DEFAULTS, Definition, WAREHOUSE_DIR};
+use andiron_iceberg_catalog::DEFAULT_WAREHOUSE;
 use andiron_metadata::config::SESSION_PREFIXES;
 use andiron_security::tls::ClientAuth;
 
@@ -107,10 +108,11 @@ fn session_settings(config: &BrokerConfig) -> Settings {
             tracing::warn!("unknown config {key} is ignored");
         }
     }
+    conf.insert(DEFAULT_WAREHOUSE, crate::iceberg::warehouse(config));
     conf.all()
 }
 
-fn warehouse_dir(config: &BrokerConfig) -> PathBuf {
+pub(crate) fn warehouse_dir(config: &BrokerConfig) -> PathBuf {
     config.settings.get(WAREHOUSE_DIR.key).unwrap_or_default().trim_start_matches("file:").into()
 }
 

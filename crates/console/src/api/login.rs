@@ -49,10 +49,6 @@ pub(super) async fn log_in(
     if !console.options.needs_login {
         return Err(ApiError::invalid("this console has no login"));
     }
-    // NUL separates the fields of SASL's messages.
-    if [&user, &password].iter().any(|text| text.is_empty() || text.contains('\0')) {
-        return Err(Code::LoginFailed.with("invalid user or password"));
-    }
 
     let credentials = Some(Credentials { user, password: Secret::new(&password) });
     let call = Call::authenticate(console, Session { credentials, has_spark_token: false }, peer).await?;

@@ -48,9 +48,16 @@ pub(crate) async fn read(request: Request<Incoming>, bytes_max: usize) -> Result
 
 /// Passes over the body of a request that is refused. Reading it would send `100 Continue`.
 pub(crate) fn discard(request: Request<Incoming>) {
-    if !request.headers().contains_key(EXPECT) {
-        drain(request.into_body());
+    without_body(request);
+}
+
+/// Discards the body, and keeps the rest.
+pub(crate) fn without_body(request: Request<Incoming>) -> Request<Vec<u8>> {
+    let (head, body) = request.into_parts();
+    if !head.headers.contains_key(EXPECT) && !body.is_end_stream() {
+        drain(body);
     }
+    Request::from_parts(head, Vec::new())
 }
 
 /// Reads on while the response is sent: a client that is still sending would miss it if the connection were closed.

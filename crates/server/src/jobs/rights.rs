@@ -30,6 +30,14 @@ const PROTOCOL_KEYS: [&str; 2] = ["spark.andiron.kafka.table.kafka.security.prot
 /// The options of login modules that are secrets.
 const LOGIN_SECRETS: [&str; 2] = ["password", "clientSecret"];
 
+/// Whether a key holds a secret of an Iceberg catalog that [`is_secret`] does not know.
+fn is_of_catalog(key: &str) -> bool {
+    let key = key.to_ascii_lowercase();
+    let ends = [".credential", ".header.authorization", ".header.andiron-spark-token", ".s3.session-token"];
+    key.starts_with("spark.sql.catalog.")
+        && (ends.iter().any(|end| key.ends_with(end)) || key.contains(".adls.sas-token."))
+}
+
 pub(crate) struct JobRights {
     /// The users as which this node logs in to others.
     own_users: Vec<String>,
@@ -97,7 +105,7 @@ impl JobRights {
         let node = config.node_id;
         let resolved =
             config.providers.clone().resolve(key, value).map_err(|reason| format!("on node {node}, {reason}"))?;
-        let holds_secret = is_secret(key) || STORE_SECRETS.iter().any(|word| key.contains(word));
+        let holds_secret = is_secret(key) || STORE_SECRETS.iter().any(|word| key.contains(word)) || is_of_catalog(key);
         let login = |text: &str| key.ends_with("sasl.jaas.config").then(|| LoginModule::parse(text).ok()).flatten();
         let is_literal = login(value).zip(login(&resolved)).is_some_and(|(given, used)| {
             LOGIN_SECRETS.iter().any(|name| given.option(name).is_some() && given.option(name) == used.option(name))
