@@ -1,41 +1,219 @@
-//! Scans a snapshot of a table, or some of its files.
+//! Scans a snapshot of a table, the appends between two, or some of its files.
 
-use andiron_connectors::connector::ConnectorSession;
-use andiron_iceberg_metadata::catalog::Table;
-use andiron_iceberg_metadata::predicate::Predicate;
-use andiron_iceberg_metadata::scan::ScanFile;
-use andiron_plan::spec::Expr;
-use andiron_planner::Resolved;
-use andiron_values::Options;
-use andiron_values::SparkError;
-use datafusion::catalog::TableProvider;
+mod equality;
+mod filters;
+mod options;
+mod positions;
+mod reader;
+
+use std::any::Any;
 use std::sync::Arc;
 
-/// OWNER: scan. A batch read with its options.
+use andiron_connectors::connector::{ConnectorSession, FileProperty, Pending};
+use andiron_files::parquet::listed::{self, Planning};
+use andiron_iceberg_metadata::catalog::Table;
+use andiron_iceberg_metadata::limits::REQUESTS_CONCURRENT_MAX;
+use andiron_iceberg_metadata::predicate::Predicate;
+use andiron_iceberg_metadata::scan::{self, ScanFile};
+use andiron_iceberg_metadata::schema::Field;
+use andiron_iceberg_metadata::snapshot::Snapshot;
+use andiron_operators::table_scan::{Planned, table_scan};
+use andiron_plan::spec::{self, RelationNode};
+use andiron_planner::Resolved;
+use andiron_values::{Options, SparkError};
+use arrow::datatypes::SchemaRef;
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::{Result, project_schema};
+use datafusion::datasource::TableType;
+use datafusion::logical_expr::{Expr, LogicalPlan, TableProviderFilterPushDown};
+use datafusion::physical_plan::union::UnionExec;
+use futures::{StreamExt as _, TryStreamExt as _};
+
+pub(crate) use self::options::{TIME_TRAVEL, time_travel};
+use self::reader::{Added, FileRows, Reader};
+
+/// A batch read with its options.
 pub(crate) async fn open(
     session: &dyn ConnectorSession,
     table: &Table,
     options: &Options,
 ) -> Result<Arc<dyn TableProvider>, SparkError> {
-    Err(SparkError::unsupported("scan"))
+    let (metadata, mut table) = (&table.metadata, table.clone());
+    let past = time_travel(session.conf(), metadata, options)?;
+    // Bounds and partition values are read with the types of the current schema.
+    if let Some(id) = past.and_then(|past| past.schema_id).filter(|id| *id != metadata.current_schema_id) {
+        let missing = || SparkError::illegal_argument(format!("Cannot find schema with schema id {id}"));
+        Arc::make_mut(&mut table.metadata).current_schema_id = metadata.schema_by_id(id).ok_or_else(missing)?.schema_id;
+    }
+    let files = match options::appends(metadata, options)? {
+        Some(appends) => Files::Added(appends),
+        None => Files::Live(past.or(metadata.current_snapshot()).cloned()),
+    };
+    let columns = table.metadata.schema().fields.clone();
+    Ok(Arc::new(TableScan { reader: Reader::new(table, columns)?, files: Arc::new(files) }))
 }
 
-/// OWNER: scan. The rows of some files, with the current schema and without deleted rows. `file_column` adds the path of each row's file.
+/// The rows of some files, with the current schema and without deleted rows. `file_column` adds the path of each row's
+/// file.
 pub(crate) fn of_files(
-    session: &dyn ConnectorSession,
+    _session: &dyn ConnectorSession,
     table: &Table,
     files: Vec<ScanFile>,
     file_column: Option<&str>,
 ) -> Result<Arc<dyn TableProvider>, SparkError> {
-    Err(SparkError::unsupported("scan"))
+    let mut reader = Reader::new(table.clone(), table.metadata.schema().fields.clone())?;
+    if let Some(name) = file_column {
+        reader = reader.with(name, Added::Path)?;
+    }
+    Ok(Arc::new(TableScan { reader, files: Arc::new(Files::Listed(files)) }))
 }
 
-/// OWNER: scan. Converts a condition on the columns of `rows`, which are those of the table. It is true for at least the same rows, and with `true` for exactly these.
+/// The rows of a micro-batch, with these columns followed by the properties.
+pub(crate) fn of_batch(
+    table: &Table,
+    columns: &[Field],
+    files: Vec<ScanFile>,
+    properties: &mut dyn Iterator<Item = (FileProperty, &str)>,
+) -> Result<Arc<dyn TableProvider>, SparkError> {
+    let mut reader = Reader::new(table.clone(), columns.to_vec())?;
+    for (property, name) in properties {
+        reader = reader.with(name, added(property)?)?;
+    }
+    Ok(Arc::new(TableScan { reader, files: Arc::new(Files::Batch(files)) }))
+}
+
+/// The same rows with a property in the last column; none for a table of another connector.
+pub(crate) fn with_file_property(
+    table: &dyn TableProvider,
+    property: FileProperty,
+    name: &str,
+) -> Result<Option<Arc<dyn TableProvider>>, SparkError> {
+    let Some(TableScan { reader, files }) = (table as &dyn Any).downcast_ref() else { return Ok(None) };
+    Ok(Some(Arc::new(TableScan { reader: reader.clone().with(name, added(property)?)?, files: Arc::clone(files) })))
+}
+
+fn added(property: FileProperty) -> Result<Added, SparkError> {
+    Ok(match property {
+        FileProperty::Name | FileProperty::Column("_file") => Added::Path,
+        FileProperty::BlockStart => Added::Zero,
+        FileProperty::BlockLength => Added::Size,
+        FileProperty::Column("_pos") => Added::Position,
+        FileProperty::Column("_spec_id") => Added::SpecId,
+        FileProperty::Column("_partition") => Added::Partition,
+        FileProperty::Column(name) => return Err(SparkError::unsupported(format!("Iceberg's metadata column {name}"))),
+    })
+}
+
+/// Converts a condition on the columns of `rows`, which begin with those of the table. It is true for at least the same
+/// rows, and with `true` for exactly these.
 pub(crate) async fn predicate(
     session: &dyn ConnectorSession,
     table: &Table,
     rows: &Resolved,
-    condition: &Expr,
+    condition: &spec::Expr,
 ) -> Result<(Predicate, bool), SparkError> {
-    Err(SparkError::unsupported("scan"))
+    let condition = condition.clone();
+    let filter = |input| RelationNode::Filter { input: Box::new(input), condition }.into();
+    let filtered = session.resolved_over(rows.clone(), filter).await?;
+    let LogicalPlan::Filter(filter) = &filtered.plan else { return Ok((Predicate::True, false)) };
+
+    let (state, fields) = (session.context().state(), &table.metadata.schema().fields);
+    let columns = |name: &str| {
+        let column = filtered.columns.iter().find(|column| column.internal == name)?;
+        fields.iter().find(|field| field.name == column.name)
+    };
+    let (predicate, is_exact) = filters::convert(&state, &columns, std::slice::from_ref(&filter.predicate));
+    Ok((predicate, is_exact))
+}
+
+#[derive(Debug)]
+enum Files {
+    /// Those of a snapshot, if the table has one.
+    Live(Option<Snapshot>),
+    /// Those that these snapshots have added.
+    Added(Vec<Snapshot>),
+    Listed(Vec<ScanFile>),
+    /// The plan of a micro-batch's files is not optimized.
+    Batch(Vec<ScanFile>),
+}
+
+/// A table of the rows of some files. It skips manifests and files by their partitions and bounds.
+#[derive(Debug)]
+struct TableScan {
+    reader: Reader,
+    files: Arc<Files>,
+}
+
+impl TableScan {
+    /// The files that may have rows for the filter.
+    fn select<'a>(&'a self, filter: &'a Predicate) -> Pending<'a, Vec<ScanFile>> {
+        let table = &self.reader.table;
+        match &*self.files {
+            Files::Live(snapshot) => scan::plan(table, snapshot.as_ref(), filter),
+            Files::Added(snapshots) => {
+                let reads = Vec::from_iter(snapshots.iter().map(|snapshot| scan::added(table, snapshot, filter)));
+                let files = futures::stream::iter(reads).buffered(REQUESTS_CONCURRENT_MAX).boxed();
+                Box::pin(async { Ok(files.try_concat().await?.into_iter().map(|(_, file)| file).collect()) })
+            }
+            Files::Listed(files) | Files::Batch(files) => {
+                let files = files.iter().filter(|file| filter.may_match(&table.metadata, &file.data.file));
+                Box::pin(std::future::ready(Ok(files.cloned().collect())))
+            }
+        }
+    }
+
+    fn planned<'a>(
+        &'a self,
+        state: &'a dyn Session,
+        projection: Option<&'a Vec<usize>>,
+        filters: &'a [Expr],
+        limit: Option<usize>,
+    ) -> Planned<'a> {
+        Box::pin(async move {
+            let (reader, output) = (&self.reader, project_schema(&self.reader.schema, projection)?);
+            let (filter, _) = filters::convert(state, &|name| reader.column(name), filters);
+            let files = self.select(&filter).await.map_err(SparkError::into_datafusion)?;
+            let deleted = positions::read(&reader.table.io, &files).await.map_err(SparkError::into_datafusion)?;
+
+            let (mut plain, mut joined) = (Vec::new(), Vec::new());
+            for (file, deleted) in files.into_iter().zip(deleted) {
+                if equality::deletes_of(&file).next().is_some() {
+                    joined.push((file, deleted));
+                } else {
+                    plain.push(FileRows { entry: file.data, deleted, partition_number: 0 });
+                }
+            }
+
+            let mut plans = Vec::new();
+            if !plain.is_empty() || joined.is_empty() {
+                let planning = match *self.files {
+                    Files::Batch(_) => Planning::of_batch(state, limit),
+                    _ => Planning::of_query(state, filters, limit),
+                };
+                let (files, output) = (plain.iter().collect(), Arc::clone(&output));
+                plans.push(listed::plan(reader, files, output, state, filters, planning).await?);
+            }
+            if !joined.is_empty() {
+                let rows = equality::remaining(reader, joined, &output).map_err(SparkError::into_datafusion)?;
+                plans.push(state.create_physical_plan(&rows).await?);
+            }
+            UnionExec::try_new(plans)
+        })
+    }
+}
+
+impl TableProvider for TableScan {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.reader.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
+        Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
+    }
+
+    table_scan!(planned);
 }

@@ -1,0 +1,290 @@
+//! Reads Parquet files with the columns of a table, which it finds by their ids. Workers can run its plans.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use andiron_connectors::connector::Pending;
+use andiron_files::parquet::conversion::Matching;
+use andiron_files::parquet::field_ids::{FieldIds, NumberedField};
+use andiron_files::parquet::listed::{ListedFiles, OpenedFile, without};
+use andiron_files::parquet::scan::ParquetScan;
+use andiron_files::paths::FoundFile;
+use andiron_iceberg_metadata::catalog::Table;
+use andiron_iceberg_metadata::errors::validation;
+use andiron_iceberg_metadata::manifest::{Content, DataFile, Entry};
+use andiron_iceberg_metadata::metadata::TableMetadata;
+use andiron_iceberg_metadata::partition::PartitionField;
+use andiron_iceberg_metadata::scan::PUFFIN;
+use andiron_iceberg_metadata::schema::{Field, Schema, Type};
+use andiron_iceberg_metadata::transform::Transform;
+use andiron_iceberg_metadata::value::Value;
+use andiron_operators::codec::Plan;
+use andiron_values::SparkError;
+use arrow::array::StructArray;
+use arrow::datatypes::{DataType, Field as ArrowField, FieldRef, Schema as ArrowSchema, SchemaRef};
+use datafusion::catalog::Session;
+use datafusion::common::{DFSchema, Result, ScalarValue};
+use datafusion::datasource::table_schema::TableSchema;
+use datafusion::logical_expr::{ident, lit};
+use datafusion::physical_plan::projection::ProjectionExec;
+use parquet::arrow::RowNumber;
+use roaring::RoaringTreemap;
+use serde::Deserialize;
+use serde_json::Value as Json;
+
+use crate::types;
+
+/// The property with the ids of the fields in files that have none.
+const NAME_MAPPING: &str = "schema.name-mapping.default";
+
+/// A column that no file has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Added {
+    Path,
+    Zero,
+    Size,
+    Position,
+    SpecId,
+    Partition,
+    SequenceNumber,
+    /// See [`FileRows::partition_number`].
+    PartitionNumber,
+}
+
+/// A data file without its deleted positions, or a file of equality deletes.
+#[derive(Debug)]
+pub(super) struct FileRows {
+    pub(super) entry: Entry,
+    pub(super) deleted: RoaringTreemap,
+    /// The same for the files of a partition, if they are joined.
+    pub(super) partition_number: i64,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Reader {
+    pub(super) table: Table,
+    pub(super) columns: Vec<Field>,
+    /// The columns, followed by the added ones.
+    pub(super) schema: SchemaRef,
+    added: Vec<(String, Added)>,
+}
+
+impl Reader {
+    pub(super) fn new(table: Table, columns: Vec<Field>) -> Result<Self, SparkError> {
+        let schema = types::to_arrow(&Schema::new(columns.clone()))?;
+        Ok(Self { table, columns, schema, added: Vec::new() })
+    }
+
+    /// The same reader with a further column at the end.
+    pub(super) fn with(mut self, name: &str, added: Added) -> Result<Self, SparkError> {
+        let data_type = match added {
+            Added::Path => DataType::Utf8View,
+            Added::SpecId => DataType::Int32,
+            Added::Partition => types::arrow_type(&Type::Struct(partition_fields(&self.table.metadata)))?,
+            _ => DataType::Int64,
+        };
+        let field = Arc::new(ArrowField::new(name, data_type, added == Added::Partition));
+        self.schema = Arc::new(ArrowSchema::new(Vec::from_iter(self.schema.fields().iter().cloned().chain([field]))));
+        self.added.push((name.to_owned(), added));
+        Ok(self)
+    }
+
+    /// The same reader, which also reads these columns.
+    pub(super) fn with_columns(&self, columns: Vec<Field>) -> Result<Self, SparkError> {
+        let wider = Self::new(self.table.clone(), [self.columns.clone(), columns].concat())?;
+        self.added.iter().try_fold(wider, |reader, (name, added)| reader.with(name, *added))
+    }
+
+    pub(super) fn column(&self, name: &str) -> Option<&Field> {
+        self.columns.iter().find(|column| column.name == name)
+    }
+
+    fn added(&self, name: &str) -> Option<Added> {
+        self.added.iter().find(|(known, _)| known == name).map(|(_, added)| *added)
+    }
+
+    /// The value of the first partition field of a file that passes a test.
+    fn partition_value<'a>(
+        &self,
+        file: &'a DataFile,
+        test: &dyn Fn(&PartitionField) -> bool,
+    ) -> Option<Option<&'a Value>> {
+        let index = self.table.metadata.spec_by_id(file.spec_id)?.fields.iter().position(test)?;
+        file.partition.get(index).map(Option::as_ref)
+    }
+
+    fn partition(&self, file: &DataFile, data_type: &DataType) -> Result<ScalarValue, SparkError> {
+        let value = |field: &Field| {
+            types::to_scalar(self.partition_value(file, &|it| it.field_id == field.id).flatten(), &field.field_type)
+        };
+        let values = partition_fields(&self.table.metadata).iter().map(value).collect::<Result<Vec<_>, _>>()?;
+        if values.is_empty() { Ok(ScalarValue::try_new_null(data_type)?) } else { to_struct(values, data_type) }
+    }
+
+    fn matching(&self, stored: &[FieldRef]) -> Result<Matching, SparkError> {
+        let text = self.table.metadata.properties.get(NAME_MAPPING);
+        let mapping: Option<Vec<Mapped>> = text.map(|text| serde_json::from_str(text)).transpose().map_err(|why| {
+            validation(format!("Invalid value of the property {NAME_MAPPING} of {}: {why}", self.table.name()))
+        })?;
+        let (mut columns, mut defaults) = (Vec::new(), HashMap::new());
+        for column in stored.iter().filter_map(|field| self.column(field.name())) {
+            columns.push(numbered(column, mapping.as_deref().unwrap_or_default()));
+            collect_defaults(column, column.name.clone(), &mut defaults)?;
+        }
+        let ids = FieldIds { columns, has_mapping: mapping.is_some() };
+        Ok(Matching { case_sensitive: true, ids: Some(Arc::new(ids)), defaults })
+    }
+}
+
+/// The fields of all partition specs, by ascending ids, with their latest names.
+fn partition_fields(metadata: &TableMetadata) -> Vec<Field> {
+    let mut fields = Vec::<Field>::new();
+    for spec in metadata.partition_specs.iter().rev() {
+        for (field, of) in spec.fields.iter().zip(metadata.partition_types(spec)) {
+            match fields.iter_mut().find(|known| known.id == field.field_id) {
+                _ if metadata.schema().field(field.source_id).is_none() => {}
+                Some(known) if field.transform != Transform::Void => known.field_type = of,
+                Some(_) => {}
+                None => fields.push(Field::new(field.field_id, &field.name, false, of)),
+            }
+        }
+    }
+    fields.sort_by_key(|field| field.id);
+    fields
+}
+
+fn to_struct(values: Vec<ScalarValue>, data_type: &DataType) -> Result<ScalarValue, SparkError> {
+    let DataType::Struct(fields) = data_type else { return Err(SparkError::internal("a struct has another type")) };
+    let values = values.iter().map(ScalarValue::to_array).collect::<Result<_>>()?;
+    Ok(ScalarValue::Struct(Arc::new(StructArray::try_new_with_length(fields.clone(), values, None, 1)?)))
+}
+
+/// An entry of a name mapping.
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+struct Mapped {
+    field_id: Option<i32>,
+    names: Vec<String>,
+    #[serde(default)]
+    fields: Vec<Mapped>,
+}
+
+fn numbered(field: &Field, mapping: &[Mapped]) -> NumberedField {
+    let mapped = mapping.iter().find(|mapped| mapped.field_id == Some(field.id));
+    let (names, inner) = mapped.map_or((&[][..], &[][..]), |mapped| (&mapped.names, &mapped.fields));
+    let children = field.field_type.children().iter().map(|child| numbered(child, inner)).collect();
+    NumberedField { id: field.id, name: field.name.clone(), mapped_names: names.to_vec(), children }
+}
+
+fn collect_defaults(field: &Field, path: String, found: &mut HashMap<String, ScalarValue>) -> Result<(), SparkError> {
+    for child in field.field_type.children() {
+        // These are the names in Arrow's types.
+        let name = match &types::arrow_type(&field.field_type)? {
+            DataType::List(element) => element.name().clone(),
+            _ => child.name.clone(),
+        };
+        collect_defaults(child, format!("{path}, {name}"), found)?;
+    }
+    if let Some(json) = field.initial_default.as_ref().filter(|json| !json.is_null()) {
+        found.insert(path, default(field, json)?);
+    }
+    Ok(())
+}
+
+/// The default of a struct leaves those of its fields in force.
+fn default(field: &Field, json: &Json) -> Result<ScalarValue, SparkError> {
+    let of = &field.field_type;
+    match (of, json) {
+        (_, Json::Null) => types::to_scalar(None, of),
+        (Type::Struct(fields), Json::Object(given)) => {
+            let value = |field: &Field| {
+                default(
+                    field,
+                    given.get(&field.id.to_string()).or(field.initial_default.as_ref()).unwrap_or(&Json::Null),
+                )
+            };
+            to_struct(fields.iter().map(value).collect::<Result<_, _>>()?, &types::arrow_type(of)?)
+        }
+        _ => match Value::from_json(json, of) {
+            Some(value) => types::to_scalar(Some(&value), of),
+            None => Err(SparkError::unsupported(format!("the default {json} of the field {} ({of})", field.name))),
+        },
+    }
+}
+
+pub(super) fn check_readable(file: &DataFile) -> Result<(), SparkError> {
+    let DataFile { path, format, content, .. } = file;
+    if file.key_metadata.is_some() {
+        return Err(SparkError::unsupported(format!("Iceberg's encryption, which {path} uses")));
+    }
+    match format == "PARQUET" || (format == PUFFIN && *content == Content::PositionDeletes) {
+        true => Ok(()),
+        false => Err(SparkError::unsupported(format!("{format} files in an Iceberg table, such as {path}"))),
+    }
+}
+
+impl ListedFiles for Reader {
+    type File = FileRows;
+
+    const COUNTED: &'static str = "IcebergManifestScanExec";
+
+    fn count(rows: &FileRows) -> Option<usize> {
+        let all = rows.entry.file.record_count;
+        (all - all.checked_sub(1).map_or(0, |last| rows.deleted.rank(last))).try_into().ok()
+    }
+
+    fn size(rows: &FileRows) -> u64 {
+        rows.entry.file.size
+    }
+
+    fn constant(&self, rows: &FileRows, column: &FieldRef) -> Result<Option<ScalarValue>, SparkError> {
+        let file = &*rows.entry.file;
+        Ok(Some(match self.added(column.name()) {
+            Some(Added::Position) => return Ok(None),
+            Some(Added::Path) => ScalarValue::Utf8View(Some(file.path.clone())),
+            Some(Added::Zero) => 0_i64.into(),
+            Some(Added::Size) => file.size.cast_signed().into(),
+            Some(Added::SpecId) => file.spec_id.into(),
+            Some(Added::Partition) => self.partition(file, column.data_type())?,
+            Some(Added::SequenceNumber) => rows.entry.sequence_number.into(),
+            Some(Added::PartitionNumber) => rows.partition_number.into(),
+            None => {
+                let Some(field) = self.column(column.name()) else { return Ok(None) };
+                let is_same = |it: &PartitionField| it.source_id == field.id && it.transform == Transform::Identity;
+                let Some(value) = self.partition_value(file, &is_same) else { return Ok(None) };
+                types::to_scalar(value, &field.field_type)?
+            }
+        }))
+    }
+
+    fn empty_scan(&self, stored: Vec<FieldRef>, constants: Vec<FieldRef>) -> Result<ParquetScan, SparkError> {
+        let (positions, stored): (Vec<_>, Vec<_>) = stored.into_iter().partition(|it| self.added(it.name()).is_some());
+        let positions = positions.iter().map(|field| ArrowField::clone(field).with_extension_type(RowNumber));
+        let matching = self.matching(&stored)?;
+        let table = TableSchema::builder(Arc::new(ArrowSchema::new(stored))).with_table_partition_cols(constants);
+        Ok(ParquetScan::matching(table.with_virtual_columns(Vec::from_iter(positions)).build(), matching))
+    }
+
+    fn open<'a>(&'a self, rows: &'a FileRows) -> Pending<'a, Option<OpenedFile>> {
+        let (file, deleted) = (&rows.entry.file, &rows.deleted);
+        let opened = check_readable(file).and_then(|()| self.table.io.location(&file.path)).map(|location| {
+            let kept = (!deleted.is_empty()).then(|| without(deleted.iter(), file.record_count));
+            Some((FoundFile::new(location, file.size), kept))
+        });
+        Box::pin(std::future::ready(opened))
+    }
+
+    /// The column of positions has metadata that the table's lacks, and that a computed one does not keep.
+    fn finish(&self, scan: Plan, output: &ArrowSchema, state: &dyn Session) -> Result<Plan> {
+        let is_position = |field: &FieldRef| self.added(field.name()) == Some(Added::Position);
+        if !output.fields().iter().any(is_position) {
+            return Ok(scan);
+        }
+        let stored = DFSchema::try_from(scan.schema())?;
+        let columns = output.fields().iter().map(|field| {
+            let value = if is_position(field) { ident(field.name()) + lit(0_i64) } else { ident(field.name()) };
+            Ok((state.create_physical_expr(value, &stored)?, field.name().clone()))
+        });
+        Ok(Arc::new(ProjectionExec::try_new(columns.collect::<Result<Vec<_>>>()?, scan)?))
+    }
+}
