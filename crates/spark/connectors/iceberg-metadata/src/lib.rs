@@ -7,6 +7,7 @@ pub mod catalog;
 pub mod commit;
 pub mod draft;
 pub mod errors;
+pub mod evolution;
 pub mod io;
 pub mod limits;
 pub mod maintenance;

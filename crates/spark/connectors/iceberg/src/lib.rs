@@ -4,6 +4,7 @@
 mod alter;
 mod compaction;
 mod create;
+mod details;
 mod dml;
 mod files;
 mod metadata_tables;

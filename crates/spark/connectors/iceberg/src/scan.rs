@@ -2,7 +2,7 @@
 
 mod equality;
 mod filters;
-mod options;
+pub(crate) mod options;
 mod positions;
 mod reader;
 

@@ -136,7 +136,7 @@ fn columns(metadata: &TableMetadata) -> Result<Fields, SparkError> {
     Ok(types::to_arrow(metadata.schema())?.fields().clone())
 }
 
-fn already_exists(table: &Table) -> SparkError {
+pub(crate) fn already_exists(table: &Table) -> SparkError {
     let name = quote_name(&table.identifier.to_string());
     let message = format!("Cannot create table or view {name} because it already exists.");
     SparkError::analysis("TABLE_OR_VIEW_ALREADY_EXISTS", "42P07", message).with("relationName", name)

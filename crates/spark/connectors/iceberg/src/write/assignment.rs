@@ -195,7 +195,7 @@ impl<'a> Assignment<'a> {
     }
 }
 
-pub(super) fn is_same_name(a: &str, b: &str, is_case_sensitive: bool) -> bool {
+pub(crate) fn is_same_name(a: &str, b: &str, is_case_sensitive: bool) -> bool {
     a == b || !is_case_sensitive && (a.eq_ignore_ascii_case(b) || !a.is_ascii() && a.to_lowercase() == b.to_lowercase())
 }
 
