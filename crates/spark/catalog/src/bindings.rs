@@ -154,8 +154,9 @@ impl BoundTable {
         }
 
         let columns = |schema: &SchemaRef| types::struct_from_arrow(schema.fields());
+        let format = self.binding.connector.table_format();
         let opened = match self.binding.open(session).await {
-            Err(error) if self.binding.connector.table_format().is_some_and(|format| format.is_missing(&error)) => {
+            Err(error) if format.is_some_and(|format| format.is_missing(&error)) => {
                 return Err(schema_changed(&format!("The table is gone: {}", error.message())));
             }
             opened => opened?,
@@ -163,6 +164,10 @@ impl BoundTable {
         if opened.table.schema() != self.schema
             && let Some(change) = incompatibility(&columns(&self.schema)?, &columns(&opened.table.schema())?)
         {
+            if format.is_some_and(|format| format.catalogs().is_some()) {
+                let message = format!("The table's schema has changed since the view or query was made. {change}");
+                return Err(SparkError::analysis("INCOMPATIBLE_VIEW_SCHEMA_CHANGE", "51024", message));
+            }
             return Err(schema_changed(&change));
         }
 

@@ -8,6 +8,6 @@ pub mod routines;
 mod session;
 mod temporary;
 
-pub use metastore::{catalogs, databases, ddl, functions, namespaces, partitions, tables, views};
+pub use metastore::{catalogs, databases, ddl, functions, namespaces, partitions, plugins, tables, views};
 pub use session::{BUILDER_WAREHOUSE_DIR, CatalogSession, SharedState};
 pub use temporary::{Catalog, DEFAULT_DATABASE, Definition, GLOBAL_DATABASE, PlannedTable, TemporaryView};

@@ -7,6 +7,7 @@ mod entry;
 pub mod functions;
 pub mod namespaces;
 pub mod partitions;
+pub mod plugins;
 mod renames;
 pub mod tables;
 pub mod views;

@@ -6,13 +6,11 @@ use andiron_plan::spec::{Describe, Show, Statement};
 use andiron_values::{Options, SparkError};
 
 use crate::metastore::{namespaces, views};
+pub use crate::session::CONFINED;
 use crate::session::CatalogSession;
 
 /// The setting with the names of the topics that are tables, separated by commas. Without it all are.
 pub const READABLE_TOPICS: &str = "spark.andiron.restriction.topics";
-
-/// The setting that confines a session to queries over those tables, so that it reaches no file and no other system.
-pub const CONFINED: &str = "spark.andiron.restriction.confined";
 
 const BOOTSTRAP_SERVERS: &str = "kafka.bootstrap.servers";
 
@@ -52,7 +50,7 @@ const CONFINED_OPTIONS: [&str; 31] = [
 ];
 
 pub fn is_confined(session: &CatalogSession) -> bool {
-    session.conf().get(CONFINED).is_some()
+    session.is_confined()
 }
 
 fn denied(message: String) -> SparkError {

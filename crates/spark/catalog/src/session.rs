@@ -18,6 +18,10 @@ use crate::temporary::{Catalog, TemporaryView, Views};
 /// that SET names, this warehouse does not hide the server's.
 pub const BUILDER_WAREHOUSE_DIR: &str = "spark.andiron.builder.warehouse.dir";
 
+/// The setting that confines a session to queries over the tables of topics, so that it reaches no file and no other
+/// system.
+pub const CONFINED: &str = "spark.andiron.restriction.confined";
+
 /// State that all sessions of an engine share.
 pub struct SharedState {
     /// The directory of managed tables, unless a session sets `spark.sql.warehouse.dir`.
@@ -80,6 +84,10 @@ impl CatalogSession {
 
     pub fn conf(&self) -> &Conf {
         &self.conf
+    }
+
+    pub(crate) fn is_confined(&self) -> bool {
+        self.conf.get(CONFINED).is_some()
     }
 
     pub fn catalog(&self) -> &Catalog {

@@ -89,7 +89,6 @@ pub struct PlannedTable {
 pub struct Catalog {
     pub(crate) views: Views,
     remembered: RwLock<HashMap<String, Resolved>>,
-    catalog_name: RwLock<Option<&'static str>>,
     database: RwLock<Option<String>>,
     /// The database of the last USE, if that did not exist.
     missing_database: RwLock<Option<String>>,
@@ -107,7 +106,6 @@ impl Clone for Catalog {
         Self {
             views: RwLock::new(self.views.read().clone()),
             remembered: RwLock::new(self.remembered.read().clone()),
-            catalog_name: RwLock::new(self.catalog_name()),
             database: RwLock::new(self.database.read().clone()),
             missing_database: RwLock::new(self.missing_database.read().clone()),
             functions: self.functions.clone(),
@@ -131,16 +129,6 @@ impl Catalog {
             && self.views.read().is_empty()
             && self.remembered.read().is_empty()
             && self.database() == DEFAULT_DATABASE
-    }
-
-    /// The catalog of the last SET CATALOG.
-    pub(crate) fn catalog_name(&self) -> Option<&'static str> {
-        *self.catalog_name.read()
-    }
-
-    pub(crate) fn set_catalog_name(&self, name: &'static str) {
-        *self.catalog_name.write() = Some(name);
-        self.set_database(DEFAULT_DATABASE.to_owned());
     }
 
     /// `name` is in lower case. The database need not exist.

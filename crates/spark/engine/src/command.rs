@@ -16,6 +16,7 @@ mod insert;
 mod log_partitions;
 mod partition_command;
 mod partition_write;
+pub(crate) mod plugged;
 mod session_command;
 mod show;
 pub(crate) mod show_functions;
@@ -23,8 +24,8 @@ pub(crate) mod table_command;
 mod variable_command;
 pub(crate) mod view_command;
 
-use andiron_catalog::{databases, restriction, views};
-use andiron_connectors::connector::{Capability, Connector, Replaced, RowCounts, SinkWrite, TableWrite};
+use andiron_catalog::{databases, plugins, restriction, views};
+use andiron_connectors::connector::{Capability, Connector, Replaced, RowCounts, SinkWrite, TableFormat, TableWrite};
 use andiron_plan::spec::{
     Command, DropKind, Expr, Literal, MergeIntoTable, Relation, RelationNode, SaveMode, Show, Statement,
     TableOperation, ViewChange, Write, WriteTarget, WriteV2, WriteV2Mode, clustering, delta_path,
@@ -126,6 +127,9 @@ async fn save(session: &ResolverSession, write: &Write) -> Result<CommandOutcome
     let format = write.source.clone().filter(|f| !f.is_empty()).unwrap_or_else(|| session.conf().default_format());
 
     let sink = session.connector(&format, Capability::Write)?;
+    if plugins::is_format(session, sink.name()) {
+        return Box::pin(plugged::write::save(session, sink.name(), write, options)).await;
+    }
     let rows = session.resolve(&write.input).await?;
     refuse_streaming(&rows)?;
     let (mode, partition_by) = (write.mode, write.partitioning_columns.clone());
@@ -159,6 +163,11 @@ async fn save_v2(session: &ResolverSession, write: &WriteV2) -> Result<CommandOu
     if options.iter().any(|(key, _)| key.eq_ignore_ascii_case("path")) {
         session.conf().check("writeTo with a path")?;
     }
+    if matches!(mode, WriteV2Mode::Create | WriteV2Mode::Replace | WriteV2Mode::CreateOrReplace)
+        && let Some(table) = plugged::write::destination(session, &write.table, write.provider.as_deref()).await?
+    {
+        return Box::pin(plugged::write::write_to(session, &table, write)).await;
+    }
     let existing = match mode {
         WriteV2Mode::Create | WriteV2Mode::CreateOrReplace => None,
         WriteV2Mode::Replace => Some(table_command::get(session, &write.table).await?),
@@ -168,7 +177,9 @@ async fn save_v2(session: &ResolverSession, write: &WriteV2) -> Result<CommandOu
         _ => Some(table_command::target(session, &write.table, "writeTo").await?),
     };
 
-    let partition_by = write.partitioning.iter().map(|column| match column {
+    // As in Spark, only a new table of a plug-in takes notice of `partitionedBy`.
+    let is_plugged = existing.as_ref().is_some_and(|table| table.is_plugged(session));
+    let partition_by = write.partitioning.iter().filter(|_| !is_plugged).map(|column| match column {
         Expr::Attribute { name, .. } => Ok(name.join(".")),
         _ => Err(SparkError::unsupported("partitionedBy with anything but columns")),
     });
@@ -216,6 +227,7 @@ async fn merge_into(session: &ResolverSession, merge: &MergeIntoTable) -> Result
     cache_command::refresh_path(session, &target.path)?;
     let schema = "num_affected_rows long, num_updated_rows long, num_deleted_rows long, num_inserted_rows long";
     counted(
+        format,
         schema,
         counts.map(|RowCounts { updated, deleted, inserted }| {
             vec![updated + deleted + inserted, updated, deleted, inserted]
@@ -223,8 +235,11 @@ async fn merge_into(session: &ResolverSession, merge: &MergeIntoTable) -> Result
     )
 }
 
-/// The row counts of a DML statement. The result is empty if the statement was skipped.
-fn counted(schema: &str, counts: Option<Vec<u64>>) -> Result<CommandOutcome, SparkError> {
+/// The row counts of a DML statement. The result is empty if the statement was skipped. A V2 table has none.
+fn counted(format: &dyn TableFormat, schema: &str, counts: Option<Vec<u64>>) -> Result<CommandOutcome, SparkError> {
+    if format.catalogs().is_some() {
+        return Ok(CommandOutcome::Done);
+    }
     let long = |count: u64| Expr::Literal(Literal::Long(i64::try_from(count).unwrap_or(i64::MAX)));
     catalog_command::rows(schema, counts.map(|counts| counts.into_iter().map(long).collect())).map(rows)
 }
@@ -276,6 +291,9 @@ fn operation(statement: &Statement) -> Option<&'static str> {
 async fn run_statement(session: &ResolverSession, statement: &Statement) -> Result<CommandOutcome, SparkError> {
     operation(statement).map_or(Ok(()), |operation| session.conf().check(operation))?;
     Box::pin(session_command::check_table_rules(session, statement)).await?;
+    if let Some(outcome) = Box::pin(plugged::run(session, statement)).await? {
+        return Ok(outcome);
+    }
     match statement {
         Statement::Query(relation) => Ok(CommandOutcome::Query(relation.clone())),
         Statement::CreateView(create) => view_command::create(session, create).await.map(done),
@@ -328,13 +346,13 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
             let (format, target) = table_command::dml_target(session, target, "DELETE").await?;
             let counts = format.delete(session, &target, condition.as_ref()).await?;
             cache_command::refresh_path(session, &target.path)?;
-            counted("num_affected_rows long", counts.map(|counts| vec![counts.deleted]))
+            counted(format, "num_affected_rows long", counts.map(|counts| vec![counts.deleted]))
         }
         Statement::Update { target, assignments, condition } => {
             let (format, target) = table_command::dml_target(session, target, "UPDATE").await?;
             let counts = format.update(session, &target, assignments, condition.as_ref()).await?;
             cache_command::refresh_path(session, &target.path)?;
-            counted("num_affected_rows long", counts.map(|counts| vec![counts.updated]))
+            counted(format, "num_affected_rows long", counts.map(|counts| vec![counts.updated]))
         }
         Statement::Merge(merge) => merge_into(session, merge).await,
         Statement::OnTable { table, operation } => table_command::on_table(session, table, operation).await,
@@ -356,7 +374,7 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
         }
         Statement::Reset { key: None } => Ok(session_command::reset_all(session)),
         Statement::Routine(routine) => Box::pin(session_command::run(session, routine)).await,
-        Statement::Call { .. } => Err(SparkError::unsupported("the statement CALL")),
+        Statement::Call { procedure, arguments } => Box::pin(plugged::call(session, procedure, arguments)).await,
         Statement::Other { name } => Err(SparkError::unsupported(format!("the statement {name}"))),
     }
 }

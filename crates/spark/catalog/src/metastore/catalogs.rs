@@ -1,4 +1,4 @@
-//! Catalogs, which the first of a name's three parts selects.
+//! The names of what the warehouse stores. [`super::plugins`] tells whether a name is one of another catalog.
 
 use andiron_connectors::connector::Pending;
 use andiron_values::SparkError;
@@ -52,37 +52,18 @@ impl TableName {
     }
 }
 
-const ALL: [&dyn TableCatalog; 1] = [&Warehouse];
-
-pub fn names() -> Vec<String> {
-    ALL.iter().map(|catalog| catalog.name().to_owned()).collect()
-}
+pub(super) const WAREHOUSE: &dyn TableCatalog = &Warehouse;
 
 /// Finds a catalog by its name, in any case.
 pub fn named(name: &str) -> Option<&'static dyn TableCatalog> {
-    ALL.into_iter().find(|catalog| catalog.name().eq_ignore_ascii_case(name))
+    WAREHOUSE.name().eq_ignore_ascii_case(name).then_some(WAREHOUSE)
 }
 
-/// The catalog of names that have none.
-pub fn current(session: &CatalogSession) -> &'static dyn TableCatalog {
-    session.catalog().catalog_name().and_then(named).unwrap_or(&Warehouse)
-}
-
-/// SET CATALOG. With a catalog that does not exist it has no effect, so that a program that was written for another
-/// catalog runs in the current one.
-pub fn set_current(session: &CatalogSession, name: &str) {
-    match named(name) {
-        Some(catalog) if catalog.name() == current(session).name() => {}
-        Some(catalog) => session.catalog().set_catalog_name(catalog.name()),
-        None => tracing::warn!(catalog = name, "the catalog does not exist; the current catalog stays"),
-    }
-}
-
-/// Completes a name with the session's current catalog and database.
+/// Completes a name with the session's current database.
 pub fn table_name(session: &CatalogSession, name: &[String]) -> Result<TableName, SparkError> {
     let (catalog, database, table) = match name {
-        [table] => (current(session), session.catalog().database(), table),
-        [database, table] => (current(session), database.to_lowercase(), table),
+        [table] => (WAREHOUSE, session.catalog().database(), table),
+        [database, table] => (WAREHOUSE, database.to_lowercase(), table),
         [catalog, database, table] if let Some(catalog) = named(catalog) => (catalog, database.to_lowercase(), table),
         _ => return Err(nested_namespace(name)),
     };

@@ -6,6 +6,7 @@ use andiron_store::{Location, catalog};
 use andiron_values::{Exception, SparkError};
 use serde::{Deserialize, Serialize};
 
+use super::plugins::{self, Plugged};
 use super::tables::{self, CATALOG};
 use super::{catalogs, functions, namespaces, views};
 use crate::session::CatalogSession;
@@ -68,7 +69,7 @@ pub(super) fn folder(warehouse: &Location, name: &str) -> Location {
 }
 
 pub async fn names(session: &CatalogSession) -> Result<Vec<String>, SparkError> {
-    catalogs::current(session).databases(session).await
+    catalogs::WAREHOUSE.databases(session).await
 }
 
 /// Whether a database has a directory or a table.
@@ -100,7 +101,10 @@ fn is_valid(name: &str) -> bool {
 /// written for another catalog runs in the current database.
 pub async fn use_database(session: &CatalogSession, name: &[String]) -> Result<(), SparkError> {
     match set_current(session, name).await {
-        Err(error) if error.class() == Some("SCHEMA_NOT_FOUND") => {
+        Err(error)
+            if error.class() == Some("SCHEMA_NOT_FOUND") && plugins::namespace(session, Some(name))?.is_none() =>
+        {
+            plugins::set_catalog(session, CATALOG);
             let database = normalized_name(name);
             tracing::warn!(database, "USE of a database that does not exist; the current database stays");
             session.catalog().set_database_when_created(database);
@@ -113,16 +117,31 @@ pub async fn use_database(session: &CatalogSession, name: &[String]) -> Result<(
 /// `setCurrentDatabase`. The name of a catalog alone selects that.
 pub async fn set_current(session: &CatalogSession, name: &[String]) -> Result<(), SparkError> {
     if let [catalog] = name
-        && catalogs::named(catalog).is_some()
+        && (catalogs::named(catalog).is_some() || as_catalog(session, name).await?.is_some())
     {
-        catalogs::set_current(session, catalog);
+        plugins::set_catalog(session, catalog);
+        return Ok(());
+    }
+    if let Some(namespace) = plugins::namespace(session, Some(name))? {
+        namespace.properties(session).await?;
+        plugins::set_namespace(session, &namespace.name);
         return Ok(());
     }
     if namespaces::find(session, name).await?.is_none() {
         get(session, name).await?;
     }
+    plugins::set_catalog(session, CATALOG);
     session.catalog().set_database(normalized_name(name));
     Ok(())
+}
+
+/// The catalog of a plug-in that a name of one part stands for. A database hides one that no setting defines.
+pub async fn as_catalog(session: &CatalogSession, name: &[String]) -> Result<Option<Plugged>, SparkError> {
+    let [first] = name else { return Ok(None) };
+    match plugins::catalog(session, first).filter(|_| first != CATALOG) {
+        Some(catalog) if plugins::is_defined(session, first) || !exists(session, name).await? => Ok(Some(catalog)),
+        _ => Ok(None),
+    }
 }
 
 pub async fn create(
@@ -221,10 +240,10 @@ async fn remove_contents(session: &CatalogSession, name: &str) -> Result<(), Spa
         functions::drop_stored(session, &[name.to_owned(), function]).await?;
     }
     for object in tables_and_views(session, name).await? {
-        let object = [name.to_owned(), object];
+        let object = [CATALOG.to_owned(), name.to_owned(), object];
         views::drop_stored(session, &object).await?;
         // An entry that cannot be read must not keep the database.
-        match tables::find(session, &object).await {
+        match tables::stored(session, &object).await {
             Ok(Some(table)) => tables::remove(session, &object, &table).await?,
             _ => tables::forget(session, &object).await?,
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use andiron_plan::spec::{Options, StructField, StructType, View, clustering};
+use andiron_plan::spec::{Options, StructField, StructType, Transform, View, clustering};
 use andiron_plan::types::{quote_if_needed, to_ddl};
 
 use super::tables::TableEntry;
@@ -59,8 +59,14 @@ fn column(field: &StructField) -> String {
     Vec::from_iter(parts.into_iter().flatten()).join(" ")
 }
 
-/// CREATE TABLE. `location` is that of an external table.
-pub fn create_table(name: &[String], table: &TableEntry, schema: &StructType, location: Option<&str>) -> String {
+/// CREATE TABLE. `location` is that of an external table, and `transforms` are those of a plug-in's.
+pub fn create_table(
+    name: &[String],
+    table: &TableEntry,
+    schema: &StructType,
+    location: Option<&str>,
+    transforms: &[Transform],
+) -> String {
     let (start, buckets) = (format!("CREATE TABLE {}", joined(name, ".")), table.buckets.as_ref());
     let is_of_clustering = |key: &str| key == clustering::PROPERTY || key == "delta.feature.clustering";
     let properties = table.properties.iter().filter(|(key, _)| !is_of_clustering(key)).cloned().collect();
@@ -69,11 +75,13 @@ pub fn create_table(name: &[String], table: &TableEntry, schema: &StructType, lo
         None => Vec::from_iter(name.split('.').map(quote_if_needed)).join("."),
     };
     let clusters = Vec::from_iter(clustering::columns(&table.properties).iter().map(path));
+    let transforms = Vec::from_iter(transforms.iter().map(Transform::to_string));
     lines([
         list(&start, schema.fields.iter().map(column)).or(Some(start)),
         Some(format!("USING {}", table.provider)),
         pairs_clause("OPTIONS", &table.options),
         columns_clause("PARTITIONED BY", &table.partition_by),
+        (!transforms.is_empty()).then(|| format!("PARTITIONED BY ({})", transforms.join(", "))),
         buckets.and_then(|buckets| columns_clause("CLUSTERED BY", &buckets.columns)),
         buckets.and_then(|buckets| columns_clause("SORTED BY", &buckets.order)),
         buckets.map(|buckets| format!("INTO {} BUCKETS", buckets.count)),

@@ -15,7 +15,7 @@ use crate::session::CatalogSession;
 pub struct TableEntry {
     /// The format: `delta`, `parquet`, `csv`, `json`, `text`.
     pub provider: String,
-    /// The table's directory.
+    /// The table's directory, or its reference if it [is a plug-in's](TableEntry::is_plugged).
     pub location: String,
     /// Whether DROP TABLE keeps the directory.
     pub external: bool,
@@ -109,6 +109,11 @@ impl TableEntry {
     /// The table format, if the table has a transaction log.
     pub fn format(&self, session: &CatalogSession) -> Option<&'static dyn TableFormat> {
         session.connectors().table_format(&self.provider)
+    }
+
+    /// Whether the table is of a format with catalogs of its own, and so has Spark's rules for V2 tables.
+    pub fn is_plugged(&self, session: &CatalogSession) -> bool {
+        self.format(session).is_some_and(|format| format.catalogs().is_some())
     }
 
     /// The parsed location, with the session's credentials.

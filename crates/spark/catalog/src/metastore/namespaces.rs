@@ -4,7 +4,7 @@
 use andiron_connectors::connector::Namespace;
 use andiron_values::SparkError;
 
-use super::{databases, tables};
+use super::{databases, plugins, tables};
 use crate::session::CatalogSession;
 
 /// The namespace that the name of a database refers to.
@@ -18,5 +18,11 @@ pub async fn find(session: &CatalogSession, database: &[String]) -> Result<Optio
 /// The namespace that the name of a table refers to, whether or not it has that table.
 pub async fn of_table(session: &CatalogSession, name: &[String]) -> Result<Option<&'static dyn Namespace>, SparkError> {
     let Ok((database, _)) = tables::parts(session, name) else { return Ok(None) };
-    find(session, &[database]).await
+    let Some(namespace) = find(session, &[database]).await? else { return Ok(None) };
+    // While another catalog is the current one, `kafka.orders` is a topic unless that catalog has such a table.
+    let is_hidden = match plugins::table(session, name)? {
+        Some(table) => table.levels() != name || name.len() != 2 || table.is_table(session).await?,
+        None => false,
+    };
+    Ok((!is_hidden).then_some(namespace))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use andiron_connectors::connector::Capability;
+use andiron_connectors::connector::{Capability, catalog_plugin};
 use andiron_connectors::folders::{escaped, unescaped};
 use andiron_store::{Location, catalog, durable};
 use andiron_values::{Exception, SparkError};
@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 
 use super::catalogs::{self, TableName};
 pub use super::entry::{Buckets, ColumnStatistics, PartitionEntry, Statistics, TableEntry};
-use super::{databases, namespaces, renames, views};
+use super::{databases, namespaces, plugins, renames, views};
 use crate::session::CatalogSession;
 use crate::temporary::DEFAULT_DATABASE;
 
@@ -27,11 +27,19 @@ const READ_ONLY: &str = "The tables of topics can only be read. Write to a topic
 static CHANGES: futures::lock::Mutex<()> = futures::lock::Mutex::new(());
 
 /// The name of the warehouse's catalog.
-pub const CATALOG: &str = "spark_catalog";
+pub const CATALOG: &str = catalog_plugin::SESSION_CATALOG;
 
 /// Splits a name into database and table, both in lower case.
 pub fn parts(session: &CatalogSession, name: &[String]) -> Result<(String, String), SparkError> {
     catalogs::table_name(session, name).map(|name| (name.database, name.table))
+}
+
+/// By this the cache knows a table or permanent view of any catalog.
+pub fn cache_key(session: &CatalogSession, name: &[String]) -> Result<(String, String), SparkError> {
+    match plugins::table(session, name)? {
+        Some(table) => Ok((table.catalog().to_owned(), table.entry().location)),
+        None => parts(session, name),
+    }
 }
 
 /// The directory that a table has in a warehouse. As in Spark, it is `table` or `database.db/table`.
@@ -127,8 +135,17 @@ pub async fn provider_at(session: &CatalogSession, directory: &Location) -> Resu
     Ok(None)
 }
 
-/// Looks up a table.
+/// Looks up a table in the catalog of its name.
 pub async fn find(session: &CatalogSession, name: &[String]) -> Result<Option<TableEntry>, SparkError> {
+    match plugins::existing(session, name).await? {
+        Some(table) => Ok(Some(table.entry())),
+        None if plugins::table(session, name)?.is_some() => Ok(None),
+        None => stored(session, name).await,
+    }
+}
+
+/// Looks up a table in the warehouse.
+pub(super) async fn stored(session: &CatalogSession, name: &[String]) -> Result<Option<TableEntry>, SparkError> {
     let name = catalogs::table_name(session, name)?;
     name.catalog.table(session, &name).await
 }
@@ -144,6 +161,9 @@ pub async fn get(session: &CatalogSession, name: &[String]) -> Result<TableEntry
 /// Spark's error for a table that does not exist.
 pub async fn not_found(session: &CatalogSession, name: &[String]) -> SparkError {
     let error = SparkError::table_not_found(&name.join("."));
+    if plugins::table(session, name).is_ok_and(|table| table.is_some()) {
+        return error;
+    }
     match bare_name_note(session, name).await {
         Some(note) => error.with_note(&note),
         None if matches!(namespaces::of_table(session, name).await, Ok(Some(_))) => error.with_note(READ_ONLY),
@@ -250,7 +270,7 @@ pub async fn remove(session: &CatalogSession, name: &[String], entry: &TableEntr
     }
     let _changing = CHANGES.lock().await;
     // Without its directory, the name may already stand for a table of the next warehouse.
-    match find(session, name).await? {
+    match stored(session, name).await? {
         Some(found) if found.location == entry.location => forget(session, name).await,
         _ => Ok(()),
     }
@@ -303,7 +323,7 @@ async fn new_name(session: &CatalogSession, from: &[String], to: &[String]) -> R
 
 /// The sorted names of the tables in a database.
 pub async fn names(session: &CatalogSession, database: &str) -> Result<Vec<String>, SparkError> {
-    catalogs::current(session).tables(session, &database.to_lowercase()).await
+    catalogs::WAREHOUSE.tables(session, &database.to_lowercase()).await
 }
 
 /// The names in a database that have an entry file with this suffix.

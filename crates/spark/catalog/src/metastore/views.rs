@@ -11,7 +11,7 @@ use andiron_values::error::quote_name;
 use andiron_values::{Exception, SparkError, settings};
 use serde::{Deserialize, Serialize};
 
-use super::{catalogs, ddl, tables};
+use super::{catalogs, ddl, plugins, tables};
 use crate::session::CatalogSession;
 use crate::temporary::{Definition, GLOBAL_DATABASE, TemporaryView};
 
@@ -77,7 +77,9 @@ pub async fn stored_names(session: &CatalogSession, database: &str) -> Result<Ve
 /// Whether a permanent view of this name exists.
 pub async fn is_stored(session: &CatalogSession, name: &[String]) -> Result<bool, SparkError> {
     // A path used as a name must work without access to the warehouse.
-    if tables::parts(session, name).map_or(true, |(_, view)| view.contains('/')) {
+    if tables::parts(session, name).map_or(true, |(_, view)| view.contains('/'))
+        || plugins::table(session, name)?.is_some()
+    {
         return Ok(false);
     }
     catalog::is_file(&file(session, name).await?).await

@@ -19,7 +19,9 @@ pub const DEFAULT_WAREHOUSE: &str = "spark.andiron.iceberg.warehouse";
 
 const PREFIX: &str = "spark.sql.catalog.";
 const SESSION_CATALOG: &str = "spark_catalog";
-const CLASSES: [&str; 2] = ["org.apache.iceberg.spark.SparkCatalog", "org.apache.iceberg.spark.SparkSessionCatalog"];
+/// The values of `spark.sql.catalog.NAME` for an Iceberg catalog.
+pub const CLASSES: [&str; 2] =
+    ["org.apache.iceberg.spark.SparkCatalog", "org.apache.iceberg.spark.SparkSessionCatalog"];
 
 /// The values of `type`, each with its class and its name in messages.
 const TYPES: [(&str, &str, &str); 7] = [

@@ -8,4 +8,6 @@ mod routes;
 pub mod service;
 mod storage;
 
-pub use self::config::{DEFAULT_CATALOG, DEFAULT_WAREHOUSE, at_path, default_namespace, is_implicit, named, names};
+pub use self::config::{
+    CLASSES, DEFAULT_CATALOG, DEFAULT_WAREHOUSE, at_path, default_namespace, is_implicit, named, names,
+};

@@ -28,7 +28,6 @@ pub(crate) fn details(metadata: &TableMetadata) -> Result<TableDetails, SparkErr
         ),
         ("provider", None),
         ("location", None),
-        ("owner", None),
     ];
     for (key, value) in derived {
         properties.remove(key);

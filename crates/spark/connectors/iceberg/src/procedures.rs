@@ -108,8 +108,7 @@ async fn open(conf: &Conf, catalog: &str, text: &str) -> Result<Table, SparkErro
     if text.trim().is_empty() {
         return Err(SparkError::illegal_argument("Cannot handle an empty identifier for parameter 'table'"));
     }
-    let (current, is_plugged) =
-        (catalog_plugin::default_namespace(conf, catalog), andiron_iceberg_catalog::names(conf));
+    let (current, is_plugged) = (catalog_plugin::current_namespace(conf)?, andiron_iceberg_catalog::names(conf));
     let name = catalog_plugin::table_name(&current, &name_parts(text)?, &|name| is_plugged.iter().any(|it| it == name));
     let (other, rest) = (&name[0], name[1..].join("."));
     if other != catalog {

@@ -1,7 +1,7 @@
 //! ALTER TABLE, as far as it changes a table's entry in the catalog.
 
 use andiron_catalog::tables::{self, PartitionEntry, TableEntry};
-use andiron_catalog::{catalogs, partitions, views};
+use andiron_catalog::{catalogs, partitions, plugins, views};
 use andiron_plan::spec::{
     ColumnChange, DataType, NameParts, NewColumn, RelationNode, StorageChange, StructField, StructType, TableChange,
     clustering,
@@ -34,7 +34,8 @@ pub(super) async fn named_table(
 
 /// A table in messages.
 pub(super) fn shown(session: &ResolverSession, name: &[String]) -> String {
-    quote_name(&catalogs::table_name(session, name).map_or_else(|_| name.to_vec(), |name| name.parts()).join("."))
+    let in_warehouse = || catalogs::table_name(session, name).map_or_else(|_| name.to_vec(), |name| name.parts());
+    quote_name(&plugins::table(session, name).ok().flatten().map_or_else(in_warehouse, |table| table.name).join("."))
 }
 
 /// Spark's error for what a table's format cannot do.

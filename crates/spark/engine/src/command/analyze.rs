@@ -31,7 +31,7 @@ pub(super) async fn database(
     let database =
         databases::get(session, &name.cloned().unwrap_or_else(|| vec![session.catalog().database()])).await?;
     for name in tables::names(session, &database).await? {
-        let name = vec![database.clone(), name];
+        let name = vec![tables::CATALOG.to_owned(), database.clone(), name];
         if let Err(error) = table(session, &name, None, analysis).await {
             tracing::debug!(table = name.join("."), %error, "table not analyzed");
         }

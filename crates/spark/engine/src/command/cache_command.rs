@@ -87,7 +87,7 @@ pub(crate) async fn entries(session: &ResolverSession, relation: &Relation) -> V
 fn source(session: &ResolverSession, name: &[String]) -> Result<Source, SparkError> {
     match views::temporary(session, name) {
         Some(view) => Ok(Source::View(view.id)),
-        None => tables::parts(session, name).map(Source::Table),
+        None => tables::cache_key(session, name).map(Source::Table),
     }
 }
 
@@ -103,7 +103,7 @@ pub(super) fn uncache_source(session: &ResolverSession, source: &Source) {
 /// After a change of a table's definition or name: what was cached of it is dropped, and a table that was cached as a
 /// whole is cached again.
 pub(super) async fn recache(session: &ResolverSession, old: &[String], new: &[String]) -> Result<(), SparkError> {
-    let (source, table) = (Source::Table(tables::parts(session, old)?), super::table_command::read(&new.to_vec()));
+    let (source, table) = (Source::Table(tables::cache_key(session, old)?), super::table_command::read(&new.to_vec()));
     let cached = session.catalog().cache.of_table(&source);
     uncache_source(session, &source);
     match cached {

@@ -1,7 +1,7 @@
 //! The operations of `spark.catalog`, and the literal rows in which they and statements answer.
 
 use andiron_catalog::ddl::comment_of;
-use andiron_catalog::{GLOBAL_DATABASE, catalogs, databases, namespaces, tables, views};
+use andiron_catalog::{GLOBAL_DATABASE, databases, namespaces, plugins, tables, views};
 use andiron_plan::spec::{
     CatalogOperation as Op, CreateTable, DataType, Expr, Literal, LocalRelation, NameParts, Relation, RelationNode,
     SaveMode, StructField, clustering,
@@ -19,9 +19,9 @@ use crate::command::{cache_command, create_table, show_functions};
 
 pub(super) type Rows = Result<Relation, SparkError>;
 
-const TABLE: &str =
+pub(super) const TABLE: &str =
     "name string, catalog string, namespace array<string>, description string, tableType string, isTemporary boolean";
-const DATABASE: &str = "name string, catalog string, description string, locationUri string";
+pub(super) const DATABASE: &str = "name string, catalog string, description string, locationUri string";
 const COLUMN: &str = "name string, description string, dataType string, nullable boolean, isPartition boolean, isBucket boolean, isCluster boolean";
 
 /// A relation of literal rows. The schema is in DDL.
@@ -49,7 +49,7 @@ pub(super) fn optional(value: Option<&str>) -> Expr {
     value.map_or(Expr::Literal(Literal::Null(DataType::String)), text)
 }
 
-fn flag(value: bool) -> Rows {
+pub(super) fn flag(value: bool) -> Rows {
     rows("value boolean", [vec![boolean(value)]])
 }
 
@@ -59,11 +59,14 @@ pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
     let qualified =
         |database: &Option<String>, name: &NameParts| database.iter().chain(name).cloned().collect::<NameParts>();
 
+    if let Some(found) = Box::pin(super::plugged::operation(session, operation)).await? {
+        return Ok(found);
+    }
     match operation {
-        Op::CurrentDatabase => rows("current_database string", [vec![text(catalog.database())]]),
-        Op::CurrentCatalog => rows("current_catalog string", [vec![text(catalogs::current(session).name())]]),
+        Op::CurrentDatabase => rows("current_database string", [vec![text(plugins::current_database(session))]]),
+        Op::CurrentCatalog => rows("current_catalog string", [vec![text(plugins::current_catalog(session))]]),
         Op::ListCatalogs { pattern } => {
-            let names = matching(catalogs::names(), pattern.as_deref());
+            let names = matching(plugins::names(session), pattern.as_deref());
             rows("name string, description string", names.iter().map(|name| vec![text(name), optional(None)]))
         }
         Op::ListDatabases { pattern } => {
@@ -154,7 +157,7 @@ async fn run_without_result(session: &ResolverSession, operation: &Op) -> Result
             cache_command::refresh_table(session, table).await?
         }
         Op::RefreshByPath { path } => cache_command::refresh_path(session, path)?,
-        Op::SetCurrentCatalog { catalog } => andiron_catalog::catalogs::set_current(session, catalog),
+        Op::SetCurrentCatalog { catalog } => plugins::set_catalog(session, catalog),
         Op::Statement(statement) => drop(crate::command::boxed_statement(session, statement).await?),
         Op::Other { name } => return Err(SparkError::unsupported(format!("the catalog operation {name}"))),
         other => return Err(SparkError::unsupported(format!("the catalog operation {other:?}"))),
@@ -182,11 +185,12 @@ pub(crate) async fn entry(
     table_command::get(session, name).await.map(Some)
 }
 
-/// Whether a table or view exists. An unreachable object store is an error.
+/// Whether a table or view exists. An unreachable object store or catalog is an error.
 async fn exists(session: &ResolverSession, name: &[String]) -> Result<bool, SparkError> {
     match entry(session, name).await {
         Err(error)
-            if error.exception() != andiron_values::Exception::Analysis && session.warehouse()?.remote().is_some() =>
+            if error.exception() != andiron_values::Exception::Analysis
+                && (session.warehouse()?.remote().is_some() || plugins::any_table(session, name)?.is_some()) =>
         {
             Err(error)
         }
@@ -205,6 +209,7 @@ pub(super) async fn described(
         let details = table_command::details(session, table).await?;
         (table.partition_by, table.comment, table.properties) =
             (details.partition_by, details.comment, details.properties);
+        table.partition_by.extend(details.transforms.iter().filter_map(|transform| transform.as_column().cloned()));
     }
     Ok(found)
 }
@@ -213,7 +218,7 @@ async fn databases_rows(session: &ResolverSession, names: Vec<String>) -> Rows {
     let mut found = Vec::new();
     for name in names {
         let entry = databases::entry(session, &name).await?;
-        let (catalog, location) = (catalogs::current(session).name(), uri(&entry.folder(session, &name)?));
+        let (catalog, location) = (tables::CATALOG, uri(&entry.folder(session, &name)?));
         found.push(vec![text(name), text(catalog), text(entry.comment.unwrap_or_default()), text(location)]);
     }
     rows(DATABASE, found)
@@ -259,6 +264,7 @@ pub(crate) fn settings(session: &ResolverSession, key: Option<&str>) -> Rows {
     let value = |key: &str| {
         session.setting(key).map_or_else(|| "<undefined>".to_owned(), |value| redacted(key, &value).to_owned())
     };
-    let keys = key.map_or_else(|| conf.all().into_keys().collect(), |key| vec![key.to_owned()]);
+    let all = || conf.all().into_keys().filter(|key| key != andiron_values::settings::CURRENT_NAMESPACE.key).collect();
+    let keys = key.map_or_else(all, |key| vec![key.to_owned()]);
     rows("key string, value string", keys.iter().map(|key| vec![text(key), text(value(key))]))
 }

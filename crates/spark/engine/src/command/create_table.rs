@@ -17,7 +17,7 @@ use futures::future::OptionFuture;
 use super::alter_table::{not_supported, set_pairs, shown};
 use super::insert::{ColumnMatching, insert};
 use super::table_command::{as_path, columns, details, find, get, inferred_columns, read};
-use super::{buckets, cache_command, catalog_command, default_format, write_to};
+use super::{buckets, cache_command, catalog_command, default_format, plugged, write_to};
 use crate::CommandOutcome;
 
 /// Moves the partition columns to the end, as in file-based tables.
@@ -41,6 +41,10 @@ pub(crate) async fn create_table(
 
     if let Some(source) = &create.like {
         return Box::pin(create_table(session, &like(session, create, source).await?)).await;
+    }
+
+    if let Some(table) = plugged::write::destination(session, &create.name, create.provider.as_deref()).await? {
+        return Box::pin(plugged::write::create(session, &table, create.clone(), Options::default())).await;
     }
 
     let path = as_path(session, &create.name);
@@ -166,6 +170,9 @@ async fn like(session: &ResolverSession, create: &CreateTable, source: &NamePart
         return Ok(CreateTable { schema: Some(session.analyze_schema(&read(source)).await?), ..copy });
     };
 
+    if table.is_plugged(session) {
+        return Err(SparkError::unsupported(format!("CREATE TABLE LIKE a table of the format {}", table.provider)));
+    }
     let (mut schema, details) = (columns(session, &table).await?, details(session, &table).await?);
     let is_same = copy.provider.get_or_insert_with(|| table.provider.clone()).eq_ignore_ascii_case(&table.provider);
     if !is_same {
@@ -272,6 +279,9 @@ pub(crate) async fn save_as_table(
 ) -> Result<CommandOutcome, SparkError> {
     if views::is_stored(session, name).await? {
         return Err(tables::exists(name));
+    }
+    if let Some(table) = plugged::write::destination(session, name, requested_format(write).as_deref()).await? {
+        return Box::pin(plugged::write::save_as_table(session, &table, write, name)).await;
     }
     let existing = find(session, name).await?;
     if existing.is_none() {

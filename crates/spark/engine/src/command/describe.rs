@@ -1,8 +1,8 @@
 //! DESCRIBE, in the forms that Spark prints.
 
+use andiron_catalog::databases;
 use andiron_catalog::ddl::{comment_of, default_of};
-use andiron_catalog::tables::TableEntry;
-use andiron_catalog::{catalogs, databases};
+use andiron_catalog::tables::{CATALOG, TableEntry};
 use andiron_plan::spec::{DataType, Describe, Expr, NameParts, StructField, StructType, clustering};
 use andiron_plan::types::{catalog_string, quote_if_needed, simple_string};
 use andiron_resolver::ResolverSession;
@@ -14,8 +14,8 @@ use super::catalog_command::{Rows, optional, rows, text};
 use super::described::{Described, Facts, Kind, as_text, uri, without_secrets};
 use super::{show_functions, table_command};
 
-const COLUMNS: &str = "col_name string, data_type string, comment string";
-const INFORMATION: &str = "info_name string, info_value string";
+pub(super) const COLUMNS: &str = "col_name string, data_type string, comment string";
+pub(super) const INFORMATION: &str = "info_name string, info_value string";
 const DEFAULT_COLLATION: &str = "UTF8_BINARY";
 
 pub(super) async fn run(session: &ResolverSession, statement: &Describe) -> Rows {
@@ -35,11 +35,11 @@ pub(super) async fn run(session: &ResolverSession, statement: &Describe) -> Rows
     }
 }
 
-fn row(label: &str, value: &str) -> Vec<Expr> {
+pub(super) fn row(label: &str, value: &str) -> Vec<Expr> {
     vec![text(label), text(value), text("")]
 }
 
-fn column_row(field: &StructField) -> Vec<Expr> {
+pub(super) fn column_row(field: &StructField) -> Vec<Expr> {
     vec![text(&field.name), text(simple_string(&field.data_type)), optional(comment_of(field))]
 }
 
@@ -103,7 +103,7 @@ async fn table(
 }
 
 /// The column of a name, or the nested field of a dotted one under that whole name.
-fn field_at(schema: &StructType, name: &str) -> Option<StructField> {
+pub(super) fn field_at(schema: &StructType, name: &str) -> Option<StructField> {
     let named = |name: &str| schema.fields.iter().find(|field| field.name.eq_ignore_ascii_case(name));
     named(name).cloned().or_else(|| {
         let (first, rest) = name.split_once('.')?;
@@ -250,7 +250,7 @@ async fn database(session: &ResolverSession, name: &NameParts, extended: bool) -
     let name = databases::get(session, name).await?;
     let entry = databases::entry(session, &name).await?;
     let mut found = vec![
-        ("Catalog Name", catalogs::current(session).name().to_owned()),
+        ("Catalog Name", CATALOG.to_owned()),
         ("Namespace Name", quote_if_needed(&name)),
         ("Comment", entry.comment.clone().unwrap_or_default()),
         ("Location", uri(&entry.folder(session, &name)?)),

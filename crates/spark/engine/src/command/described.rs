@@ -6,7 +6,7 @@ use std::sync::Arc;
 use andiron_catalog::ddl::in_backticks;
 use andiron_catalog::partitions::{self, Partition};
 use andiron_catalog::tables::{CATALOG, Statistics, TableEntry};
-use andiron_catalog::{Definition, views};
+use andiron_catalog::{Definition, plugins, views};
 use andiron_connectors::folders::NULL_PARTITION;
 use andiron_java::regex::Pattern;
 use andiron_plan::spec::{NameParts, Options, SchemaMode, StructType};
@@ -77,6 +77,7 @@ impl Described {
         let mut name = match kind {
             Kind::View { is_temporary: true, .. } => written.iter().map(|part| part.to_lowercase()).collect(),
             _ if table_command::as_path(session, written).is_some() => written.to_vec(),
+            Kind::Table(ref table) if table.is_plugged(session) => plugins::full_name(session, written),
             _ => views::full_name(session, written)?,
         };
         // Topics may differ only in case.

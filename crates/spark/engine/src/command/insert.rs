@@ -12,7 +12,7 @@ use andiron_resolver::ResolverSession;
 use andiron_values::{Options, SparkError};
 
 use super::table_command::{columns, target, text_rows};
-use super::{buckets, cache_command, partition_write, write_to};
+use super::{buckets, cache_command, partition_write, plugged, write_to};
 use crate::CommandOutcome;
 
 /// How the columns of inserted rows are matched with the table's.
@@ -76,6 +76,12 @@ async fn write_rows(
     // The temporary view of a database's table has no location.
     if !entry.location.is_empty() {
         options.set("path", &entry.location);
+    }
+    // Of the writes to a V2 table, only INSERT and `insertInto` follow the session's mode.
+    let is_insert = matches!(write.target, WriteTarget::InsertInto(_));
+    if entry.is_plugged(session) && (is_insert || options.get("partitionOverwriteMode").is_none()) {
+        let is_dynamic = is_insert && session.conf().overwrites_dynamically();
+        options.set("partitionOverwriteMode", if is_dynamic { "dynamic" } else { "static" });
     }
     refuse_streaming(&rows)?;
 
@@ -205,6 +211,10 @@ pub(crate) async fn insert_statement(
 ) -> Result<CommandOutcome, SparkError> {
     let entry = target(session, table, "INSERT").await?;
     let schema = columns(session, &entry).await?;
+    if entry.is_plugged(session) && !partition.is_empty() {
+        plugged::write::check_partition_columns(session, &entry, &Vec::from_iter(partition.iter().map(|it| &it.0)))
+            .await?;
+    }
     let typed = |name: &str, value: Expr| match schema.fields.iter().find(|field| field.name.eq_ignore_ascii_case(name))
     {
         Some(field) => Expr::Cast { expr: Box::new(value), data_type: field.data_type.clone(), mode: CastMode::Ansi },

@@ -9,7 +9,7 @@ use andiron_routines::variables;
 use andiron_values::SparkError;
 use andiron_values::conf::SparkVersion;
 use andiron_values::error::quote_name;
-use andiron_values::settings::WAREHOUSE_DIR;
+use andiron_values::settings::{CURRENT_NAMESPACE, WAREHOUSE_DIR};
 
 use super::{CommandOutcome, boxed_statement, done, function_command, indirect, table_command, variable_command};
 
@@ -77,7 +77,7 @@ fn set_warehouse(session: &ResolverSession, directory: Option<&str>) {
 
 /// RESET without a key.
 pub(super) fn reset_all(session: &ResolverSession) -> CommandOutcome {
-    for key in session.conf().all().into_keys() {
+    for key in session.conf().all().into_keys().filter(|key| key != CURRENT_NAMESPACE.key) {
         // That fails only for a static setting, which stays.
         let _ = reset(session, &key);
     }

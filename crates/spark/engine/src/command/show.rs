@@ -1,7 +1,9 @@
 //! SHOW, in the forms that Spark prints.
 
 use andiron_catalog::tables::TableEntry;
-use andiron_catalog::{GLOBAL_DATABASE, catalogs, databases, ddl, namespaces, partitions, restriction, tables, views};
+use andiron_catalog::{
+    GLOBAL_DATABASE, catalogs, databases, ddl, namespaces, partitions, plugins, restriction, tables, views,
+};
 use andiron_java::regex::Pattern;
 use andiron_plan::spec::{Expr, NameParts, PartitionValues, Show, View};
 use andiron_plan::types::{quote_if_needed, tree_string};
@@ -14,16 +16,16 @@ use super::catalog_command::{Rows, boolean, rows, text};
 use super::described::{Described, Facts, Kind, as_text, uri};
 use super::{log_partitions, show_functions, view_command};
 
-const TABLES: &str = "namespace string, tableName string, isTemporary boolean";
+pub(super) const TABLES: &str = "namespace string, tableName string, isTemporary boolean";
 
 pub(super) async fn run(session: &ResolverSession, statement: &Show) -> Rows {
     let names = |column: &str, names: Vec<String>, pattern: &Option<String>| {
         rows(&format!("{column} string"), matching(names, pattern.as_deref()).into_iter().map(|name| vec![text(name)]))
     };
     match statement {
-        Show::Catalogs { pattern } => names("catalog", catalogs::names(), pattern),
+        Show::Catalogs { pattern } => names("catalog", plugins::names(session), pattern),
         Show::CurrentDatabase => {
-            let row = vec![text(catalogs::current(session).name()), text(session.catalog().database())];
+            let row = vec![text(plugins::current_catalog(session)), text(plugins::current_database(session))];
             rows("catalog string, namespace string", [row])
         }
         Show::Databases { parent, pattern } => {
@@ -82,7 +84,7 @@ pub(super) fn matching(mut names: Vec<String>, pattern: Option<&str>) -> Vec<Str
 async fn databases_in(session: &ResolverSession, parent: Option<&[String]>) -> Result<Vec<String>, SparkError> {
     match parent {
         None => databases::names(session).await,
-        Some([catalog]) if let Some(catalog) = catalogs::named(catalog) => catalog.databases(session).await,
+        Some([catalog]) if catalogs::named(catalog).is_some() => databases::names(session).await,
         Some(database) => databases::get(session, database).await.map(|_| Vec::new()),
     }
 }
@@ -104,6 +106,10 @@ pub(super) async fn listed(
     pattern: Option<&str>,
     only_views: bool,
 ) -> Result<Vec<NameParts>, SparkError> {
+    let temporary = matching(session.catalog().view_names(), pattern).into_iter().map(|name| vec![name]);
+    if database.is_none() && plugins::is_current(session) {
+        return Ok(temporary.collect());
+    }
     let database = listed_database(session, database).await?;
     let is_confined = restriction::is_confined(session);
     let mut names = if is_confined { Vec::new() } else { views::stored_names(session, &database).await? };
@@ -119,13 +125,18 @@ pub(super) async fn listed(
         });
     }
 
-    let temporary = matching(session.catalog().view_names(), pattern).into_iter().map(|name| vec![name]);
-    Ok(matching(names, pattern).into_iter().map(|name| vec![database.clone(), name]).chain(temporary).collect())
+    let catalog = (database != GLOBAL_DATABASE).then(|| tables::CATALOG.to_owned());
+    let full_name = |name| catalog.iter().cloned().chain([database.clone(), name]).collect();
+    Ok(matching(names, pattern).into_iter().map(full_name).chain(temporary).collect())
 }
 
 fn table_row(session: &ResolverSession, name: &[String]) -> Vec<Expr> {
     let (namespace, table) = name.split_at(name.len() - 1);
-    vec![text(namespace.concat()), text(table.concat()), boolean(views::temporary(session, name).is_some())]
+    vec![
+        text(namespace.last().cloned().unwrap_or_default()),
+        text(table.concat()),
+        boolean(views::temporary(session, name).is_some()),
+    ]
 }
 
 /// SHOW TABLE EXTENDED. With a partition, the pattern is the name of a table.
@@ -141,7 +152,7 @@ async fn extended(
         [table_row(session, name), vec![text(lines.collect::<String>())]].concat()
     };
     if !partition.is_empty() {
-        let name = [listed_database(session, database).await?, pattern.to_lowercase()];
+        let name = [tables::CATALOG.to_owned(), listed_database(session, database).await?, pattern.to_lowercase()];
         let described = Described::find(session, &name).await?;
         partitioned(session, &described, "SHOW TABLE EXTENDED ... PARTITION ...")?;
         let facts = described.partition_facts(session, &described.partition(session, partition).await?);
@@ -245,7 +256,7 @@ async fn create_statement(
         (Some(table), _) => {
             let location = table.external.then_some(uri(&table.folder(session)?));
             let table = TableEntry { properties, options: described.options(session), ..table.clone() };
-            Ok(ddl::create_table(name, &table, &described.schema(session).await?, location.as_deref()))
+            Ok(ddl::create_table(name, &table, &described.schema(session).await?, location.as_deref(), &[]))
         }
         (None, Some(definition)) => {
             let fields = described.schema(session).await?.fields;

@@ -96,7 +96,7 @@ pub(crate) async fn on_table(
         alter_table::check_defaults(session, &entry, changes).await?;
     }
     let is_named = as_path(session, name).is_none();
-    let full_name = is_named.then(|| tables::parts(session, name)).transpose()?;
+    let full_name = (is_named && !entry.is_plugged(session)).then(|| tables::parts(session, name)).transpose()?;
     let full_name = full_name.map(|(database, table)| format!("{}.{database}.{table}", tables::CATALOG));
     let table = TargetTable { path: entry.location.clone(), name: full_name, ..TargetTable::default() };
     if let Some(format) = entry.format(session) {

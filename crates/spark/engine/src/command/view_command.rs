@@ -43,6 +43,7 @@ pub(super) async fn create(session: &ResolverSession, create: &CreateView) -> Re
         return set_temporary(session, &name, view, *replace).await;
     }
 
+    andiron_catalog::plugins::require_warehouse(session, name, "a view")?;
     databases::get(session, &[tables::parts(session, name)?.0]).await?;
     let is_table = tables::find(session, name).await?.is_some();
     if is_table || !replace && views::is_stored(session, name).await? {

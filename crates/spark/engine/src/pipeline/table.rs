@@ -35,6 +35,7 @@ pub(super) struct Change {
 impl<'a> Table<'a> {
     /// A table at a LOCATION may exist although this node's catalog lacks it.
     pub async fn find(session: &Session, create: &'a CreateTable) -> Result<Self, SparkError> {
+        andiron_catalog::plugins::require_warehouse(session, &create.name, "a table of a pipeline")?;
         let (name, entry) = (&create.name, tables::find(session, &create.name).await?);
         if views::is_stored(session, name).await? {
             return Err(tables::exists(name).with_note("It is a view."));

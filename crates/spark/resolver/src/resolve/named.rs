@@ -6,8 +6,8 @@ use andiron_catalog::Definition;
 use andiron_catalog::bindings;
 use andiron_catalog::cache::Source;
 use andiron_catalog::routines::Function;
-use andiron_catalog::{catalogs, namespaces, restriction, tables, views};
-use andiron_connectors::connector::{Capability, NamedRead, Namespace, SourceRead};
+use andiron_catalog::{catalogs, namespaces, plugins, restriction, tables, views};
+use andiron_connectors::connector::{Capability, Connector, NamedRead, Namespace, SourceRead};
 use andiron_connectors::folders::OPTIONAL_PATH;
 use andiron_functions::scalar::cast_rules::is_up_cast;
 use andiron_plan::spec::{self, SchemaMode, StructType};
@@ -115,14 +115,8 @@ impl Resolver<'_> {
             return self.distinct_from_outer(view);
         }
 
-        let qualified = match (name, &names.view) {
-            ([table], Some(view)) => vec![view.database.clone(), table.clone()],
-            _ => name.to_vec(),
-        };
-        // The parts that the query has written keep their case.
-        let mut full_name = catalogs::table_name(self.session, &qualified).map_or(Vec::new(), |name| name.parts());
-        full_name.splice(full_name.len().saturating_sub(qualified.len()).., qualified.clone());
-        let parts = tables::parts(self.session, &qualified).ok();
+        let (qualified, full_name) = self.qualified(name, names)?;
+        let parts = tables::cache_key(self.session, &qualified).ok();
         if let Some(table) = parts.as_ref().and_then(|parts| self.session.catalog().planned.read().get(parts).cloned())
         {
             return Ok(aliased(self.planned_rows(table, is_streaming)?, &full_name, &[]));
@@ -158,7 +152,7 @@ impl Resolver<'_> {
         if let [format, path] = name
             && let Ok(connector) = self.session.connectors().get(format, Capability::Read)
             && connector.namespace().is_none()
-            && (path.contains('/') || !matches!(tables::find(self.session, name).await, Ok(Some(_))))
+            && (path.contains('/') || self.is_relative_path(connector, name).await)
         {
             if !connector.has(Capability::TimeTravel) {
                 check_no_time_travel(name, options)?;
@@ -186,6 +180,31 @@ impl Resolver<'_> {
             request.options.set(OPTIONAL_PATH, "true");
         }
         Ok(aliased(self.read(request, Some(table), is_streaming, names).await?, &full_name, &[]))
+    }
+
+    /// The name by which a table is looked up, and the one that qualifies its columns.
+    fn qualified(&self, name: &[String], names: &Names) -> Result<(Vec<String>, Vec<String>), SparkError> {
+        if let Some(table) = plugins::table(self.session, name)? {
+            return Ok((name.to_vec(), table.name));
+        }
+        let qualified = match (name, &names.view) {
+            ([table], Some(view)) if plugins::is_defined(self.session, &view.database) => {
+                vec![tables::CATALOG.to_owned(), view.database.clone(), table.clone()]
+            }
+            ([table], Some(view)) => vec![view.database.clone(), table.clone()],
+            _ => name.to_vec(),
+        };
+        // The parts that the query has written keep their case.
+        let mut full_name = catalogs::table_name(self.session, &qualified).map_or(Vec::new(), |name| name.parts());
+        full_name.splice(full_name.len().saturating_sub(qualified.len()).., qualified.clone());
+        Ok((qualified, full_name))
+    }
+
+    /// Whether a name of two parts that begins with that of a connector is a path without a slash.
+    async fn is_relative_path(&self, connector: &dyn Connector, name: &[String]) -> bool {
+        !plugins::is_format(self.session, connector.name())
+            && !plugins::is_defined(self.session, &name[0])
+            && !matches!(tables::find(self.session, name).await, Ok(Some(_)))
     }
 
     async fn namespace_table(

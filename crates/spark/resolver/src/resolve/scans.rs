@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use andiron_catalog::PlannedTable;
 use andiron_catalog::bindings::{self, BoundTable};
 use andiron_catalog::cache::Source;
 use andiron_catalog::tables::TableEntry;
+use andiron_catalog::{PlannedTable, plugins};
 use andiron_connectors::connector::{Capability, SourceRead};
 use andiron_functions::scalar::cast::cast_array;
 use andiron_operators::MemoryTable;
@@ -115,7 +115,7 @@ impl Resolver<'_> {
     pub(super) async fn read_source(&self, read: &ReadSource, names: &Names) -> Result<Resolved, SparkError> {
         let format =
             read.format.clone().filter(|f| !f.is_empty()).unwrap_or_else(|| self.session.conf().default_format());
-        let request = SourceRead {
+        let mut request = SourceRead {
             format,
             options: Options::new(read.options.iter().cloned()),
             schema: read.schema.clone(),
@@ -123,6 +123,11 @@ impl Resolver<'_> {
             predicates: read.predicates.clone(),
             source_name: read.source_name.clone(),
         };
+        if plugins::is_format(self.session, &request.format) {
+            plugins::complete_options(self.session, &request.format, &mut request.options)?;
+            request.paths =
+                read.paths.iter().map(|path| plugins::completed(self.session, path)).collect::<Result<_, _>>()?;
+        }
         self.read(request, None, read.is_streaming, names).await
     }
 

@@ -1,17 +1,24 @@
 //! Resolves the directory that a sink writes to, from `start(path)` or `toTable(name)`.
 
+use andiron_catalog::plugins;
 use andiron_connectors::connector::StreamWrite;
 use andiron_plan::spec::{CreateTable, SaveMode, StreamTarget, WriteStreamStart};
 use andiron_plan::sql::clustering_property;
 use andiron_resolver::ResolverSession;
 use andiron_values::{Exception, Options, SparkError};
 
-use crate::command::table_command;
+use crate::command::{plugged, table_command};
 
 /// The sink's format in lower case. An existing table is written in its own format: its readers would not see other
 /// files.
 pub(super) async fn format(session: &ResolverSession, start: &WriteStreamStart) -> Result<String, SparkError> {
     let format = start.format.to_ascii_lowercase();
+    if let StreamTarget::Table(name) = &start.target
+        && let Some(table) =
+            plugged::write::destination(session, name, Some(&*format).filter(|it| !it.is_empty())).await?
+    {
+        return Ok(table.provider.to_ascii_lowercase());
+    }
     if let StreamTarget::Table(name) = &start.target
         && let Some(table) = table_command::find(session, name).await?
     {
@@ -34,12 +41,16 @@ pub(super) async fn resolve(session: &ResolverSession, request: &mut StreamWrite
     let location = request.options.get("path").map(str::to_owned);
     let name = match &request.start.target {
         StreamTarget::Table(name) => name,
-        StreamTarget::Path(path) if !path.is_empty() => {
-            request.path = Some(path.clone());
-            return Ok(());
-        }
-        StreamTarget::Path(_) | StreamTarget::None => {
-            request.path = location;
+        target => {
+            request.path = match target {
+                StreamTarget::Path(path) if !path.is_empty() => Some(path.clone()),
+                _ => location,
+            };
+            let format = format(session, request.start).await?;
+            if plugins::is_format(session, &format) {
+                plugins::complete_options(session, &format, &mut request.options)?;
+                request.path = request.path.as_ref().map(|path| plugins::completed(session, path)).transpose()?;
+            }
             return Ok(());
         }
     };

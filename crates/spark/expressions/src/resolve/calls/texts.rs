@@ -1,5 +1,6 @@
 //! String functions whose type depends on their arguments, and functions that describe the session.
 
+use andiron_catalog::plugins;
 use andiron_coercion::decimal_for;
 use andiron_connectors::connector::FileProperty;
 use andiron_functions::scalar::kernels::KernelId;
@@ -35,11 +36,11 @@ pub(super) const RULES: &[Rule] = &[
         Ok(Typed::text(&format!("{}.{}.0 andiron", version.major, version.minor)))
     }),
     rule(&["user", "current_user", "session_user"], 0..=0, |scope, _| Ok(Typed::text(scope.user))),
-    rule(&["current_database"], 0..=0, |scope, _| Ok(Typed::text(&scope.session.catalog().database()))),
+    rule(&["current_database"], 0..=0, |scope, _| Ok(Typed::text(&plugins::current_database(scope.session)))),
     rule(&["current_path"], 0..=0, |scope, _| {
-        Ok(Typed::text(&format!("system.builtin,system.session,spark_catalog.{}", scope.session.catalog().database())))
+        Ok(Typed::text(&format!("system.builtin,system.session,{}", plugins::current(scope.session).join("."))))
     }),
-    rule(&["current_catalog"], 0..=0, |_, _| Ok(Typed::text("spark_catalog"))),
+    rule(&["current_catalog"], 0..=0, |scope, _| Ok(Typed::text(&plugins::current_catalog(scope.session)))),
 ];
 
 fn type_name(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
