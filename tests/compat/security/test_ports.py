@@ -16,6 +16,7 @@ import grpc
 import pytest
 from certificates import Authority
 from confluent_kafka import Consumer, Producer, TopicPartition
+from iceberg_rest import write_empty_table
 from nodes import wait_for
 from pyspark.sql import SparkSession
 from secured import AUTHORIZER, Broker, jaas, password, prefixed
@@ -94,6 +95,7 @@ class Setup(Broker):
             "inter.broker.listener.name": "BROKERS", "controller.quorum.voters": f"1@127.0.0.1:{self.ports['controller']}",
             "andiron.http.listeners": f"{scheme}://127.0.0.1:{self.ports['monitoring']}",
             "schema.registry.listeners": f"{scheme}://127.0.0.1:{self.ports['registry']}", "spark.connect.grpc.binding.port": self.ports["connect"],
+            "andiron.iceberg.warehouse": self.folder / "iceberg",
             "andiron.worker.listener": f"127.0.0.1:{self.ports['worker']}", **({} if name == "open" else self.protection())})
         self.node.bootstrap, self.client = f"127.0.0.1:{self.ports['clients']}", self.librdkafka()
         self.http_port = self.ports["monitoring"]
@@ -135,6 +137,8 @@ class Setup(Broker):
         self.format_options, self.tool_options = [], ["--command-config", self.folder / "admin.properties"]
         (self.folder / "admin.properties").write_text("".join(f"{key}={value}\n" for key, value in self.java("admin").items()))
         self.start()
+        for namespace in "kafka", "payroll":
+            write_empty_table(self.folder / "iceberg" / namespace / "payroll", "salary")
         for topic in "payroll", "payroll.dlq":
             self.tool("kafka-topics", "--create", f"--topic={topic}")
         if self.name != "open":
@@ -180,7 +184,7 @@ class Setup(Broker):
         client = http.client.HTTPConnection("127.0.0.1", self.http_port if port == "monitoring" else self.ports[port])
         try:
             with self.connection(client.port, self.context(user) if is_https else None) as client.sock:
-                client.request(method, path, body if body is None else json.dumps(body), headers)
+                client.request(method, path, json.dumps(body) if isinstance(body, dict) else body, headers)
                 response = client.getresponse()
                 self.cookies[user] = response.getheader("Set-Cookie", headers["Cookie"]).split(";")[0]
                 return response.status, response.read().decode(errors="replace")
@@ -209,6 +213,11 @@ class Setup(Broker):
         if method == "GET":
             return self.page("monitoring", user, method, f"/api/v1/{path}?{urllib.parse.urlencode(parameters)}")
         return self.page("monitoring", user, method, f"/api/v1/{path}", parameters)
+
+    def iceberg(self, user, route):
+        method, path, *name = route.replace(":", "").split()
+        body = "grant_type=client_credentials" if method == "POST" else None
+        return self.page("monitoring", user, method, "/v1/" + path.format(name="".join(name), table="payroll"), body)
 
     def kafka(self, port, user):
         def call(api, version, body):
@@ -277,6 +286,8 @@ def test_every_route_has_a_line():
     routes = {
         "console": map(" ".join, found("console/src/api.rs", r'\("([A-Z]+)", "(.+?)"\)')),
         "monitoring": ["/", *found("server/src/monitoring.rs", r'"(/\w+)" =>')],
+        "iceberg": [*(f"POST {route}" for route in found("server/src/iceberg.rs", r'== "/v1/(.+?)"')),
+                    *(f"GET {path(route)[1:]}" for route in found("spark/connectors/iceberg-catalog/src/service.rs", r'^ +\[(".*)\] =>'))],
         "registry": map(path, found("schema/registry/src/rest/path.rs", r"^ +\[(.*)\] =>")),
         "connect": [*(f"SparkConnectService/{name}" for name in found("spark/connect/src/service.rs", grpc_method)),
                     *(f"StreamingQueries/{name}" for name in found("spark/connect/src/queries.rs", grpc_method))]}
@@ -293,4 +304,4 @@ def test_each_user_gets_what_the_table_says(binary, tmp_path, name):
         expected = {(port, route): cells[SETUPS.index(name)] for port, route, *cells in ROWS}
         seen = {(port, route): "".join(setup.ask(port, route, user) for user in USERS) for port, route in expected}
         assert {line: f"{seen[line]} for {expected[line]}" for line in expected if seen[line] != expected[line]} == {}
-        assert setup.listening_ports() == {setup.ports["monitoring" if port == "console" else port] for port, _ in expected}
+        assert setup.listening_ports() == {setup.ports["monitoring" if port in ("console", "iceberg") else port] for port, _ in expected}

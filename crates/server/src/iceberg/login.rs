@@ -69,7 +69,7 @@ impl Tokens {
                 return Ok(oauth_error(401, "invalid_client", error.message()));
             }
             Err(error) if error.status() == StatusCode::FORBIDDEN => {
-                return Ok(oauth_error(400, "unauthorized_client", error.message()));
+                return Ok(oauth_error(403, "unauthorized_client", error.message()));
             }
             admitted => drop(admitted?),
         }

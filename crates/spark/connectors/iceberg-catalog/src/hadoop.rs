@@ -132,15 +132,6 @@ impl Hadoop {
             Creation::Committed(version) => version,
             Creation::Taken => return Err(conflict(base)),
             Creation::Failed(error) => return Err(CommitError::Failed(error)),
-            Creation::Unknown(error) if previous.is_none() => {
-                // Of several attempts to create a table, its UUID tells the one that succeeded.
-                return match latest(&folder, None).await {
-                    Ok(Some(found)) if found.1.table_uuid == metadata.table_uuid => {
-                        Ok(at_version(base.clone(), &folder, found))
-                    }
-                    _ => Err(CommitError::Unknown(error)),
-                };
-            }
             Creation::Unknown(error) => return Err(CommitError::Unknown(error)),
         };
 
