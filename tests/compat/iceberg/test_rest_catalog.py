@@ -87,8 +87,8 @@ def test_requests_that_are_refused_get_the_errors_of_the_protocol(start, tmp_pat
     (warehouse / "kafka/damaged/metadata/v2.metadata.json").write_text("{")
 
     outside = urllib.parse.quote(str(tmp_path / "outside"), safe="")
-    invalid = ["/v1/namespaces/../tables/outside", "/v1/namespaces/kafka%1F%2E%2E%1F%2E%2E/tables", f"{TABLES}/..%2F..%2Foutside", f"{TABLES}/{outside}",
-               "/v1/namespaces?parent=..", "/v1/namespaces//tables", f"{TABLES}/%00", f"{TABLES}/%FF", f"{TABLES}/{'x' * 300}"]
+    invalid = ["/v1/namespaces/../tables/outside", "/v1/namespaces/kafka%1F%2E%2E%1F%2E%2E/tables", f"{TABLES}/..%2F..%2Foutside",
+               f"{TABLES}/{outside}", "/v1/namespaces?parent=..", "/v1/namespaces//tables", f"{TABLES}/%00", f"{TABLES}/%FF", f"{TABLES}/{'x' * 300}"]
     for method, target, status, kind in [
             *(("GET", target, 400, "BadRequest") for target in invalid), ("GET", f"{TABLES}/none", 404, "NoSuchTable"),
             ("GET", "/v1/namespaces/none/tables", 404, "NoSuchNamespace"), ("GET", "/v1/namespaces/kafka%1Ft", 404, "NoSuchNamespace"),
@@ -109,7 +109,8 @@ def test_clients_log_in_as_users_of_the_broker(binary, tmp_path):
     with Broker(binary, tmp_path) as broker:
         broker.node.properties.update({
             **AUTHORIZER, "super.users": "User:ANONYMOUS", "andiron.http.listeners": f"http://127.0.0.1:{port}",
-            "andiron.iceberg.warehouse": tmp_path / "tables", "spark.connect.grpc.binding.port": connect, "spark.connect.authenticate.token": TOKEN})
+            "andiron.iceberg.warehouse": tmp_path / "tables", "spark.connect.grpc.binding.port": connect,
+            "spark.connect.authenticate.token": TOKEN})
         broker.listen("USERS", "SASL_PLAINTEXT", sasl_settings())
         broker.start()
         broker.tool("kafka-acls", "--add", "--allow-principal=User:alice", "--operation=Read", "--topic=mine")
@@ -134,7 +135,8 @@ def test_clients_log_in_as_users_of_the_broker(binary, tmp_path):
             assert secret not in str(spark.sql("SET").collect())
 
         # A token is renewed only with the password, and ends with it.
-        basic, exchanged = "Basic " + base64.b64encode(f"alice:{secret}".encode()).decode(), b"grant_type=urn:ietf:params:oauth:grant-type:token-exchange"
+        basic = "Basic " + base64.b64encode(f"alice:{secret}".encode()).decode()
+        exchanged = b"grant_type=urn:ietf:params:oauth:grant-type:token-exchange"
         bearer = "Bearer " + ask(port, "/v1/oauth/tokens", "POST", exchanged, Authorization=basic)[1]["access_token"]
         assert ask(port, "/v1/oauth/tokens", "POST", exchanged, Authorization=bearer)[0] == 401
         assert ask(port, "/v1/config", Authorization=bearer)[0] == 200

@@ -18,7 +18,8 @@ QUICK_RETRIES = {"commit.retry.num-retries": "1", "commit.retry.min-wait-ms": "1
 def server(no_cloud, binary, tmp_path_factory):
     """Its own catalog is the one behind the proxy."""
     folder, port = tmp_path_factory.mktemp("andiron"), free_port()
-    server = Andiron(binary, folder, overrides=[f"andiron.http.listeners=http://127.0.0.1:{port}", f"andiron.iceberg.warehouse={folder}/w"], cwd=folder)
+    overrides = [f"andiron.http.listeners=http://127.0.0.1:{port}", f"andiron.iceberg.warehouse={folder}/w"]
+    server = Andiron(binary, folder, overrides=overrides, cwd=folder)
     server.port = port
     yield server.start()
     server.stop()
@@ -40,6 +41,10 @@ def proxy(server, spark, request):
 
 def ids(spark, table):
     return sorted(row.id for row in spark.table(table).collect())
+
+
+def pyiceberg_ids(table, snapshot_id=None):
+    return sorted(table.scan(snapshot_id=snapshot_id).to_arrow()["id"].to_pylist())
 
 
 def test_the_configuration_pages_and_tokens_of_a_catalog_are_followed(spark, proxy):
@@ -65,7 +70,8 @@ def test_the_configuration_pages_and_tokens_of_a_catalog_are_followed(spark, pro
         return Response(200, {"namespaces": [[name] for name in names], "next-page-token": token})
 
     proxy.answer = answer
-    add_rest_catalog(spark, proxy.server_port, credential="me:p&s:s", scope="all", warehouse="s3://w", prefix="own", **{"oauth2-server-uri": "login"})
+    add_rest_catalog(spark, proxy.server_port, credential="me:p&s:s", scope="all", warehouse="s3://w", prefix="own",
+                     **{"oauth2-server-uri": "login"})
     for logins in 1, 2:
         assert [row.namespace for row in spark.sql("SHOW NAMESPACES IN rest").collect()] == ["a", "b", "c"]
         assert [request.target for request in proxy.requests].count("/login") == logins
@@ -151,7 +157,7 @@ def test_statements_run_against_the_reference_server(spark, reference):
     assert (column("SHOW TABLES IN rest.db", 1), column("SHOW NAMESPACES IN rest.db")) == (["old", "u"], ["db.`in ner`"])
     assert other.load_namespace_properties("db").items() >= {"a": "1", "b": "2"}.items()
     for name, expected in (("db", "u"), [0, 2, 3, 4, 6]), (("db", "old"), [2]):
-        assert ids(spark, f"rest.{'.'.join(name)}") == sorted(other.load_table(name).scan().to_arrow()["id"].to_pylist()) == expected
+        assert ids(spark, f"rest.{'.'.join(name)}") == pyiceberg_ids(other.load_table(name)) == expected
     table = other.load_table("db.u")
     assert (len(table.snapshots()), table.properties["team"], table.properties["x"], "z" in table.properties) == (1, "a", "y", False)
     assert (other.load_table("db.old").format_version, ids(spark, "rest.db.`in ner`.`é+t`")) == (1, [7])
@@ -159,7 +165,8 @@ def test_statements_run_against_the_reference_server(spark, reference):
     for statement, message in [
             ("CREATE TABLE rest.db.u (id int) USING iceberg", "ALREADY_EXISTS"), ("CREATE NAMESPACE rest.db", "ALREADY_EXISTS"),
             ("SELECT * FROM rest.db.t", "NOT_FOUND"), ("SHOW TABLES IN rest.none", "NOT_FOUND"), ("DROP NAMESPACE rest.db", "(?i)not.empty"),
-            ("CREATE TABLE rest.none.t (id int) USING iceberg", "(?i)namespace|schema"), ("ALTER TABLE rest.db.u RENAME TO db.old", "(?i)already.exists")]:
+            ("CREATE TABLE rest.none.t (id int) USING iceberg", "(?i)namespace|schema"),
+            ("ALTER TABLE rest.db.u RENAME TO db.old", "(?i)already.exists")]:
         with pytest.raises(PySparkException, match=message):
             spark.sql(statement).collect()
 
@@ -187,18 +194,18 @@ def test_a_commit_counts_once_whatever_becomes_of_its_response(spark, reference,
 
         proxy.answer, table = answer, f"rest.lost.t_{fault}"
         add_rest_catalog(spark, proxy.server_port).sql("CREATE NAMESPACE IF NOT EXISTS rest.lost")
-        for statement in f"CREATE TABLE {table} USING iceberg AS SELECT 1 AS id", f"INSERT INTO {table} VALUES (2)", f"UPDATE {table} SET id = id * 10":
-            spark.sql(statement)
+        for statement in "CREATE TABLE {} USING iceberg AS SELECT 1 AS id", "INSERT INTO {} VALUES (2)", "UPDATE {} SET id = id * 10":
+            spark.sql(statement.format(table))
         loaded = pyiceberg_catalog(reference.port).load_table(table.removeprefix("rest."))
-        assert [sorted(loaded.scan(snapshot_id=each.snapshot_id).to_arrow()["id"].to_pylist()) for each in loaded.snapshots()] == [[1], [1, 2], [10, 20]]
+        assert [pyiceberg_ids(loaded, each.snapshot_id) for each in loaded.snapshots()] == [[1], [1, 2], [10, 20]]
 
 
 @pytest.mark.wide
 def test_racing_writers_lose_no_row(spark, reference):
     add_rest_catalog(spark, reference.port).sql("CREATE NAMESPACE rest.race")
-    spark.sql("CREATE TABLE rest.race.t (id int) USING iceberg TBLPROPERTIES ('commit.retry.num-retries' = '100', 'commit.retry.max-wait-ms' = '200')")
+    spark.sql("CREATE TABLE rest.race.t (id int) USING iceberg TBLPROPERTIES ('commit.retry.num-retries' = 100, 'commit.retry.max-wait-ms' = 200)")
     with concurrent.futures.ThreadPoolExecutor(2) as threads:
         list(threads.map(lambda number: spark.sql(f"INSERT INTO rest.race.t VALUES ({number})"), range(40)))
     loaded = pyiceberg_catalog(reference.port).load_table("race.t")
-    assert sorted(loaded.scan().to_arrow()["id"].to_pylist()) == list(range(40)) and len(loaded.snapshots()) == 40
+    assert pyiceberg_ids(loaded) == list(range(40)) and len(loaded.snapshots()) == 40
     assert len(list((reference.folder / "warehouse/race/t").rglob("snap-*.avro"))) == 40
