@@ -132,6 +132,7 @@ def test_clients_log_in_as_users_of_the_broker(binary, tmp_path):
         assert duckdb.execute("SELECT count(*) FROM andiron.kafka.mine").fetchall() == [(3,)]
         with session(remote, tmp_path) as spark:
             assert add_rest_catalog(spark, port, credential=login["credential"]).table("rest.kafka.mine").count() == 3
+            assert spark.table("rest.kafka.mine.snapshots").count() == 1
             assert secret not in str(spark.sql("SET").collect())
 
         # A token is renewed only with the password, and ends with it.

@@ -219,15 +219,18 @@ impl Call<'_> {
     }
 
     async fn load_table(&self, namespace: &[String], name: String) -> Result<Reply, Reply> {
-        if !self.may_see(namespace) {
-            return Err(Self::forbidden(namespace));
-        }
-        if !self.may_read(namespace, &name) {
-            return Err(Reply::error(403, &format!("the user lacks the permission Read on the topic {name}")));
-        }
-        let table = self.latest(&self.warehouse.below(namespace.iter().chain([&name]))?).await?;
         let missing = format!("Table does not exist: {}.{name}", namespace.join("."));
-        table.ok_or_else(|| Reply::exception(404, "NoSuchTableException", &missing))
+        let missing = Reply::exception(404, "NoSuchTableException", &missing);
+        match namespace {
+            _ if self.may_read(namespace, &name) => {}
+            [first] if first == TOPICS => {
+                return Err(Reply::error(403, &format!("the user lacks the permission Read on the topic {name}")));
+            }
+            // Clients take `kafka.TOPIC.snapshots` for a metadata table only after this error.
+            [first, _] if first == TOPICS => return Err(missing),
+            _ => return Err(Self::forbidden(namespace)),
+        }
+        self.latest(&self.warehouse.below(namespace.iter().chain([&name]))?).await?.ok_or(missing)
     }
 
     /// The metadata is checked, and then sent as it is.
