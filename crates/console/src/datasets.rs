@@ -34,6 +34,8 @@ fn described(description: &str) -> Dataset {
     let argument = rest.strip_suffix([']', ')']).unwrap_or(rest);
     match class.rsplit(['.', '$', '@']).find(|part| !part.is_empty()).unwrap_or(class) {
         "DeltaSource" | "DeltaSink" | "FileStreamSource" | "FileSink" => Dataset::new(Kind::Table, &location(argument)),
+        "IcebergSource" | "IcebergSink" if argument.contains('/') => Dataset::new(Kind::Table, &location(argument)),
+        "IcebergSource" | "IcebergSink" => Dataset::new(Kind::Table, &argument.replace('`', "")),
         "CassandraTable" | "MongoTable" => Dataset::new(Kind::Table, argument),
         class => Dataset::new(Kind::Other, class),
     }

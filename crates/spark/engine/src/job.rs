@@ -17,6 +17,8 @@ use crate::query_manager::StreamingQuery;
 
 /// How descriptions of sources and sinks begin if a path follows.
 const OF_FILES: [&str; 4] = ["DeltaSource[", "DeltaSink[", "FileStreamSource[", "FileSink["];
+/// The same if a table's name may follow instead, which has no slash.
+const OF_NAMES: [&str; 2] = ["IcebergSource[", "IcebergSink["];
 
 /// The run to which the sessions of one user belong.
 pub trait JobRun: JobLease {
@@ -47,8 +49,10 @@ pub(crate) async fn register(
 ) -> Result<(), SparkError> {
     let endpoints = query.endpoints();
     let descriptions = endpoints.sources.iter().chain([&endpoints.sink]);
-    let paths =
-        descriptions.filter_map(|text| OF_FILES.iter().find_map(|kind| text.strip_prefix(kind)?.strip_suffix(']')));
+    let paths = descriptions.filter_map(|text| {
+        let mut kinds = OF_FILES.iter().chain(OF_NAMES.iter().filter(|_| text.contains('/')));
+        kinds.find_map(|kind| text.strip_prefix(kind)?.strip_suffix(']'))
+    });
     let mut locations = paths.filter_map(|path| Location::parse(path, conf).ok()).chain([checkpoint.clone()]);
     job.register(Query {
         id: query.id().to_owned(),

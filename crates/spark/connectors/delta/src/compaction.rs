@@ -5,7 +5,7 @@ mod auto;
 use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, WriteInput};
-use andiron_dml::rewrite::{in_z_order, packed};
+use andiron_dml::rewrite::{in_one_task, in_z_order, packed};
 use andiron_plan::spec::NameParts;
 use andiron_values::{Options, SparkError};
 use futures::{StreamExt, TryStreamExt};
@@ -14,7 +14,7 @@ use serde_json::json;
 pub(super) use self::auto::AutoCompaction;
 use crate::commit::Operation;
 use crate::data_file::DataFile;
-use crate::files::{Written, in_one_task, write_files};
+use crate::files::{Written, write_files};
 use crate::log::Table;
 use crate::plan::WritePlan;
 use crate::reads::{Predicate, ReadFiles};

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, RowCounts, TargetTable, WriteInput};
 use andiron_dml::relations::{extended, filtered};
+use andiron_dml::rewrite::in_one_task;
 use andiron_plan::spec::{Expr, Literal};
 use andiron_planner::Resolved;
 use andiron_values::{Options, SparkError};
@@ -12,7 +13,7 @@ use serde_json::json;
 use super::commit::Operation;
 use super::compaction::AutoCompaction;
 use super::data_file::DataFile;
-use super::files::{Written, in_one_task, write_files};
+use super::files::{Written, write_files};
 use super::log::{self, Table};
 use super::plan::WritePlan;
 use super::properties::Properties;

@@ -15,7 +15,6 @@ use andiron_values::SparkError;
 use arrow::array::{RecordBatch, StringViewArray, UInt32Array};
 use arrow::datatypes::SchemaRef;
 use datafusion::common::Result as DataFusionResult;
-use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use futures::StreamExt;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use serde::{Deserialize, Serialize};
@@ -47,11 +46,6 @@ impl Written {
     pub(super) fn bytes(&self) -> u64 {
         self.adds.iter().map(|add| add.size).sum()
     }
-}
-
-/// Gives all rows to one task, which writes fewer files than several would. They are still computed in parallel.
-pub(super) fn in_one_task(rows: WriteInput) -> WriteInput {
-    WriteInput { plan: Arc::new(CoalescePartitionsExec::new(rows.plan)), ..rows }
 }
 
 /// Writes all rows. The commit syncs the files.

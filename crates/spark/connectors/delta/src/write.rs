@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, WriteInput};
+use andiron_dml::rewrite::in_one_task;
 use andiron_plan::spec::{Expr, SaveMode, StructType};
 use andiron_planner::Resolved;
 use andiron_values::SparkError;
@@ -17,7 +18,7 @@ use super::compaction::AutoCompaction;
 use super::conflicts::PROTOCOL_CHANGED;
 use super::data_file::DataFile;
 use super::dml::write_deletions;
-use super::files::{Written, in_one_task, write_changed, write_files};
+use super::files::{Written, write_changed, write_files};
 use super::log::{Log, Table};
 use super::partition_values::partition_key;
 use super::plan::WritePlan;

@@ -1,11 +1,14 @@
 //! Rewrites of files that keep their rows: compaction, and the widening of columns.
 
-use andiron_connectors::connector::ConnectorSession;
+use std::sync::Arc;
+
+use andiron_connectors::connector::{ConnectorSession, WriteInput};
 use andiron_plan::spec::{Expr, NameParts, RelationNode, SortOrder, StructField, StructType};
 use andiron_plan::sql;
 use andiron_planner::Resolved;
 use andiron_values::{SparkError, types};
 use arrow::compute::cast;
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use futures::TryStreamExt as _;
 
 use crate::relations::{extended, projected};
@@ -28,6 +31,11 @@ pub fn packed<F>(files: Vec<F>, size: fn(&F) -> i64, bytes_max: i64, files_max: 
         }
     }
     bins
+}
+
+/// Gives all rows to one task, which writes fewer files than several would. They are still computed in parallel.
+pub fn in_one_task(rows: WriteInput) -> WriteInput {
+    WriteInput { plan: Arc::new(CoalescePartitionsExec::new(rows.plan)), ..rows }
 }
 
 /// Sorts by the interleaved bits of the columns' ranks, so that each file has a narrow range of each column.

@@ -63,6 +63,12 @@ fn with_stored_columns(input: Relation, rows: &Resolved, others: Option<Expr>) -
     RelationNode::Project { input: Box::new(input), expressions }.into()
 }
 
+/// The columns that the table needs for such rows.
+pub fn stored_columns(rows: &Resolved) -> Result<StructType, SparkError> {
+    let names = Vec::from_iter(stored_names(rows));
+    Ok(StructType::new(rows.schema()?.fields.into_iter().filter(|column| names.contains(&&column.name))))
+}
+
 /// No rows, with the columns that the table needs for a batch.
 pub async fn columns(batch: &Batch<'_>) -> Result<Resolved, SparkError> {
     let none = |rows| filtered(with_stored_columns(rows, batch.rows, None), Expr::Literal(Literal::Boolean(false)));

@@ -136,7 +136,8 @@ fn shown(field: &Field) -> String {
     format!("{id}: {name}: {} {field_type}", if *required { "required" } else { "optional" })
 }
 
-fn check_schema(schema: &Schema, format_version: u8) -> Result<(), SparkError> {
+/// Refuses types that a format version lacks, and two fields with one full name.
+pub fn check_schema(schema: &Schema, format_version: u8) -> Result<(), SparkError> {
     let mut ids = HashMap::new();
     for (name, Field { id, field_type, .. }) in full_names(&schema.fields) {
         if format_version < 3 && matches!(field_type, Type::Unknown | Type::Variant) {

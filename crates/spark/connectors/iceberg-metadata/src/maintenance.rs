@@ -1,6 +1,7 @@
 //! Expiry of snapshots, removal of orphan files, and rollback.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use andiron_store::{Listing, Store};
@@ -13,7 +14,7 @@ use crate::commit::update;
 use crate::draft::Draft;
 use crate::errors::validation;
 use crate::limits::REQUESTS_CONCURRENT_MAX;
-use crate::manifest::{Content, DataFile, Manifest, read_entries, read_list};
+use crate::manifest::{DataFile, Manifest, read_entries, read_list};
 use crate::metadata::TableMetadata;
 use crate::snapshot::{MAIN, ReferenceKind, Snapshot};
 
@@ -27,29 +28,44 @@ pub struct Expiry {
     pub snapshot_ids: BTreeSet<i64>,
 }
 
-/// How many files an expiry has deleted.
+/// The files that only expired snapshots had: their number, or their paths.
 #[derive(Debug, Clone, Default)]
-pub struct Expired {
+pub struct Expired<T = usize> {
     /// By [`crate::manifest::Content`].
-    pub content_files: [usize; 3],
-    pub manifests: usize,
-    pub manifest_lists: usize,
-    pub statistics_files: usize,
+    pub content_files: [T; 3],
+    pub manifests: T,
+    pub manifest_lists: T,
+    pub statistics_files: T,
+}
+
+impl Expired<Vec<String>> {
+    pub fn into_paths(self) -> Vec<String> {
+        [self.content_files.concat(), self.manifests, self.manifest_lists, self.statistics_files].concat()
+    }
 }
 
 /// Tables that share their files with others switch deletions off.
+pub fn is_deletable(metadata: &TableMetadata) -> bool {
+    metadata.flag("gc.enabled", true)
+}
+
 fn check_deletable(metadata: &TableMetadata, action: &str) -> Result<(), SparkError> {
-    match metadata.flag("gc.enabled", true) {
+    match is_deletable(metadata) {
         true => Ok(()),
         false => Err(validation(format!("Cannot {action}: GC is disabled (deleting files may corrupt other tables)"))),
     }
+}
+
+/// The age from which a table lets snapshots expire.
+pub fn snapshot_age_ms(metadata: &TableMetadata) -> Result<i64, SparkError> {
+    metadata.property("history.expire.max-snapshot-age-ms", 5 * DAY_MS)
 }
 
 impl Expiry {
     fn apply(&self, draft: &mut Draft) -> Result<(), SparkError> {
         let (metadata, now) = (draft.metadata().clone(), now_ms());
         check_deletable(&metadata, "expire snapshots")?;
-        let age = metadata.property("history.expire.max-snapshot-age-ms", 5 * DAY_MS)?;
+        let age = snapshot_age_ms(&metadata)?;
         let older_than = self.older_than_ms.unwrap_or(now.saturating_sub(age));
         let count =
             self.retain_last.map_or_else(|| metadata.property("history.expire.min-snapshots-to-keep", 1), Ok)?;
@@ -114,6 +130,20 @@ async fn visit_live_files(
 /// Removes snapshots, and then the files that only they had. Returns the latest version.
 pub fn expire<'a>(table: &'a Table, expiry: &'a Expiry) -> Pending<'a, (Table, Expired)> {
     Box::pin(async move {
+        let ((latest, freed), mut counts) = (free(table, expiry).await?, Expired::default());
+        for (count, paths) in counts.content_files.iter_mut().zip(&freed.content_files) {
+            *count = table.io.discard(paths).await;
+        }
+        counts.manifests = table.io.discard(&freed.manifests).await;
+        counts.manifest_lists = table.io.discard(&freed.manifest_lists).await;
+        counts.statistics_files = table.io.discard(&freed.statistics_files).await;
+        Ok((latest, counts))
+    })
+}
+
+/// [`expire`] that leaves the deletion of the files to the caller.
+pub fn free<'a>(table: &'a Table, expiry: &'a Expiry) -> Pending<'a, (Table, Expired<Vec<String>>)> {
+    Box::pin(async move {
         let latest = update(table, &|draft| expiry.apply(draft)).await?;
         let kept: HashSet<i64> = latest.metadata.snapshots.iter().map(|snapshot| snapshot.snapshot_id).collect();
         let mut expired = table.metadata.snapshots.clone();
@@ -131,39 +161,44 @@ pub fn expire<'a>(table: &'a Table, expiry: &'a Expiry) -> Pending<'a, (Table, E
             visit_live_files(&latest, &needed, &mut |file| _ = files.remove(&file.path)).await?;
         }
 
-        let mut counts = Expired::default();
-        for content in [Content::Data, Content::PositionDeletes, Content::EqualityDeletes] {
-            let paths = Vec::from_iter(files.iter().filter(|(_, of)| **of == content).map(|(path, _)| path.clone()));
-            counts.content_files[content as usize] = table.io.discard(&paths).await;
-        }
-        counts.manifests = table.io.discard(&Vec::from_iter(old.into_keys())).await;
-        counts.manifest_lists =
-            table.io.discard(&Vec::from_iter(expired.iter().filter_map(|it| it.manifest_list.clone()))).await;
+        let mut content_files: [Vec<String>; 3] = Default::default();
+        files.into_iter().for_each(|(path, content)| content_files[content as usize].push(path));
         let is_needed = |path: &&str| latest.metadata.statistics_files().any(|kept| kept == *path);
-        let statistics =
-            Vec::from_iter(table.metadata.statistics_files().filter(|path| !is_needed(path)).map(str::to_owned));
-        counts.statistics_files = table.io.discard(&statistics).await;
-        Ok((latest, counts))
+        let freed = Expired {
+            content_files,
+            manifests: old.into_keys().collect(),
+            manifest_lists: expired.iter().filter_map(|snapshot| snapshot.manifest_list.clone()).collect(),
+            statistics_files: table
+                .metadata
+                .statistics_files()
+                .filter(|path| !is_needed(path))
+                .map(str::to_owned)
+                .collect(),
+        };
+        Ok((latest, freed))
     })
 }
 
-/// The paths of the files below `folder` that are older than a time and that the latest version does not refer to.
+pub fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or_default()
+}
+
+/// The paths of the files below `folder` that were written in a period and that the latest version does not refer to.
 /// `FileIo::discard` deletes them.
 ///
 /// Files are compared by their names alone. A folder has many spellings, such as by a symbolic link or by `s3a:`, and
 /// under the wrong one every file would be an orphan.
-pub fn orphans<'a>(table: &'a Table, folder: &'a str, older_than_ms: i64) -> Pending<'a, Vec<String>> {
+pub fn orphans<'a>(table: &'a Table, folder: &'a str, period_ms: Range<i64>) -> Pending<'a, Vec<String>> {
     Box::pin(async move {
         check_deletable(&table.metadata, "delete orphan files")?;
         let listed = Store::new(table.io.location(folder)?).files(Listing::ALL).await?;
         let needed = reachable_files(&table.refresh().await?).await?;
-        let name = |path: &str| path.rsplit('/').next().unwrap_or_default().to_owned();
-        let needed: HashSet<String> =
-            needed.iter().map(|path| name(path)).chain(["version-hint.text".to_owned()]).collect();
+        let needed: HashSet<&str> = needed.iter().map(|path| file_name(path)).chain(["version-hint.text"]).collect();
 
-        let is_hidden = |part: &str| part.starts_with(['.', '_']) && !part.contains('=');
-        let old = listed.into_iter().filter(|file| file.modified_ms() < older_than_ms);
-        let orphans = old.filter(|file| !needed.contains(&name(&file.key)) && !file.key.split('/').any(is_hidden));
+        // On a local disk, a writer that was killed leaves `.NAME.tmp`.
+        let is_hidden = |part: &str| part.starts_with(['.', '_']) && !part.contains('=') && !part.ends_with(".tmp");
+        let old = listed.into_iter().filter(|file| period_ms.contains(&file.modified_ms()));
+        let orphans = old.filter(|file| !needed.contains(file_name(&file.key)) && !file.key.split('/').any(is_hidden));
         Ok(orphans.map(|file| format!("{}/{}", folder.trim_end_matches('/'), file.key)).collect())
     })
 }

@@ -110,7 +110,7 @@ pub fn is_global(table: &Table, delete: &DataFile) -> bool {
 }
 
 /// The data file of position deletes that have only one.
-fn referenced_path(delete: &DataFile) -> Option<&[u8]> {
+pub fn referenced_path(delete: &DataFile) -> Option<&[u8]> {
     let only = delete.lower_bounds.get(&PATH_ID).filter(|lower| delete.upper_bounds.get(&PATH_ID) == Some(lower));
     delete.referenced_data_file.as_ref().map(String::as_bytes).or(only.map(Vec::as_slice))
 }

@@ -9,6 +9,7 @@ use andiron_iceberg_metadata::commit;
 use andiron_iceberg_metadata::draft::Draft;
 use andiron_iceberg_metadata::evolution::{self, SchemaUpdate, Term, change_partitioning};
 use andiron_iceberg_metadata::partition::{Direction, NullOrder, SortField};
+use andiron_iceberg_metadata::schema::Schema;
 use andiron_iceberg_metadata::transform::Transform;
 use andiron_plan::spec::{self, LayoutChange, NameParts, StructType, TableChange, TransformKind};
 use andiron_values::conf::Conf;
@@ -96,16 +97,7 @@ fn change_layout(draft: &mut Draft, conf: &Conf, change: &LayoutChange) -> Resul
             change_partitioning(draft, Some(&term(from)?), Some((&term(to)?, name.as_deref())))
         }
         LayoutChange::Write { distribution, order } => {
-            let field = |spec::SortField { transform, ascending, nulls_first }: &spec::SortField| {
-                let term = term(transform)?;
-                Ok(SortField {
-                    source_id: evolution::sort_source(update.schema(), &term, conf.case_sensitive())?,
-                    transform: term.transform,
-                    direction: if *ascending { Direction::Asc } else { Direction::Desc },
-                    null_order: if *nulls_first { NullOrder::NullsFirst } else { NullOrder::NullsLast },
-                })
-            };
-            draft.set_sort_order(order.iter().map(field).collect::<Result<_, SparkError>>()?);
+            draft.set_sort_order(sort_fields(conf, update.schema(), order)?);
             let mode = distribution.map(|mode| ("write.distribution-mode".to_owned(), mode.to_owned()));
             evolution::set_properties(draft, mode.into_iter().collect())
         }
@@ -116,6 +108,24 @@ fn change_layout(draft: &mut Draft, conf: &Conf, change: &LayoutChange) -> Resul
             update.drop_identifiers(&dotted(names)).and_then(|()| update.apply(draft))
         }
     }
+}
+
+/// Iceberg's form of a sort order in a statement.
+pub(crate) fn sort_fields(
+    conf: &Conf,
+    schema: &Schema,
+    order: &[spec::SortField],
+) -> Result<Vec<SortField>, SparkError> {
+    let field = |spec::SortField { transform, ascending, nulls_first }: &spec::SortField| {
+        let term = term(transform)?;
+        Ok(SortField {
+            source_id: evolution::sort_source(schema, &term, conf.case_sensitive())?,
+            transform: term.transform,
+            direction: if *ascending { Direction::Asc } else { Direction::Desc },
+            null_order: if *nulls_first { NullOrder::NullsFirst } else { NullOrder::NullsLast },
+        })
+    };
+    order.iter().map(field).collect()
 }
 
 /// Iceberg's form of a transform in a statement.

@@ -7,6 +7,7 @@ mod create;
 mod details;
 mod dml;
 mod files;
+mod limits;
 mod metadata_tables;
 mod procedures;
 mod reference;

@@ -131,7 +131,7 @@ fn ancestors(table: &Table, given: &Value) -> Result<Relation, SparkError> {
 }
 
 /// One row, from the names, types and values of its columns.
-fn row(columns: &[(&str, &str, Value)]) -> Result<Relation, SparkError> {
+pub(crate) fn row(columns: &[(&str, &str, Value)]) -> Result<Relation, SparkError> {
     let schema = Vec::from_iter(columns.iter().map(|(name, of, _)| format!("{name} {of}"))).join(", ");
     relation(&schema, &[columns.iter().map(|(name, _, value)| (*name, value.clone())).collect()])
 }
@@ -169,7 +169,7 @@ async fn remove_orphans(conf: &Conf, table: &Table, given: &Value) -> Result<Rel
         ));
     }
     let folder = given["location"].as_str().unwrap_or(&table.metadata.location);
-    let orphans = maintenance::orphans(table, folder, older_than_ms).await?;
+    let orphans = maintenance::orphans(table, folder, i64::MIN..older_than_ms).await?;
     if given["dry_run"] != true {
         table.io.discard(&orphans).await;
     }

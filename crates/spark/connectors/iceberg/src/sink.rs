@@ -1,6 +1,8 @@
 //! The streaming sink. Each batch is one snapshot with the query id and batch id, so a batch that runs again after a
 //! crash is recognised and skipped. In complete mode that snapshot also removes all earlier rows.
 
+mod mirror;
+
 use andiron_connectors::connector::{
     Batch, ConnectorSession, MicroBatchSink, OutputMode, Pending, StreamWrite, WriteInput,
 };
@@ -17,8 +19,12 @@ pub(crate) async fn open(
     session: &dyn ConnectorSession,
     request: StreamWrite<'_>,
 ) -> Result<Box<dyn MicroBatchSink>, SparkError> {
-    let StreamWrite { path, options, mode, .. } = request;
-    let path = path.ok_or_else(|| SparkError::illegal_argument("Cannot open table: path is not set"))?;
+    let path =
+        request.path.clone().ok_or_else(|| SparkError::illegal_argument("Cannot open table: path is not set"))?;
+    if mirror::is_mirror(&request.options)? {
+        return Ok(Box::new(mirror::MirrorSink::open(session, path, request).await?));
+    }
+    let StreamWrite { options, mode, .. } = request;
     let table = reference::open(session.conf(), &path).await?;
     Settings { options: &options, conf: session.conf(), metadata: &table.metadata }.check()?;
     let removed = match mode {

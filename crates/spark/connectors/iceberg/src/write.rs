@@ -14,6 +14,7 @@ use andiron_iceberg_metadata::snapshot::Operation;
 use andiron_iceberg_metadata::transform::Transform;
 use andiron_plan::spec::{SaveMode, StructType};
 use andiron_planner::Resolved;
+use andiron_values::conf::Conf;
 use andiron_values::error::quote_name;
 use andiron_values::{Exception, Options, SparkError};
 use arrow::datatypes::Fields;
@@ -95,8 +96,7 @@ pub(crate) async fn fitted(
     let (conf, name, given) = (session.conf(), table.name(), rows.arrow_schema());
     let check =
         |metadata: &TableMetadata| compatibility::check(Settings { options, conf, metadata }, &name, given.fields());
-    let merges = options.get("merge-schema").or(options.get("mergeSchema")).map(str::to_owned);
-    if merges.or_else(|| conf.get("spark.sql.iceberg.merge-schema")).is_some_and(|it| it.eq_ignore_ascii_case("true")) {
+    if merges_schema(conf, options) {
         let incoming = rows.schema()?.without_udts();
         let merge = |draft: &mut Draft| {
             alter::union_by_name(draft, &incoming, conf.case_sensitive())?;
@@ -113,6 +113,20 @@ pub(crate) async fn fitted(
     let assignment = Assignment { session, table: Some(&name), matching: Matching::Partly };
     let converted = assignment.rows(rows, &columns(&table.metadata)?)?;
     Ok((table, converted))
+}
+
+pub(crate) fn merges_schema(conf: &Conf, options: &Options) -> bool {
+    let merges = options.get("merge-schema").or(options.get("mergeSchema")).map(str::to_owned);
+    merges.or_else(|| conf.get("spark.sql.iceberg.merge-schema")).is_some_and(|it| it.eq_ignore_ascii_case("true"))
+}
+
+/// [`assigned`] for rows that may lack columns and fields. None if they have the table's already.
+pub(crate) fn completed(
+    session: &dyn ConnectorSession,
+    metadata: &TableMetadata,
+    rows: &Resolved,
+) -> Result<Option<Resolved>, SparkError> {
+    Assignment { session, table: None, matching: Matching::Partly }.rows(rows, &columns(metadata)?)
 }
 
 /// The options `snapshot-property.*`. Spark passes their keys on in lower case.

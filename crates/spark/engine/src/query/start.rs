@@ -152,8 +152,11 @@ async fn prepare(session: &Arc<Session>, start: &WriteStreamStart, rows: Resolve
         running.stop().await;
     }
 
-    let recorder =
-        if is_temporary { None } else { recorder(session, start, &store, &metadata.id, &mut sources).await? };
+    let recorder = if is_temporary {
+        None
+    } else {
+        recorder(session, (start, connector), &store, &metadata.id, &mut sources).await?
+    };
     let journal = recorder.as_ref().map(|recorder| Arc::clone(&recorder.journal));
     let mut sink = Journal::during(journal, sink::create(session, start, connector, &rows, &metadata.id)).await?;
     let endpoints = Endpoints {
@@ -205,7 +208,7 @@ async fn prepare(session: &Arc<Session>, start: &WriteStreamStart, rows: Resolve
 /// None outside a job. Fails during a rewind.
 async fn recorder(
     session: &Session,
-    start: &WriteStreamStart,
+    (start, sink): (&WriteStreamStart, &dyn Connector),
     store: &CheckpointStore,
     id: &str,
     sources: &mut [PlannedSource],
@@ -214,6 +217,7 @@ async fn recorder(
     let Some(job) = session.job() else { return Ok(None) };
     let upserts = start.option("latestPerKey").is_some_and(|text| text.eq_ignore_ascii_case("true"));
     let mut recorder = Recorder::open(session.conf(), store, id, upserts).await?;
+    recorder.set_sink(sink);
     for PlannedSource { leaf, source, dead_letters } in &*sources {
         let topics = dead_letters.iter().flat_map(DeadLetters::topics).map(str::to_owned).collect();
         recorder.add_source(session, job.settings(), (leaf, source.description()), topics);

@@ -30,6 +30,9 @@ pub(super) struct Description {
     pub sources: Vec<Source>,
     /// Whether the sink keeps only the last record of each key.
     pub upserts: bool,
+    /// The table format of its sink, if it has one.
+    #[serde(default)]
+    pub sink_format: Option<String>,
 }
 
 /// The first batch since the query's start, or since the last rewind to it.

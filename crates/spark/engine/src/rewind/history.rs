@@ -8,6 +8,7 @@ use andiron_values::SparkError;
 use futures::{StreamExt as _, TryStreamExt as _};
 
 use super::folder::{Description, Folder, Point, batch_of_entry, first_batch};
+use super::sources::path_in;
 use super::{incomplete, obstacle, time_text};
 use crate::Session;
 
@@ -59,6 +60,9 @@ impl<'a> History<'a> {
             obstacle(format!("the checkpoint {checkpoint} is gone, or the job has not run with it yet"))
         })?;
         description.sources.iter().try_for_each(|source| source.check_kind())?;
+        if let Some(format) = description.sink_format.as_ref().filter(|_| path_in(&query.sink, "DeltaSink").is_none()) {
+            return Err(SparkError::unsupported(format!("rewinding the sink {} of the format {format}", query.sink)));
+        }
         if folder.incomplete(false).await?.is_some() {
             return Err(incomplete(&folder));
         }

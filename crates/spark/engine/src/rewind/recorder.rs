@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use andiron_connectors::checkpoint::CheckpointStore;
-use andiron_connectors::connector::{Pending, StreamingSource};
+use andiron_connectors::connector::{Connector, Pending, StreamingSource};
 use andiron_delta::Journal;
 use andiron_stateful::rewind as state;
 use andiron_values::SparkError;
@@ -50,7 +50,8 @@ impl Recorder {
             let ((batch, is_planned), rewinds) = (checkpoint.next_batch().await?, folder.rewinds().await?);
             let earlier = folder.description().await?.filter(|earlier| earlier.id == id);
             let tracked_from = earlier.map_or(batch + i64::from(is_planned), |earlier| earlier.tracked_from);
-            let description = Description { id: id.to_owned(), tracked_from, sources: Vec::new(), upserts };
+            let description =
+                Description { id: id.to_owned(), tracked_from, sources: Vec::new(), upserts, sink_format: None };
 
             let first_batch = first_batch(&rewinds);
             let starts_over = first_batch > 0 && batch == first_batch;
@@ -82,6 +83,10 @@ impl Recorder {
         dead_letter_topics: Vec<String>,
     ) {
         self.description.sources.push(Source::new(session, job_settings, source, dead_letter_topics));
+    }
+
+    pub fn set_sink(&mut self, connector: &dyn Connector) {
+        self.description.sink_format = connector.table_format().map(|_| connector.name().to_owned());
     }
 
     /// Follows the recovery, so that a query which does not fit the checkpoint leaves the description as it is.

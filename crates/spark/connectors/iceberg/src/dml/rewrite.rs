@@ -28,18 +28,32 @@ pub(super) async fn rerun_after_conflict<'a>(
     command: &str,
     statement: &(dyn Fn(Rewrite<'a>) -> Pending<'a, Table> + Sync),
 ) -> Result<(), SparkError> {
-    let (mut table, mut reruns) = (reference::open(session.conf(), &target.path).await?, 0);
+    let attempt = |table| -> Pending<'a, Table> {
+        match Rewrite::new(session, table, target, command) {
+            Ok(rewrite) => statement(rewrite),
+            Err(error) => Box::pin(std::future::ready(Err(error))),
+        }
+    };
+    with_reruns(reference::open(session.conf(), &target.path).await?, &attempt).await.map(drop)
+}
+
+/// Makes an attempt on a version of a table, and after a conflict on the latest one.
+pub(crate) async fn with_reruns<'a, T>(
+    mut table: Table,
+    attempt: &(dyn Fn(Table) -> Pending<'a, T> + Sync),
+) -> Result<T, SparkError> {
+    let mut reruns = 0;
     loop {
-        let error = match statement(Rewrite::new(session, table.clone(), target, command)?).await {
+        let error = match attempt(table.clone()).await {
             Err(error) if reruns < DML_RERUNS_MAX && is_validation(&error) => error,
-            outcome => return outcome.map(drop),
+            outcome => return outcome,
         };
         tokio::time::sleep(Backoff::new(DML_WAIT_MS_MIN, DML_WAIT_MS_MAX).jittered(reruns)).await;
         let latest = table.refresh().await?;
         if latest.metadata_file == table.metadata_file {
             return Err(error);
         }
-        tracing::info!(table = table.name(), command, "a statement on an Iceberg table runs again");
+        tracing::info!(table = table.name(), "a statement on an Iceberg table runs again");
         (table, reruns) = (latest, reruns + 1);
     }
 }

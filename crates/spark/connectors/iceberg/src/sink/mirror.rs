@@ -1,0 +1,210 @@
+//! The sink of a mirror, for the options `schemaEvolution` and `latestPerKey`. It creates its table, changes the columns
+//! to fit each batch, and maintains the table. Other writers may maintain and alter it at any time.
+
+mod columns;
+mod deleted;
+mod upkeep;
+
+use andiron_connectors::changes::Upserts;
+use andiron_connectors::connector::{
+    Batch, ConnectorSession, MicroBatchSink, OutputMode, Pending, SinkWrite, StreamWrite, TableWrite, WriteInput,
+};
+use andiron_connectors::widening::Growth;
+use andiron_dml::upserts::{self, Changes, DeletedKeys as _};
+use andiron_iceberg_metadata::catalog::Table;
+use andiron_iceberg_metadata::commit::{Change, Epoch, last_epoch};
+use andiron_plan::spec::{CreateTable, SaveMode, StructType, Transform};
+use andiron_plan::sql;
+use andiron_planner::Resolved;
+use andiron_values::types::nullable_schema;
+use andiron_values::{Options, SparkError};
+
+use self::deleted::DeletedTable;
+use self::upkeep::Upkeep;
+use crate::files::settings::Settings;
+use crate::{create, dml, files, reference, scan, types, write};
+
+const EVOLUTION: &str = "schemaEvolution";
+
+/// How the description of such a sink begins. The reference of its table follows.
+const DESCRIPTION: &str = "IcebergSink";
+
+pub(super) fn is_mirror(options: &Options) -> Result<bool, SparkError> {
+    Ok(options.bool(EVOLUTION)? == Some(true) || options.bool(upserts::OPTION)? == Some(true))
+}
+
+pub(super) struct MirrorSink {
+    reference: String,
+    options: Options,
+    partition_by: Vec<String>,
+    /// None without `mergeSchema`.
+    growth: Option<Growth>,
+    upserts: bool,
+    /// The latest version that the sink has seen. None until the table exists.
+    table: Option<Table>,
+    /// Of the table, and of that of its deleted keys.
+    upkeep: [Upkeep; 2],
+}
+
+impl MirrorSink {
+    pub(super) async fn open(
+        session: &dyn ConnectorSession,
+        reference: String,
+        request: StreamWrite<'_>,
+    ) -> Result<Self, SparkError> {
+        let StreamWrite { options, partition_by, mode, rows, .. } = request;
+        if mode != OutputMode::Append {
+            let what = format!("the options `{EVOLUTION}` and `{}` for Iceberg in {mode} mode", upserts::OPTION);
+            return Err(SparkError::unsupported(what));
+        }
+        let upserts = options.bool(upserts::OPTION)?.unwrap_or(false);
+        if upserts {
+            upserts::check(rows, true)?;
+        }
+        let growth = if options.bool(EVOLUTION)? == Some(true) { Growth::FieldsAndNumbers } else { Growth::Fields };
+        let growth = write::merges_schema(session.conf(), &options).then_some(growth);
+
+        let table = reference::find(session.conf(), &reference).await?;
+        if let Some(table) = &table {
+            Settings { options: &options, conf: session.conf(), metadata: &table.metadata }.check()?;
+        }
+        Ok(Self { reference, options, partition_by, growth, upserts, table, upkeep: Default::default() })
+    }
+
+    /// The latest version. The first batch creates the table.
+    async fn latest(&self, batch: &Batch<'_>, columns: &StructType) -> Result<Table, SparkError> {
+        let (session, reference) = (batch.session, &self.reference);
+        if let Some(table) = &self.table {
+            return table.refresh().await;
+        }
+        if batch.id > 0 {
+            return Err(SparkError::illegal_argument(format!(
+                "The table {reference} is gone, and the query has written to it before. Delete the checkpoint to start over."
+            )));
+        }
+        let transform = |text: &String| match columns.fields.iter().any(|it| it.name.eq_ignore_ascii_case(text)) {
+            true => Ok(Transform::identity(vec![text.clone()])),
+            false => Transform::of_expression(&sql::expression(text)?),
+        };
+        let statement = CreateTable {
+            schema: Some(nullable_schema(columns)),
+            transforms: self.partition_by.iter().map(transform).collect::<Result<_, _>>()?,
+            properties: upkeep::table_properties().collect(),
+            ..CreateTable::new(vec![reference.clone()], SaveMode::Ignore)
+        };
+        let request = SinkWrite {
+            format: "iceberg".to_owned(),
+            options: Options::new([("path", reference)]),
+            mode: SaveMode::Ignore,
+            partition_by: Vec::new(),
+            table: TableWrite::default(),
+        };
+        create::create(session, &statement, None, &request).await?;
+        reference::open(session.conf(), reference).await
+    }
+
+    async fn write(&mut self, batch: &Batch<'_>) -> Result<Option<i64>, SparkError> {
+        let session = batch.session;
+        let columns =
+            if self.upserts { upserts::stored_columns(batch.rows)? } else { batch.rows.schema()? }.without_udts();
+        let table = self.latest(batch, &columns).await?;
+        self.table = Some(table.clone());
+        if last_epoch(&table.metadata, batch.query_id) >= Some(batch.id) {
+            tracing::info!("batch {} of query {} is in {} already", batch.id, batch.query_id, table.name());
+            return Ok(None);
+        }
+
+        let deleted = self.upserts.then(|| DeletedTable::of(&table)).transpose()?;
+        if let Some(deleted) = deleted.as_ref().filter(|_| batch.id == 0 && table.metadata.snapshots.is_empty()) {
+            deleted.clear().await?;
+        }
+        let changes = match deleted.as_ref().filter(|_| !upserts::is_captured(batch.rows)) {
+            Some(deleted) => Some(Changes::of(batch, deleted).await?),
+            None => None,
+        };
+        let (sink, columns, deleted, changes) = (&*self, &columns, deleted.as_ref(), changes.as_ref());
+        let attempt = |table| -> Pending<'_, _> {
+            Box::pin(async move {
+                let table = columns::fit(session, table, columns, sink.growth).await?;
+                match (changes, deleted) {
+                    (Some(changes), _) => upsert(batch, &table, changes).await,
+                    (None, Some(deleted)) => write_captured(batch, table, deleted).await,
+                    (None, None) => append(batch, &table, &sink.options).await,
+                }
+            })
+        };
+        let (table, rows) = dml::with_reruns(table, &attempt).await?;
+
+        let [of_table, of_deleted] = &mut self.upkeep;
+        of_table.after_batch(session, &table).await;
+        if let Some(table) = deleted.and_then(DeletedTable::changed) {
+            of_deleted.after_batch(session, &table).await;
+        }
+        self.table = Some(table);
+        Ok(Some(rows.cast_signed()))
+    }
+}
+
+impl MicroBatchSink for MirrorSink {
+    fn description(&self) -> String {
+        format!("{DESCRIPTION}[{}]", self.reference)
+    }
+
+    fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {
+        // Changes that leave all rows as they are make no commit.
+        let has_output = |table: &Table| self.upserts || last_epoch(&table.metadata, query_id).is_some();
+        Box::pin(std::future::ready(Ok(self.table.as_ref().is_some_and(has_output))))
+    }
+
+    fn stored_schema(&self) -> Pending<'_, StructType> {
+        Box::pin(async move {
+            match &self.table {
+                Some(table) => Ok(columns::with_reserved(columns::stored(&table.refresh().await?.metadata)?)),
+                None => Ok(columns::with_reserved(StructType::default())),
+            }
+        })
+    }
+
+    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
+        Box::pin(self.write(batch))
+    }
+}
+
+/// The version after a batch, and the number of rows that the batch has brought.
+type Written = (Table, u64);
+
+fn epoch(batch: &Batch<'_>) -> Option<Epoch> {
+    Some(Epoch { query_id: batch.query_id.to_owned(), batch_id: batch.id })
+}
+
+async fn append(batch: &Batch<'_>, table: &Table, options: &Options) -> Result<Written, SparkError> {
+    let (session, metadata) = (batch.session, &*table.metadata);
+    let rows = match write::completed(session, metadata, batch.rows)? {
+        Some(rows) => WriteInput::new(session, &rows).await?,
+        None => batch.input().await?,
+    };
+    let added = files::write(session, table, metadata, rows, options).await?;
+    let change = Change { added, summary: write::summary(options), epoch: epoch(batch), ..Change::default() };
+    Ok((files::commit(table, &change).await?, change.added.iter().map(|file| file.record_count).sum()))
+}
+
+async fn upsert(batch: &Batch<'_>, table: &Table, changes: &Changes) -> Result<Written, SparkError> {
+    let (statement, rows) = changes.merge(batch.session, &types::to_spark(table.metadata.schema())?).await?;
+    dml::merge_rows(batch.session, table, &upserts::target(&table.name()), &statement, rows, epoch(batch)).await
+}
+
+/// Applies the changes of a database table.
+async fn write_captured(batch: &Batch<'_>, table: Table, deleted: &DeletedTable) -> Result<Written, SparkError> {
+    let session = batch.session;
+    let planned = Upserts::of(batch, all_rows(session, &table).await?, deleted.rows(session).await?);
+    let Some(planned) = Box::pin(planned).await? else { return Ok((table, 0)) };
+    if let Some(rows) = &planned.deleted {
+        deleted.append(session, rows).await?;
+    }
+    let target = upserts::target(&table.name());
+    dml::merge_rows(session, &table, &target, &planned.statement, planned.rows.clone(), epoch(batch)).await
+}
+
+async fn all_rows(session: &dyn ConnectorSession, table: &Table) -> Result<Resolved, SparkError> {
+    session.table(scan::open(session, table, &Options::default()).await?, &[])
+}

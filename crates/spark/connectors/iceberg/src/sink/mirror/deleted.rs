@@ -1,0 +1,79 @@
+//! The keys that upserts have deleted, in an Iceberg table below the mirror's. No catalog lists it.
+
+use std::sync::Arc;
+
+use andiron_connectors::connector::{ConnectorSession, Pending, WriteInput};
+use andiron_dml::upserts::{DELETED_KEYS, DeletedKeys};
+use andiron_iceberg_metadata::catalog::{Catalog, Identifier, Table};
+use andiron_iceberg_metadata::commit::Change;
+use andiron_iceberg_metadata::evolution::Definition;
+use andiron_planner::Resolved;
+use andiron_values::types::nullable_schema;
+use andiron_values::{Options, SparkError};
+use parking_lot::Mutex;
+
+use super::{all_rows, upkeep};
+use crate::{files, types, write};
+
+pub(super) struct DeletedTable {
+    catalog: Arc<dyn Catalog>,
+    identifier: Identifier,
+    /// The version after the last append.
+    changed: Mutex<Option<Table>>,
+}
+
+impl DeletedTable {
+    /// It is opened with the credentials of the mirror's table.
+    pub(super) fn of(table: &Table) -> Result<Self, SparkError> {
+        let path = format!("{}/{DELETED_KEYS}", table.metadata.location.trim_end_matches('/'));
+        let (catalog, identifier) = andiron_iceberg_catalog::at_path(table.io.conf(), &path)?;
+        Ok(Self { catalog, identifier, changed: Mutex::default() })
+    }
+
+    /// None if nothing was appended.
+    pub(super) fn changed(&self) -> Option<Table> {
+        self.changed.lock().clone()
+    }
+
+    /// A REST catalog keeps the files of a dropped table, and may give its folder to the next one of that name.
+    pub(super) async fn clear(&self) -> Result<(), SparkError> {
+        self.catalog.drop_table(&self.identifier, false).await.map(drop)
+    }
+
+    async fn load(&self) -> Result<Option<Table>, SparkError> {
+        Arc::clone(&self.catalog).load(&self.identifier).await
+    }
+
+    async fn stage(&self, rows: &Resolved) -> Result<Table, SparkError> {
+        let fields = types::from_spark(&nullable_schema(&rows.schema()?))?;
+        let definition =
+            Definition { fields, properties: upkeep::table_properties().collect(), ..Definition::default() };
+        Arc::clone(&self.catalog).stage(&self.identifier, definition.metadata()?).await
+    }
+}
+
+impl DeletedKeys for DeletedTable {
+    fn rows<'a>(&'a self, session: &'a dyn ConnectorSession) -> Pending<'a, Option<Resolved>> {
+        Box::pin(async move {
+            match self.load().await? {
+                Some(table) => all_rows(session, &table).await.map(Some),
+                None => Ok(None),
+            }
+        })
+    }
+
+    fn append<'a>(&'a self, session: &'a dyn ConnectorSession, rows: &'a Resolved) -> Pending<'a, ()> {
+        Box::pin(async move {
+            let table = match self.load().await? {
+                Some(table) => table,
+                None => self.stage(rows).await?,
+            };
+            let rows =
+                WriteInput::new(session, &write::assigned(session, &table.metadata, rows.clone()).await?).await?;
+            let added = files::write(session, &table, &table.metadata, rows, &Options::default()).await?;
+            let latest = files::commit(&table, &Change { added, ..Change::default() }).await?;
+            *self.changed.lock() = Some(latest);
+            Ok(())
+        })
+    }
+}
