@@ -2,15 +2,11 @@
 
 mod values;
 
-use std::collections::HashMap;
-use std::sync::Arc;
-
 use andiron_iceberg_metadata::schema::{Field, Schema, Type};
 use andiron_plan::spec::{DataType, StructField, StructType};
 use andiron_plan::types::catalog_string;
 use andiron_values::{Exception, SparkError, types};
-use arrow::datatypes::{DataType as ArrowType, Field as ArrowField, Fields, Schema as ArrowSchema, SchemaRef};
-use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
+use arrow::datatypes::{DataType as ArrowType, SchemaRef};
 
 pub(crate) use self::values::{from_scalar, to_array, to_scalar};
 
@@ -115,33 +111,4 @@ pub(crate) fn from_spark_type(of: &DataType) -> Result<Type, SparkError> {
             return Err(SparkError::plain(Exception::Unsupported, message));
         }
     })
-}
-
-/// The columns as a Parquet file has them, with field ids. The types are the engine's, except that `uuid` and `fixed`
-/// have a fixed size and that the entries of a map have Parquet's name.
-pub(crate) fn to_file_schema(schema: &Schema) -> Result<SchemaRef, SparkError> {
-    Ok(Arc::new(ArrowSchema::new(file_fields(&schema.fields)?)))
-}
-
-fn file_fields(fields: &[Field]) -> Result<Fields, SparkError> {
-    fields.iter().map(file_field).collect()
-}
-
-fn file_field(field: &Field) -> Result<ArrowField, SparkError> {
-    let stored = match &field.field_type {
-        Type::Uuid => ArrowType::FixedSizeBinary(16),
-        Type::Fixed(length) => match i32::try_from(*length) {
-            Ok(length) => ArrowType::FixedSizeBinary(length),
-            Err(_) => return Err(SparkError::unsupported(format!("Iceberg's type {}", field.field_type))),
-        },
-        Type::Struct(fields) => ArrowType::Struct(file_fields(fields)?),
-        Type::List(element) => ArrowType::List(Arc::new(file_field(element)?)),
-        Type::Map(entry) => {
-            let entries = ArrowField::new("key_value", ArrowType::Struct(file_fields(&entry[..])?), false);
-            ArrowType::Map(Arc::new(entries), false)
-        }
-        other => arrow_type(other)?,
-    };
-    let id = HashMap::from([(PARQUET_FIELD_ID_META_KEY.to_owned(), field.id.to_string())]);
-    Ok(ArrowField::new(&field.name, stored, !field.required).with_metadata(id))
 }
