@@ -19,6 +19,7 @@ use crate::metadata::TableMetadata;
 use crate::partition::{PartitionSpec, SortOrder};
 use crate::schema::{Field, Schema, Type};
 use crate::snapshot::MAIN;
+use crate::transform::Transform;
 
 const FORMAT_VERSION_DEFAULT: u8 = 2;
 
@@ -37,7 +38,7 @@ impl Definition {
     /// The metadata of a new table.
     pub fn metadata(&self) -> Result<TableMetadata, SparkError> {
         let version = properties::format_version(&self.properties)?.unwrap_or(FORMAT_VERSION_DEFAULT);
-        let schema = self.schema(&Schema::default(), 0, version)?;
+        let schema = self.schema(Ids { last: 0, known: HashMap::new() }, version)?;
         let spec = PartitionSpec { spec_id: 0, fields: layout::new_fields(&schema, &self.partitioning)? };
         let (location, properties) = (self.location.clone().unwrap_or_default(), self.stored_properties(&schema)?);
         let metadata = TableMetadata::new(version, location, schema, spec, SortOrder::default(), properties);
@@ -48,7 +49,7 @@ impl Definition {
     pub fn replace(&self, draft: &mut Draft) -> Result<(), SparkError> {
         draft.upgrade(properties::format_version(&self.properties)?.unwrap_or(draft.metadata().format_version))?;
         let old = draft.metadata();
-        let schema = self.schema(old.schema(), old.last_column_id, old.format_version)?;
+        let schema = self.schema(Ids { last: old.last_column_id, known: self.kept_ids(old) }, old.format_version)?;
         let spec = layout::replacement(old, layout::new_fields(&schema, &self.partitioning)?)?;
         layout::check_names(&schema, &spec)?;
         old.partition_specs.iter().try_for_each(|spec| layout::check_names(&schema, &spec.fields))?;
@@ -64,11 +65,25 @@ impl Definition {
         Ok(())
     }
 
-    /// A field keeps the id that its name has in `old`.
-    fn schema(&self, old: &Schema, last: i32, format_version: u8) -> Result<Schema, SparkError> {
-        let known = full_names(&old.fields).into_iter().map(|(name, field)| (name, field.id)).collect();
+    /// A field keeps the id that its name has, unless an earlier spec or order cannot transform its new type. Iceberg
+    /// keeps that one too, and then fails to load the table.
+    fn kept_ids(&self, old: &TableMetadata) -> HashMap<String, i32> {
+        let specs = old.partition_specs.iter().flat_map(|spec| &spec.fields).map(|it| (it.source_id, &it.transform));
+        let orders = old.sort_orders.iter().flat_map(|order| &order.fields).map(|it| (it.source_id, &it.transform));
+        let uses = Vec::from_iter(specs.chain(orders.filter(|(_, transform)| **transform != Transform::Identity)));
+        let ids: HashMap<_, _> = full_names(&old.schema().fields).into_iter().map(|(name, it)| (name, it.id)).collect();
+        let kept = |(name, new): (String, &Field)| {
+            let id = *ids.get(&name)?;
+            uses.iter()
+                .all(|(source, transform)| *source != id || transform.accepts(&new.field_type))
+                .then_some((name, id))
+        };
+        full_names(&self.fields).into_iter().filter_map(kept).collect()
+    }
+
+    fn schema(&self, mut ids: Ids, format_version: u8) -> Result<Schema, SparkError> {
         let mut schema = Schema::new(self.fields.clone());
-        Ids { last, known }.assign(&mut schema.fields, "")?;
+        ids.assign(&mut schema.fields, "")?;
         check_schema(&schema, format_version).map(|()| schema)
     }
 

@@ -19,7 +19,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use self::columns::{MetadataTable, Rows};
 use self::manifests::Listed;
-use crate::scan::options::time_travel;
+use crate::scan::time_travel;
 
 /// Those that begin with `all_` are of all snapshots.
 const NAMES: [&str; 17] = [

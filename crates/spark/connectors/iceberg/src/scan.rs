@@ -2,7 +2,7 @@
 
 mod equality;
 mod filters;
-pub(crate) mod options;
+mod options;
 mod positions;
 mod reader;
 

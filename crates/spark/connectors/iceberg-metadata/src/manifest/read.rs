@@ -8,7 +8,8 @@ use super::{Content, DataFile, Entry, FieldSummary, Manifest, Status};
 use crate::avro::{self, Datum};
 use crate::catalog::{Pending, Table};
 use crate::errors::damaged;
-use crate::schema::Type;
+use crate::partition::PartitionSpec;
+use crate::schema::{Schema, Type};
 use crate::snapshot::Snapshot;
 use crate::value::Value;
 
@@ -80,8 +81,11 @@ pub fn read_entries<'a>(table: &'a Table, manifest: &'a Manifest) -> Pending<'a,
         }
         let spec = table.metadata.spec_by_id(*spec_id);
         let spec = spec.ok_or_else(|| damaged(path, format!("the table has no partition spec {spec_id}")))?;
-        let types = table.metadata.partition_types(spec);
-        let entries = avro::records(&table.io.read(path).await?, path, &|record| entry(record, manifest, &types))?;
+        let content = table.io.read(path).await?;
+        let read = |types: Vec<Type>| avro::records(&content, path, &|record| entry(record, manifest, &types));
+        // REPLACE TABLE may have given a source another type. The snapshots before it must still expire.
+        let entries = read(table.metadata.partition_types(spec))
+            .or_else(|error| earlier_types(table, spec).into_iter().find_map(|types| read(types).ok()).ok_or(error))?;
 
         let live = [Status::Existing, Status::Added].iter().filter_map(|status| manifest.file_count(*status));
         match live.fold(0, i64::saturating_add) {
@@ -91,6 +95,16 @@ pub fn read_entries<'a>(table: &'a Table, manifest: &'a Manifest) -> Pending<'a,
             _ => Ok(entries),
         }
     })
+}
+
+/// The distinct types that the values of a spec have had, the latest first.
+fn earlier_types(table: &Table, spec: &PartitionSpec) -> Vec<Vec<Type>> {
+    let in_schema = |schema: &Schema| {
+        spec.fields.iter().map(|it| Some(it.transform.result_type(&schema.field(it.source_id)?.field_type))).collect()
+    };
+    let mut types: Vec<Vec<Type>> = table.metadata.schemas.iter().rev().filter_map(in_schema).collect();
+    types.dedup();
+    types
 }
 
 fn entry(record: &Datum<'_>, manifest: &Manifest, types: &[Type]) -> Result<Entry, String> {

@@ -13,6 +13,7 @@ use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 
 use super::Selection;
 use super::columns::{Cell, Column, MetadataTable, list_of, map_of, nested, optional, required};
+use crate::types;
 
 /// The live files: only data files or only delete files if `has_deletes` says so.
 pub(super) fn files(selection: Selection, has_deletes: Option<bool>) -> Result<MetadataTable, SparkError> {
@@ -39,8 +40,12 @@ type Tuple = Vec<Option<Option<Value>>>;
 
 fn tuple(metadata: &TableMetadata, fields: &[Field], file: &DataFile) -> Tuple {
     let own = metadata.spec_by_id(file.spec_id).map_or(&[][..], |spec| &spec.fields);
-    let value = |field: &Field| own.iter().zip(&file.partition).find(|(own, _)| own.field_id == field.id);
-    fields.iter().map(|field| value(field).map(|(_, value)| value.clone())).collect()
+    let value = |field: &Field| {
+        let (_, value) = own.iter().zip(&file.partition).find(|(own, _)| own.field_id == field.id)?;
+        // A value from before REPLACE TABLE may have another type.
+        Some(value.clone().filter(|value| types::to_scalar(Some(value), &field.field_type).is_ok()))
+    };
+    fields.iter().map(value).collect()
 }
 
 fn file_columns(metadata: &Arc<TableMetadata>) -> Result<Vec<Column<Entry>>, SparkError> {
@@ -105,7 +110,8 @@ fn readable_metrics(metadata: &TableMetadata) -> Column<Entry> {
         };
         let bound = |name, map: fn(&DataFile) -> &BTreeMap<i32, Vec<u8>>| {
             let of = field.field_type.clone();
-            optional(name, of.clone(), move |it: &Entry| Value::from_bytes(map(&it.file).get(&id)?, &of))
+            let read = move |it: &Entry| Value::from_bytes(map(&it.file).get(&id)?, &of);
+            optional(name, field.field_type.clone(), read)
         };
         let metrics = vec![
             count("column_size", |file| &file.column_sizes),

@@ -11,8 +11,8 @@ use andiron_files::parquet::scan::ParquetScan;
 use andiron_files::paths::FoundFile;
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::errors::validation;
+use andiron_iceberg_metadata::evolution::partition_fields;
 use andiron_iceberg_metadata::manifest::{Content, DataFile, Entry};
-use andiron_iceberg_metadata::metadata::TableMetadata;
 use andiron_iceberg_metadata::partition::PartitionField;
 use andiron_iceberg_metadata::scan::PUFFIN;
 use andiron_iceberg_metadata::schema::{Field, Schema, Type};
@@ -80,7 +80,7 @@ impl Reader {
         let data_type = match added {
             Added::Path => DataType::Utf8View,
             Added::SpecId => DataType::Int32,
-            Added::Partition => types::arrow_type(&Type::Struct(partition_fields(&self.table.metadata)))?,
+            Added::Partition => types::arrow_type(&Type::Struct(partition_fields(&self.table.metadata)?))?,
             _ => DataType::Int64,
         };
         let field = Arc::new(ArrowField::new(name, data_type, added == Added::Partition));
@@ -117,7 +117,7 @@ impl Reader {
         let value = |field: &Field| {
             types::to_scalar(self.partition_value(file, &|it| it.field_id == field.id).flatten(), &field.field_type)
         };
-        let values = partition_fields(&self.table.metadata).iter().map(value).collect::<Result<Vec<_>, _>>()?;
+        let values = partition_fields(&self.table.metadata)?.iter().map(value).collect::<Result<Vec<_>, _>>()?;
         if values.is_empty() { Ok(ScalarValue::try_new_null(data_type)?) } else { to_struct(values, data_type) }
     }
 
@@ -134,23 +134,6 @@ impl Reader {
         let ids = FieldIds { columns, has_mapping: mapping.is_some() };
         Ok(Matching { case_sensitive: true, ids: Some(Arc::new(ids)), defaults })
     }
-}
-
-/// The fields of all partition specs, by ascending ids, with their latest names.
-fn partition_fields(metadata: &TableMetadata) -> Vec<Field> {
-    let mut fields = Vec::<Field>::new();
-    for spec in metadata.partition_specs.iter().rev() {
-        for (field, of) in spec.fields.iter().zip(metadata.partition_types(spec)) {
-            match fields.iter_mut().find(|known| known.id == field.field_id) {
-                _ if metadata.schema().field(field.source_id).is_none() => {}
-                Some(known) if field.transform != Transform::Void => known.field_type = of,
-                Some(_) => {}
-                None => fields.push(Field::new(field.field_id, &field.name, false, of)),
-            }
-        }
-    }
-    fields.sort_by_key(|field| field.id);
-    fields
 }
 
 fn to_struct(values: Vec<ScalarValue>, data_type: &DataType) -> Result<ScalarValue, SparkError> {
