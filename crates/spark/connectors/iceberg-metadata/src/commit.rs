@@ -4,6 +4,8 @@ mod conflicts;
 mod manifests;
 mod retry;
 mod summary;
+#[cfg(test)]
+mod tests;
 
 use std::collections::HashSet;
 

@@ -54,7 +54,18 @@ async fn attempts(
 
     let (mut base, mut failures) = (table.clone(), 0);
     loop {
-        let Attempt { draft, files } = prepare(base.clone()).await?;
+        let Attempt { draft, files } = match prepare(base.clone()).await {
+            Ok(attempt) => attempt,
+            // The manifests of a version that is no longer the latest may have expired.
+            Err(error) if *doubts == 0 && failures < retries => match base.refresh().await {
+                Ok(latest) if latest.metadata_file != base.metadata_file => {
+                    (base, failures) = (latest, failures + 1);
+                    continue;
+                }
+                _ => return Err(error),
+            },
+            Err(error) => return Err(error),
+        };
         let discard = async |doubts: u32| table.io.discard(if doubts == 0 { &files } else { &[] }).await;
         if !draft.has_changes() {
             discard(*doubts).await;
