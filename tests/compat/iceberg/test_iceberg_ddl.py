@@ -106,9 +106,9 @@ def test_old_rows_follow_the_changes_of_columns_and_partitions(ice, new, version
     for change in ["ALTER COLUMN id TYPE bigint", "ALTER COLUMN s.element.x TYPE double", "RENAME COLUMN s.element.y TO z", "DROP COLUMN p",
                    "ADD COLUMN p string FIRST", "REPLACE PARTITION FIELD id WITH truncate(1, p)", "SET TBLPROPERTIES ('format-version' = '2')"]:
         ice.sql(f"ALTER TABLE {table} {change}")
-    ice.sql(f"INSERT INTO {table} VALUES ('bc', 5000000000, NULL)")
+    ice.sql(f"INSERT INTO {table} VALUES ('bc', 5000000000, array())")
 
-    expected = [{"p": None, "id": 1, "s": [{"x": 0.5, "z": 2}]}, {"p": "bc", "id": 5000000000, "s": None}]
+    expected = [{"p": None, "id": 1, "s": [{"x": 0.5, "z": 2}]}, {"p": "bc", "id": 5000000000, "s": []}]
     assert [row.asDict(True) for row in ice.table(table).orderBy("id").collect()] == expected
     assert sorted(iceberg_tables.pyiceberg_rows(folder), key=lambda row: row["id"]) == expected
     assert rows(ice, f"SELECT partition.*, spec_id, record_count FROM {table}.partitions") == [(1, None, 0, 1), (None, "b", 1, 1)]

@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use andiron_values::{Exception, SparkError};
 
 pub use self::columns::SchemaUpdate;
-pub use self::layout::{Term, change_partitioning, partition_fields, sort_source};
+pub use self::layout::{Dropped, Term, change_partitioning, partition_fields, sort_source};
 pub use self::properties::{FORMAT_VERSION, set_properties};
 use crate::Properties;
 use crate::draft::Draft;
@@ -47,13 +47,14 @@ impl Definition {
 
     /// Makes a table empty and gives it this definition. Its snapshots stay, and so do its other properties.
     pub fn replace(&self, draft: &mut Draft) -> Result<(), SparkError> {
-        draft.upgrade(properties::format_version(&self.properties)?.unwrap_or(draft.metadata().format_version))?;
         let old = draft.metadata();
-        let schema = self.schema(Ids { last: old.last_column_id, known: self.kept_ids(old) }, old.format_version)?;
+        let version = properties::format_version(&self.properties)?.unwrap_or(old.format_version);
+        let schema = self.schema(Ids { last: old.last_column_id, known: self.kept_ids(old) }, version)?;
         let spec = layout::replacement(old, layout::new_fields(&schema, &self.partitioning)?)?;
         layout::check_names(&schema, &spec)?;
         old.partition_specs.iter().try_for_each(|spec| layout::check_names(&schema, &spec.fields))?;
 
+        draft.upgrade(version)?;
         draft.remove_reference(MAIN);
         draft.set_properties(self.stored_properties(&schema)?);
         draft.set_schema(schema);

@@ -7,7 +7,7 @@ use andiron_iceberg_metadata::Properties;
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::commit;
 use andiron_iceberg_metadata::draft::Draft;
-use andiron_iceberg_metadata::evolution::{self, SchemaUpdate, Term, change_partitioning};
+use andiron_iceberg_metadata::evolution::{self, Dropped, SchemaUpdate, Term, change_partitioning};
 use andiron_iceberg_metadata::partition::{Direction, NullOrder, SortField};
 use andiron_iceberg_metadata::schema::Schema;
 use andiron_iceberg_metadata::transform::Transform;
@@ -88,13 +88,17 @@ fn set_properties(draft: &mut Draft, conf: &Conf, pairs: &[(String, String)]) ->
 fn change_layout(draft: &mut Draft, conf: &Conf, change: &LayoutChange) -> Result<(), SparkError> {
     let dotted = |names: &[NameParts]| Vec::from_iter(names.iter().map(|name| name.join(".")));
     let mut update = SchemaUpdate::new(draft.metadata());
+    let dropped = |given: &spec::Transform| match given.as_column() {
+        Some(name) if evolution::find_field(&update.schema().fields, name).is_none() => Ok(Dropped::Name(name.clone())),
+        _ => term(given).map(Dropped::Term),
+    };
     match change {
         LayoutChange::AddPartitionField { transform, name } => {
             change_partitioning(draft, None, Some((&term(transform)?, name.as_deref())))
         }
-        LayoutChange::DropPartitionField(transform) => change_partitioning(draft, Some(&term(transform)?), None),
+        LayoutChange::DropPartitionField(transform) => change_partitioning(draft, Some(dropped(transform)?), None),
         LayoutChange::ReplacePartitionField { from, to, name } => {
-            change_partitioning(draft, Some(&term(from)?), Some((&term(to)?, name.as_deref())))
+            change_partitioning(draft, Some(dropped(from)?), Some((&term(to)?, name.as_deref())))
         }
         LayoutChange::Write { distribution, order } => {
             draft.set_sort_order(sort_fields(conf, update.schema(), order)?);

@@ -151,11 +151,16 @@ pub(super) fn replacement(
     Ok(fields)
 }
 
-/// Drops a partition field, adds one with an optional name, or both. The identity of a name that no column has stands
-/// for the partition field of that name.
+/// A partition field to drop.
+pub enum Dropped {
+    Name(String),
+    Term(Term),
+}
+
+/// Drops a partition field, adds one with an optional name, or both.
 pub fn change_partitioning(
     draft: &mut Draft,
-    dropped: Option<&Term>,
+    dropped: Option<Dropped>,
     added: Option<(&Term, Option<&str>)>,
 ) -> Result<(), SparkError> {
     let metadata = draft.metadata();
@@ -164,7 +169,7 @@ pub fn change_partitioning(
         let message = format!("Cannot update partition spec with unknown transform: {}", shown(field));
         return Err(SparkError::illegal_argument(message));
     }
-    let dropped = dropped.map(|term| dropped_index(schema, old, term)).transpose()?;
+    let dropped = dropped.map(|dropped| dropped_index(schema, old, dropped)).transpose()?;
     let mut fields = old.clone();
     match dropped {
         Some(at) if metadata.format_version == 1 => fields[at].transform = Transform::Void,
@@ -200,13 +205,13 @@ pub fn change_partitioning(
     Ok(())
 }
 
-fn dropped_index(schema: &Schema, fields: &[PartitionField], term: &Term) -> Result<usize, SparkError> {
-    let (found, shown) = if term.transform == Transform::Identity && find_field(&schema.fields, &term.column).is_none()
-    {
-        (fields.iter().position(|field| field.name == term.column), term.column.clone())
-    } else {
-        let id = term.source(schema)?.id;
-        (fields.iter().position(|field| field.source_id == id && field.transform == term.transform), term.shown())
+fn dropped_index(schema: &Schema, fields: &[PartitionField], dropped: Dropped) -> Result<usize, SparkError> {
+    let (found, shown) = match dropped {
+        Dropped::Name(name) => (fields.iter().position(|field| field.name == name), name),
+        Dropped::Term(term) => {
+            let id = term.source(schema)?.id;
+            (fields.iter().position(|field| field.source_id == id && field.transform == term.transform), term.shown())
+        }
     };
     found.ok_or_else(|| SparkError::illegal_argument(format!("Cannot find partition field to remove: {shown}")))
 }

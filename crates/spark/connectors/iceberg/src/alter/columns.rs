@@ -82,13 +82,21 @@ impl Columns<'_> {
     }
 
     pub(super) fn add(&mut self, added: &[NewColumn]) -> Result<(), SparkError> {
-        let (mut parents, mut names) = (Vec::new(), Vec::new());
-        for NewColumn { parent, field, .. } in added {
+        let (mut parents, mut names) = (Vec::new(), Vec::<NameParts>::new());
+        for NewColumn { parent, field, position } in added {
             parents.push((!parent.is_empty()).then(|| self.get(parent).map(|parent| parent.id)).transpose()?);
             let name = with_last(parent, &field.name);
-            self.check_free(&name, "add")?;
-            names.push(name.join("."));
+            self.find(&name)?;
+            if let Some(ColumnPosition::After(other)) = position {
+                let wanted = with_last(parent, other).join(".");
+                if !names.iter().any(|new| is_same_name(&new.join("."), &wanted, self.is_case_sensitive)) {
+                    self.member(parent, other)?;
+                }
+            }
+            names.push(name);
         }
+        names.iter().try_for_each(|name| self.check_free(name, "add"))?;
+        let names = Vec::from_iter(names.iter().map(|name| name.join(".")));
         check_names(names.iter().map(String::as_str), self.is_case_sensitive)?;
 
         for (NewColumn { parent, field, position }, parent_id) in added.iter().zip(parents) {
