@@ -109,7 +109,10 @@ pub(crate) fn definition(conf: &Conf, create: &CreateTable, columns: &StructType
 
     let options = Options::new(create.options.iter().cloned());
     let location = create.location.as_deref().or(options.get("path")).map(|given| absolute(conf, given)).transpose()?;
-    Location::check_options(location.as_deref().unwrap_or("iceberg://"), &options, "a table")?;
+    // They would be stored as properties, with the keys among them.
+    if let Some((key, _)) = options.iter().find(|(key, _)| key.starts_with("fs.")) {
+        return Err(SparkError::unsupported(format!("the option `{key}` for a table; set it in the session")));
+    }
     Ok(Definition {
         partitioning: partitioning(conf, create, &fields)?,
         properties: properties(create)?,

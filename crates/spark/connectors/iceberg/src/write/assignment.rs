@@ -115,7 +115,9 @@ impl<'a> Assignment<'a> {
                 let pair = [child(&from.0, &to.0, "key")?, child(&from.1, &to.1, "value")?];
                 Conversion::Map(Arc::clone(entries), Box::new(pair))
             }
-            _ if is_store_assignment(from, to) => Conversion::Cast(to.clone()),
+            _ if is_store_assignment(from, to) || types::is_bytes(from) && types::is_bytes(to) => {
+                Conversion::Cast(to.clone())
+            }
             _ => {
                 let (from, to) = (types::type_name(from), types::type_name(to));
                 let reason = format!("Cannot safely cast {} \"{from}\" to \"{to}\"", quote_name(path));
