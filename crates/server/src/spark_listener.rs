@@ -10,7 +10,8 @@ use andiron_broker::Node;
 use andiron_broker::config::{BrokerConfig, Listener};
 use andiron_engine::EngineOptions;
 use andiron_engine::conf::{Conf, Settings};
-use andiron_engine::settings::{DELTA_PROPERTY_DEFAULTS, Definition, WAREHOUSE_DIR};
+use andiron_engine::options::redacted;
+use andiron_engine::settings::{CATALOG_PREFIX, DEFAULT_CATALOG, DELTA_PROPERTY_DEFAULTS, Definition, WAREHOUSE_DIR};
 use andiron_iceberg_catalog::DEFAULT_WAREHOUSE;
 use andiron_metadata::config::SESSION_PREFIXES;
 use andiron_security::tls::ClientAuth;
@@ -94,11 +95,13 @@ impl SparkListener {
     }
 }
 
-/// The settings with which sessions start. Unknown keys stay here, because clients could read their secrets.
+/// The settings with which sessions start. Unknown keys and the secrets of catalogs stay here, because clients could
+/// read them.
 fn session_settings(config: &BrokerConfig) -> Settings {
     let conf = Conf::default();
     for (key, value) in config.settings.all_given() {
-        let is_known = Definition::find(key).is_some() || key.starts_with(DELTA_PROPERTY_DEFAULTS);
+        let is_of_catalog = key.starts_with(CATALOG_PREFIX) && redacted(key, value) == value;
+        let is_known = Definition::find(key).is_some() || is_of_catalog || key.starts_with(DELTA_PROPERTY_DEFAULTS);
         if [WAREHOUSE_DIR.key, SPARK_CONNECT_PORT].contains(&key.as_str()) {
             continue;
         }
@@ -107,6 +110,12 @@ fn session_settings(config: &BrokerConfig) -> Settings {
         } else if !is_known && SESSION_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
             tracing::warn!("unknown config {key} is ignored");
         }
+    }
+    let default = conf.value(DEFAULT_CATALOG);
+    let is_missing = conf.get(&format!("{CATALOG_PREFIX}{default}")).is_none();
+    if is_missing && !["spark_catalog", andiron_iceberg_catalog::DEFAULT_CATALOG].contains(&default.as_str()) {
+        tracing::warn!("config {} is ignored: there is no catalog {default}", DEFAULT_CATALOG.key);
+        conf.unset(DEFAULT_CATALOG.key);
     }
     conf.insert(DEFAULT_WAREHOUSE, crate::iceberg::warehouse(config));
     conf.all()

@@ -79,7 +79,7 @@ def spark_settings() -> str:
         first, *changes = defaults.split(";")
         return ", ".join([code(first), *(f"from {since} {code(value)}" for since, value in (change.split("=") for change in changes))])
 
-    counts = {name: collections.Counter(map(kind_of, TABLES[name].values())) for name in ("Spark", "Delta")}
+    counts = {name: collections.Counter(map(kind_of, TABLES[name].values())) for name in ("Spark", "Delta", "Iceberg")}
     settings = [setting for settings in TABLES.values() for setting in settings.values()]
     honoured = [(f"`{s.key}`", s.type.replace("|", ", ") + ", static" * (s.scope == "static"), default(s.defaults))
                 for s in settings if kind_of(s) == "honoured"]

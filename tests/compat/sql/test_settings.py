@@ -30,7 +30,7 @@ def table(name):
     return {setting.key: setting for setting in (Setting(*line.split("\t")) for line in lines[1:])}
 
 
-TABLES = {"Spark": table("spark"), "Delta": table("delta"), "other": table("own")}
+TABLES = {"Spark": table("spark"), "Delta": table("delta"), "Iceberg": table("iceberg"), "other": table("own")}
 
 
 @pytest.fixture
@@ -147,6 +147,7 @@ def operations(session, folder):
         "CREATE VIEW": sql("CREATE TEMPORARY VIEW v AS SELECT 1"),
         "GROUP BY in a correlated subquery": sql("SELECT (SELECT count(*) FROM range(2) b WHERE a.id = b.id GROUP BY id) FROM range(3) a"),
         "INSERT with PARTITION": sql(f"INSERT INTO {delta} PARTITION (p = null) VALUES (1)"),
+        "Iceberg tables": sql("SHOW NAMESPACES IN iceberg"),
         "MERGE": sql(f"MERGE INTO {delta} USING (SELECT 1 m) s ON n = m WHEN MATCHED THEN DELETE"),
         "SHOW DATABASES": sql("SHOW DATABASES"),
         "SHOW TABLES": sql("SHOW TABLES"),

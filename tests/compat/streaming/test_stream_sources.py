@@ -140,7 +140,7 @@ def test_a_stream_from_a_topic_that_does_not_exist_says_how_to_create_it(spark, 
     (lambda reader, folder: reader.format("delta").load(folder), "DELTA_SCHEMA_NOT_SET"),
     (lambda reader, folder: reader.format("socket").load(), "Set a host"),
     (lambda reader, folder: reader.format("rate-micro-batch").load(), "'rowsPerBatch' must be positive"),
-    (lambda reader, folder: reader.format("iceberg").load(folder), "not supported: the data source iceberg"),
+    (lambda reader, folder: reader.format("hudi").load(folder), "not supported: the data source hudi"),
 ])
 def test_a_mistake_is_named(spark, tmp_path, read, message):
     with pytest.raises(PySparkException, match=message):

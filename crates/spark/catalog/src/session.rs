@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use andiron_connectors::connector::Connectors;
+use andiron_connectors::connector::{Connectors, catalog_plugin};
 use andiron_connectors::kafka_access::KafkaConnector;
 use andiron_store::Location;
 use andiron_values::conf::{Conf, Settings};
@@ -120,11 +120,18 @@ impl CatalogSession {
         }
     }
 
-    /// [`Conf::set`], and the effect of [`BUILDER_WAREHOUSE_DIR`].
+    /// [`Conf::set`], the effect of [`BUILDER_WAREHOUSE_DIR`], and the refusal of a default catalog that has no plug-in.
     pub fn set_setting(&self, key: &str, value: &str) -> Result<(), SparkError> {
         if key == BUILDER_WAREHOUSE_DIR {
             Location::parse_catalog(value, &self.conf)?;
             self.conf.insert(settings::WAREHOUSE_DIR.key, value);
+        }
+        if key == settings::DEFAULT_CATALOG.key
+            && value != catalog_plugin::SESSION_CATALOG
+            && let Some(class) = catalog_plugin::class(&self.conf, value)
+            && !self.connectors().iter().filter_map(|it| it.table_format()?.catalogs()).any(|it| it.has_class(&class))
+        {
+            return Err(SparkError::unsupported(format!("a catalog of the class {class} as `{key}`")));
         }
         self.conf.set(key, value)
     }

@@ -92,7 +92,10 @@ pub fn names(session: &CatalogSession) -> Vec<String> {
 /// The full name of the current namespace, if that is not a database of the warehouse.
 fn current_elsewhere(session: &CatalogSession) -> Option<NameParts> {
     let current = catalog_plugin::current_namespace(session.conf()).ok().filter(|_| !session.is_confined())?;
-    (!current.first()?.eq_ignore_ascii_case(SESSION_CATALOG)).then_some(current)
+    let first = current.first()?;
+    // With a default catalog of another class, a program runs in the warehouse, as it does after SET CATALOG.
+    let is_foreign = class(session.conf(), first).is_some() && catalog(session, first).is_none();
+    (!first.eq_ignore_ascii_case(SESSION_CATALOG) && !is_foreign).then_some(current)
 }
 
 pub fn is_current(session: &CatalogSession) -> bool {
@@ -148,15 +151,14 @@ pub fn full_name(session: &CatalogSession, name: &[String]) -> NameParts {
 /// None in the session's catalog.
 fn plugged(session: &CatalogSession, name: NameParts) -> Result<Option<Plugged>, SparkError> {
     let Some(first) = name.first().filter(|first| *first != SESSION_CATALOG) else { return Ok(None) };
-    match (catalog(session, first), class(session.conf(), first)) {
+    match catalog(session, first) {
         // A reference with a slash would be a path.
         _ if name.iter().any(|part| part.contains('/')) => {
             let message = format!("`{}` is not a valid name for tables/schemas.", name.join("."));
             Err(SparkError::analysis("INVALID_SCHEMA_OR_RELATION_NAME", "42602", message))
         }
-        (Some(root), _) => Ok(Some(Plugged { name, ..root })),
-        (None, Some(class)) => Err(SparkError::unsupported(format!("the class {class} of the catalog {first}"))),
-        (None, None) => {
+        Some(root) => Ok(Some(Plugged { name, ..root })),
+        None => {
             let message =
                 format!("The catalog `{first}` not found. Set \"{CATALOG_PREFIX}{first}\" to a catalog plugin.");
             Err(SparkError::analysis("CATALOG_NOT_FOUND", "42P08", message))
