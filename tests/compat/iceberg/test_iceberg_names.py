@@ -153,6 +153,8 @@ WRITES = [
     ("> stream(spark.readStream.table('ice.db.u'), lambda writer: writer.toTable('ice.db.v'))", None),
     ("> stream(spark.readStream.format('iceberg').load('ice.db.v'), lambda writer: writer.format('iceberg').start('ice.db.t'))", None),
     (ROWS, [(2, "b"), (4, "d")]),
+    ("> [rows(n, 'e').write.mode('append').partitionBy('k').bucketBy(2, 'id').saveAsTable('ice.db.w') for n in (5, 6)][0]", None),
+    ("SELECT id FROM ice.db.w", [(5,), (6,)]),
 ]
 
 SESSION = [
@@ -263,6 +265,7 @@ def test_what_is_missing_is_refused_by_name(spark, tmp_path):
         ("INSERT INTO ice.db.t.branch_b VALUES (1)", "branch"),
         ("DELETE FROM ice.db.t.files", "metadata table"),
         ("CREATE VIEW ice.db.v AS SELECT 1 n", "a view in the iceberg catalog ice"),
+        ("SELECT * FROM table_changes('ice.db.t', 0)", "DELTA_TABLE_ONLY_OPERATION"),
         ("VACUUM ice.db.t", "DELTA_ONLY_OPERATION"),
         ("SELECT * FROM ice.db.`../t`", "INVALID_SCHEMA_OR_RELATION_NAME"),
         ("SELECT * FROM hive.db.t", "Hive catalog"),

@@ -103,7 +103,7 @@ async fn create_namespace(
     clauses: &[DatabaseChange],
     if_not_exists: bool,
 ) -> Result<(), SparkError> {
-    let properties = clauses.iter().flat_map(properties).chain([write::owner(session)]).collect();
+    let properties = clauses.iter().flat_map(properties).chain(write::owner(session)).collect();
     match namespace.plugin.create_namespace(session.conf(), &namespace.name, properties).await {
         Err(error) if if_not_exists && error.class() == Some("SCHEMA_ALREADY_EXISTS") => Ok(()),
         created => created,

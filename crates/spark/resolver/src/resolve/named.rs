@@ -156,6 +156,8 @@ impl Resolver<'_> {
         {
             if !connector.has(Capability::TimeTravel) {
                 check_no_time_travel(name, options)?;
+            } else if plugins::is_format(self.session, format) {
+                check_no_change_feed(name, options)?;
             }
             if path.is_empty() {
                 let message = "The location name cannot be empty string, but `` was given.";
@@ -167,6 +169,8 @@ impl Resolver<'_> {
         let table = tables::get(self.session, &qualified).await?;
         if self.session.connectors().get(&table.provider, Capability::TimeTravel).is_err() {
             check_no_time_travel(name, options)?;
+        } else if table.is_plugged(self.session) {
+            check_no_change_feed(name, options)?;
         }
         let mut request = request(&table.provider, &table.location, &table.options, table.columns()?);
         if !is_streaming && let Some((key, value)) = andiron_catalog::partitions::read_option(self.session, &table)? {
@@ -380,13 +384,19 @@ fn resolve_owned(
     })
 }
 
-/// Views and file tables have no versions. `table_changes` marks its reads with an option of its own name.
-fn check_no_time_travel(view: &[String], options: &spec::Options) -> Result<(), SparkError> {
+/// `table_changes` marks its reads with an option of its own name.
+fn check_no_change_feed(view: &[String], options: &spec::Options) -> Result<(), SparkError> {
     if let Some((_, function)) = options.iter().find(|(key, _)| key == super::scans::TABLE_CHANGES[0]) {
         let message =
             format!("{} is not a Delta table. {function} is only supported for Delta tables.", view.join("."));
         return Err(SparkError::analysis("DELTA_TABLE_ONLY_OPERATION", "0AKDD", message));
     }
+    Ok(())
+}
+
+/// Views and file tables have no versions.
+fn check_no_time_travel(view: &[String], options: &spec::Options) -> Result<(), SparkError> {
+    check_no_change_feed(view, options)?;
     if !options
         .iter()
         .any(|(key, _)| ["versionAsOf", "timestampAsOf"].iter().any(|option| key.eq_ignore_ascii_case(option)))

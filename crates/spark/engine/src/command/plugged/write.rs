@@ -3,7 +3,9 @@
 use andiron_catalog::tables::{self, TableEntry};
 use andiron_catalog::{plugins, views};
 use andiron_connectors::connector::{Capability, SinkWrite, TableWrite, path_missing};
-use andiron_plan::spec::{CreateTable, NameParts, Relation, SaveMode, Transform, Write, WriteV2, WriteV2Mode};
+use andiron_plan::spec::{
+    CreateTable, NameParts, Relation, SaveMode, Transform, TransformKind, Write, WriteV2, WriteV2Mode,
+};
 use andiron_plan::sql::{clustering_property, name_parts};
 use andiron_planner::resolved::refuse_streaming;
 use andiron_resolver::ResolverSession;
@@ -40,9 +42,9 @@ pub(crate) async fn destination(
     }
 }
 
-pub(super) fn owner(session: &ResolverSession) -> (String, String) {
-    let user = Some(session.user().to_owned()).filter(|user| !user.is_empty());
-    ("owner".to_owned(), user.unwrap_or_else(|| "anonymous".to_owned()))
+/// The property that Spark gives every new table and namespace; none if the client has not named its user.
+pub(super) fn owner(session: &ResolverSession) -> Option<(String, String)> {
+    (!session.user().is_empty()).then(|| ("owner".to_owned(), session.user().to_owned()))
 }
 
 async fn exists(session: &ResolverSession, table: &TableEntry) -> Result<bool, SparkError> {
@@ -74,7 +76,7 @@ pub(crate) async fn create(
         _ => {}
     }
 
-    create.properties.push(owner(session));
+    create.properties.extend(owner(session));
     let rows = OptionFuture::from(create.query.as_ref().map(|query| session.resolve(query))).await.transpose()?;
     rows.as_ref().map(refuse_streaming).transpose()?;
     let rows = rows.map(|rows| crate::connectors::writable(sink, rows)).transpose()?;
@@ -132,7 +134,7 @@ pub(crate) async fn save_as_table(
     name: &NameParts,
 ) -> Outcome {
     if write.mode == SaveMode::Append && exists(session, table).await? {
-        return insert(session, write, table, ColumnMatching::ByName).await;
+        return write_existing(session, table, write.clone()).await;
     }
     let mode = if write.mode == SaveMode::Append { SaveMode::ErrorIfExists } else { write.mode };
     let options = Options::new(write.options.iter().cloned());
@@ -152,7 +154,19 @@ pub(crate) async fn save(session: &ResolverSession, format: &str, write: &Write,
     }
     options.set("partitionOverwriteMode", "static");
     let options = options.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-    insert(session, &Write { options, ..write.clone() }, &table, ColumnMatching::ByName).await
+    write_existing(session, &table, Write { options, ..write.clone() }).await
+}
+
+/// The table's writer compares `partitionBy` with its partitioning, but knows nothing of `bucketBy`.
+async fn write_existing(session: &ResolverSession, table: &TableEntry, mut write: Write) -> Outcome {
+    if let Some((column, count)) = write.bucket_by.clone().filter(|_| write.sort_columns.is_empty()) {
+        let columns = write.partitioning_columns.iter().map(|name| Transform::identity(vec![name.clone()]));
+        let given = columns.chain([Transform { kind: TransformKind::Bucket(count), column }]);
+        if Vec::from_iter(given) == details(session, table).await?.transforms {
+            (write.bucket_by, write.partitioning_columns) = (None, Vec::new());
+        }
+    }
+    insert(session, &write, table, ColumnMatching::ByName).await
 }
 
 /// Fails unless the PARTITION clause of an INSERT has only columns by which the table is partitioned.
