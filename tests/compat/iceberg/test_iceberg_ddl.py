@@ -115,6 +115,13 @@ def test_old_rows_follow_the_changes_of_columns_and_partitions(ice, new, version
     assert rows(ice, f"SELECT readable_metrics.id.upper_bound FROM {table}.files") == [(1,), (5000000000,)]
 
 
+def test_a_copy_keeps_the_comments_of_columns(ice, new):
+    table, folder = new
+    ice.sql(f"CREATE TABLE {table} (id int NOT NULL COMMENT 'key') USING iceberg")
+    ice.sql(f"REPLACE TABLE {table} USING iceberg AS SELECT * FROM {table}")
+    assert iceberg_tables.metadata(folder)["schemas"][1]["fields"] == [{"id": 1, "name": "id", "required": False, "type": "int", "doc": "key"}]
+
+
 def test_racing_changes_all_take_effect(ice, new):
     table, folder = new
     ice.sql(f"CREATE TABLE {table} (id int) USING iceberg TBLPROPERTIES ('commit.retry.num-retries' = '20', 'commit.retry.min-wait-ms' = '1')")

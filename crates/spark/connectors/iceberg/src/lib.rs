@@ -129,6 +129,10 @@ impl Connector for Iceberg {
         Box::pin(std::future::ready(scan::with_file_property(table, property, name)))
     }
 
+    fn stored_schema(&self, table: &dyn TableProvider) -> Option<andiron_plan::spec::StructType> {
+        scan::stored_schema(table)
+    }
+
     fn table_format(&self) -> Option<&dyn TableFormat> {
         Some(self)
     }

@@ -92,6 +92,12 @@ pub(crate) fn with_file_property(
     Ok(Some(Arc::new(TableScan { reader: reader.clone().with(name, added(property)?)?, files: Arc::clone(files) })))
 }
 
+/// The columns with their comments; none for a table of another connector.
+pub(crate) fn stored_schema(table: &dyn TableProvider) -> Option<spec::StructType> {
+    let TableScan { reader, .. } = (table as &dyn Any).downcast_ref()?;
+    crate::types::spark_fields(&reader.columns).ok()
+}
+
 fn added(property: FileProperty) -> Result<Added, SparkError> {
     Ok(match property {
         FileProperty::Name | FileProperty::Column("_file") => Added::Path,

@@ -28,7 +28,8 @@ pub(crate) fn arrow_type(of: &Type) -> Result<ArrowType, SparkError> {
     types::to_arrow(&spark_type(of)?)
 }
 
-fn spark_fields(fields: &[Field]) -> Result<StructType, SparkError> {
+/// [`to_spark`] for some columns.
+pub(crate) fn spark_fields(fields: &[Field]) -> Result<StructType, SparkError> {
     let spark_field = |field: &Field| {
         let mut column = StructField::new(&field.name, spark_type(&field.field_type)?, !field.required);
         column.metadata.extend(field.doc.as_deref().map(|doc| (COMMENT.to_owned(), doc.into())));
