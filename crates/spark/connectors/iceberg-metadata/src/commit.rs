@@ -18,7 +18,7 @@ use crate::Properties;
 use crate::catalog::{CommitError, Pending, Table};
 use crate::draft::Draft;
 use crate::errors::validation;
-use crate::manifest::{DataFile, Entry};
+use crate::manifest::{DataFile, Entry, Manifest};
 use crate::metadata::TableMetadata;
 use crate::predicate::Predicate;
 use crate::snapshot::{Operation, Snapshot};
@@ -137,7 +137,7 @@ impl Change<'_> {
         if matches!(self.removed, Removal::Partitions) {
             summary.insert("replace-partitions".to_owned(), true.to_string());
         }
-        let mut manifests = Manifests::load(base, draft, id).await?;
+        let mut manifests = Manifests::load(base, draft, id, Manifest::may_have_live_files).await?;
         let read_id = self.read.as_ref().map_or(read.metadata.current_snapshot_id, |it| it.snapshot_id);
         let read_snapshot = read_id.and_then(|id| read.metadata.snapshot(id));
         manifests.remove(self, read_snapshot.map_or(0, |snapshot| snapshot.sequence_number)).await?;
@@ -160,7 +160,8 @@ pub fn rewrite_manifests(table: &Table, spec_id: i32) -> Pending<'_, Option<Snap
         let id = new_snapshot_id();
         let attempt = |base: Table| -> Pending<'_, _> {
             Box::pin(async move {
-                let mut manifests = Manifests::load(base.clone(), base.draft(), id).await?;
+                // A manifest with only deleted entries counts as one to rewrite, as in Iceberg.
+                let mut manifests = Manifests::load(base.clone(), base.draft(), id, |_| true).await?;
                 match manifests.regroup(spec_id).await? {
                     Some(count) => {
                         manifests

@@ -39,7 +39,13 @@ pub(super) struct Manifests {
 }
 
 impl Manifests {
-    pub(super) async fn load(mut table: Table, draft: Draft, snapshot_id: i64) -> Result<Self, SparkError> {
+    /// Begins with the parent's manifests for which `is_kept` holds.
+    pub(super) async fn load(
+        mut table: Table,
+        draft: Draft,
+        snapshot_id: i64,
+        is_kept: fn(&Manifest) -> bool,
+    ) -> Result<Self, SparkError> {
         table.metadata = Arc::new(draft.metadata().clone());
         let metadata = &table.metadata;
         metadata.check_writable()?;
@@ -58,7 +64,7 @@ impl Manifests {
 
         let (oldest_added, counts) = (metadata.last_sequence_number, Counts::default());
         let mut this = Self { table, draft, snapshot, parts: Vec::new(), parent_count: 0, oldest_added, counts };
-        for manifest in listed.into_iter().filter(Manifest::may_have_live_files) {
+        for manifest in listed.into_iter().filter(is_kept) {
             let is_counted = manifest.file_counts.iter().chain(&manifest.row_counts).all(Option::is_some);
             let part = Part { manifest, new: None };
             let part = if is_counted { Some(part) } else { this.part(this.entries(&[part]).await?)? };
