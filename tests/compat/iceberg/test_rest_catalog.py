@@ -111,7 +111,7 @@ def test_clients_log_in_as_users_of_the_broker(binary, tmp_path):
             **AUTHORIZER, "super.users": "User:ANONYMOUS", "andiron.http.listeners": f"http://127.0.0.1:{port}",
             "andiron.iceberg.warehouse": tmp_path / "tables", "spark.connect.grpc.binding.port": connect,
             "spark.connect.authenticate.token": TOKEN})
-        broker.listen("USERS", "SASL_PLAINTEXT", sasl_settings())
+        broker.listen("USERS", "SASL_PLAINTEXT", {**sasl_settings(), "sasl.enabled.mechanisms": "SCRAM-SHA-256"})
         broker.start()
         broker.tool("kafka-acls", "--add", "--allow-principal=User:alice", "--operation=Read", "--topic=mine")
         fill(remote := f"sc://127.0.0.1:{connect}/;authorization=Bearer%20{TOKEN}", tmp_path)
@@ -141,7 +141,7 @@ def test_clients_log_in_as_users_of_the_broker(binary, tmp_path):
         bearer = "Bearer " + ask(port, "/v1/oauth/tokens", "POST", exchanged, Authorization=basic)[1]["access_token"]
         assert ask(port, "/v1/oauth/tokens", "POST", exchanged, Authorization=bearer)[0] == 401
         assert ask(port, "/v1/config", Authorization=bearer)[0] == 200
-        broker.tool("kafka-configs", "--alter", "--user=alice", "--delete-config=SCRAM-SHA-256,SCRAM-SHA-512")
+        broker.tool("kafka-configs", "--alter", "--user=alice", "--delete-config=SCRAM-SHA-256")
         wait_for("the end of the token", lambda: ask(port, "/v1/config", Authorization=bearer)[0] == 401)
         assert secret not in broker.node.output()
 
@@ -160,7 +160,7 @@ def test_readers_are_told_where_the_store_is_but_not_its_keys(no_cloud, minio, m
     assert catalog.properties["s3.endpoint"] == minio.endpoint
     assert catalog.load_table("kafka.mine").scan().count() == 3
 
-    duckdb = duckdb_catalog(port, "AUTHORIZATION_TYPE 'none', ACCESS_DELEGATION_MODE 'none'")
+    duckdb = duckdb_catalog(port)
     duckdb.execute(f"CREATE SECRET (TYPE s3, KEY_ID '{minio.ACCESS_KEY}', SECRET '{minio.SECRET_KEY}', ENDPOINT '127.0.0.1:{minio.port}', "
                    "URL_STYLE 'path', USE_SSL false)")
     assert duckdb.execute("SELECT sum(id) FROM andiron.kafka.mine").fetchall() == [(3,)]

@@ -82,6 +82,7 @@ def test_the_configuration_pages_and_tokens_of_a_catalog_are_followed(spark, pro
 
 @pytest.mark.parametrize(("properties", "response", "message"), [
     ({"rest.sigv4-enabled": "true"}, None, "SigV4"), ({"rest.auth.type": "google"}, None, "google"),
+    ({"uri": "http://127.0.0.1:1/?key=hunter2"}, None, "`uri`"), ({"uri": "http://me:hunter2@127.0.0.1:1"}, None, "`uri`"),
     ({"token": "a\nb"}, None, "`token`"), ({"rest.client.max-retries": "0"}, None, "No answer from the Iceberg catalog"),
     ({}, Response(404, "a page"), "status 404"), ({}, Response(200, ["hunter2"]), "not that of an Iceberg catalog"),
     ({"credential": "hunter2"}, Response(401, {"error": "invalid_client", "error_description": "hunter2 is wrong"}), "invalid_client"),
@@ -143,13 +144,15 @@ def test_statements_run_against_the_reference_server(spark, reference):
             "CREATE NAMESPACE rest.db WITH PROPERTIES (a = '1')", "CREATE NAMESPACE IF NOT EXISTS rest.db", "CREATE NAMESPACE rest.db.`in ner`",
             "ALTER NAMESPACE rest.db SET PROPERTIES (b = '2')", "CREATE TABLE rest.db.`in ner`.`é+t` USING iceberg AS SELECT 7 AS id",
             "CREATE TABLE rest.db.old (id int) USING iceberg TBLPROPERTIES ('format-version' = '1')", "INSERT INTO rest.db.old VALUES (1)",
-            "CREATE TABLE rest.db.t (id int, s struct<a: int, b: array<string>>, ts timestamp) USING iceberg PARTITIONED BY (days(ts), bucket(2, id))",
+            "CREATE TABLE rest.db.t (id int, s struct<a: int, b: array<string>>, ts timestamp) USING iceberg "
+            "PARTITIONED BY (days(ts), bucket(2, id))",
             "INSERT INTO rest.db.t SELECT id, struct(1, array('x')), timestamp_seconds(id * 50000) FROM range(6)",
             "ALTER TABLE rest.db.t ADD COLUMN note string", "ALTER TABLE rest.db.t DROP PARTITION FIELD bucket(2, id)",
             "ALTER TABLE rest.db.t WRITE ORDERED BY id", "ALTER TABLE rest.db.t SET TBLPROPERTIES (x = 'y', z = 'y')",
             "ALTER TABLE rest.db.t UNSET TBLPROPERTIES (z)", "DELETE FROM rest.db.t WHERE id = 1", "UPDATE rest.db.t SET note = 'n' WHERE id = 2",
             "MERGE INTO rest.db.t t USING range(5, 7) s ON t.id = s.id WHEN MATCHED THEN DELETE WHEN NOT MATCHED THEN INSERT (id) VALUES (s.id)",
-            "CALL rest.system.rewrite_data_files(table => 'db.t', options => map('rewrite-all', 'true'))", "CALL rest.system.rewrite_manifests('db.t')",
+            "CALL rest.system.rewrite_data_files(table => 'db.t', options => map('rewrite-all', 'true'))",
+            "CALL rest.system.rewrite_manifests('db.t')",
             "CALL rest.system.expire_snapshots('db.t', TIMESTAMP '2100-01-01 00:00:00', 1)", "ALTER TABLE rest.db.t RENAME TO db.u",
             "CREATE OR REPLACE TABLE rest.db.old USING iceberg PARTITIONED BY (s) AS SELECT 'a' AS s, 2 AS id"]:
         spark.sql(statement)
@@ -164,7 +167,8 @@ def test_statements_run_against_the_reference_server(spark, reference):
 
     for statement, message in [
             ("CREATE TABLE rest.db.u (id int) USING iceberg", "ALREADY_EXISTS"), ("CREATE NAMESPACE rest.db", "ALREADY_EXISTS"),
-            ("SELECT * FROM rest.db.t", "NOT_FOUND"), ("SHOW TABLES IN rest.none", "NOT_FOUND"), ("DROP NAMESPACE rest.db", "(?i)not.empty"),
+            ("SELECT * FROM rest.db.t", "NOT_FOUND"), ("SHOW TABLES IN rest.none", "NoSuchNamespace"),
+            ("DROP NAMESPACE rest.db", "(?i)not.empty"),
             ("CREATE TABLE rest.none.t (id int) USING iceberg", "(?i)namespace|schema"),
             ("ALTER TABLE rest.db.u RENAME TO db.old", "(?i)already.exists")]:
         with pytest.raises(PySparkException, match=message):

@@ -80,7 +80,7 @@ fn metadata_of(json: Value, file: Option<&String>, identifier: &Identifier) -> R
 
 impl Rest {
     pub(crate) fn new(name: &str, conf: &Conf, properties: Properties) -> Result<Self, SparkError> {
-        http::parse_url(properties.get(client::URI).map_or("", String::as_str), client::URI)?;
+        client::catalog_uri(&properties)?;
         Ok(Self { name: name.to_owned(), conf: conf.clone(), properties, grants: Mutex::default() })
     }
 

@@ -19,7 +19,7 @@ use super::auth::{self, Auth};
 use super::http::{self, Failure, Http, Response, failure, parse_url};
 use crate::limits::{CACHED_CLIENTS_MAX, CLIENT_AGE_MAX, PAGES_MAX};
 
-pub(super) const URI: &str = "uri";
+const URI: &str = "uri";
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
@@ -67,6 +67,13 @@ impl<'a> Call<'a> {
     }
 }
 
+/// Messages repeat it, so it may have no query, which could hold a secret.
+pub(super) fn catalog_uri(properties: &Properties) -> Result<String, SparkError> {
+    let given = properties.get(URI).filter(|uri| !uri.contains(['?', '#']));
+    let uri = given.map_or("", |uri| uri.trim().trim_end_matches('/'));
+    parse_url(uri, URI).map(|_| uri.to_owned())
+}
+
 impl Client {
     pub(super) async fn shared(given: &Properties) -> Result<Arc<Self>, SparkError> {
         if let Some((_, client)) = CLIENTS.lock().get(given).filter(|(since, _)| since.elapsed() < CLIENT_AGE_MAX) {
@@ -83,8 +90,7 @@ impl Client {
     }
 
     fn new(properties: Properties) -> Result<Self, SparkError> {
-        let uri = properties.get(URI).map_or("", |uri| uri.trim().trim_end_matches('/')).to_owned();
-        parse_url(&uri, URI)?;
+        let uri = catalog_uri(&properties)?;
         let (http, auth, headers) =
             (Http::new(&properties)?, Auth::new(&properties, &uri)?, http::headers(&properties)?);
         Ok(Self { properties, uri, http, headers, auth, endpoints: Vec::new() })
