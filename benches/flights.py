@@ -1,7 +1,7 @@
-"""Three times the flights (1,010,328 rows) from one topic to Delta: Andiron beside Apache Spark 3.5 in one run.
+"""Three times the flights (1,010,328 rows) from one topic to Delta and to Iceberg: Andiron beside Apache Spark 3.5 in one run.
 
 Rows per second count from the query's start to its end; rows per CPU second count the whole process (Andiron's broker
-included). The column checksums of both tables must be equal, and equal to the source's.
+included). The column checksums of all tables must be equal, and equal to the source's.
 """
 import itertools
 import json
@@ -18,11 +18,12 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from demo import flights
-from peers import ApacheSpark, Missing
+from peers import ApacheSpark, Missing, jars
 from server import Andiron
 
 TIMES, HERE = 3, pathlib.Path(__file__).resolve().parent
 ROWS = int(os.environ.get("ROWS", 1_010_328))
+SPARK = "Apache Spark 3.5"
 NUMBERS = ["dep_time", "arr_delay", "flight", "air_time", "distance"]
 
 
@@ -49,58 +50,76 @@ def send(bootstrap, topic):
     return rows, sums
 
 
-def checksums(table):
+def checksums(table, form):
     from deltalake import DeltaTable
+    from pyiceberg.table import StaticTable
     import pyarrow.compute as pc
-    data = DeltaTable(str(table)).to_pyarrow_table()
+    data = DeltaTable(str(table)).to_pyarrow_table() if form == "delta" else StaticTable.from_metadata(str(table)).scan().to_arrow()
     sums = {name: pc.sum(data[name]).as_py() for name in NUMBERS}
     texts = {name: (data[name].null_count, pc.sum(pc.binary_length(data[name])).as_py()) for name in ("carrier", "tailnum", "dest", "time_hour")}
     return data.num_rows, sums, texts
 
 
-def job(remote, bootstrap, folder, pid):
+def job(remote, bootstrap, folder, form, pid):
     before = measure.cpu_seconds(pid)
-    done = subprocess.run([sys.executable, str(HERE / "flights_job.py"), remote, bootstrap, "flights", str(folder)],
+    done = subprocess.run([sys.executable, str(HERE / "flights_job.py"), remote, bootstrap, "flights", str(folder), form],
                           capture_output=True, text=True, timeout=900)
     assert done.returncode == 0, done.stdout + done.stderr
     return float(re.search(r"SECONDS ([\d.]+)", done.stdout)[1]), measure.cpu_seconds(pid) - before
 
 
+def rounds(andiron, folder, spark, forms, sums):
+    """For each (engine, format): the seconds, CPU seconds and peak memory of three runs. Spark writes the last of the formats."""
+    servers, results = {("Andiron", form): andiron for form in forms}, {}
+    try:
+        servers[SPARK, forms[-1]] = spark().start()
+    except Missing as why:
+        print(f"Andiron's column alone: {why}")
+    try:
+        for n in range(3):
+            for (name, form), server in servers.items():
+                out, pid = folder / "out", server.process.pid
+                seconds, cpu = job(server.remote, andiron.bootstrap, out, form, pid)
+                print(f"  {'warm-up' if n == 0 else f'round {n}'}: {name}, {form}: {seconds:.2f} s, {cpu:.2f} CPU s", flush=True)
+                sums.append(checksums(out / "table", form))
+                results.setdefault((name, form), []).append((seconds, cpu, measure.memory_mb(pid, "VmHWM")))
+                shutil.rmtree(out)
+    finally:
+        if (SPARK, forms[-1]) in servers:
+            servers[SPARK, forms[-1]].stop()
+    return results
+
+
+def spark_with_iceberg(folder):
+    return ApacheSpark(folder, extra_jars=(jars("spark-iceberg") / "jars").glob("*.jar"))
+
+
 def main():
     folder = pathlib.Path(tempfile.mkdtemp(prefix="andiron-bench-"))
-    andiron = Andiron(sys.argv[1], folder / "andiron").start()
-    results, sums = {}, {}
+    andiron, sums = Andiron(sys.argv[1], folder / "andiron").start(), []
     try:
         rows, source = send(andiron.bootstrap, "flights")
-        spark = None
-        try:
-            spark = ApacheSpark(folder / "spark").start()
-        except Missing as why:
-            print(f"Andiron's column alone: {why}")
-        servers = {"Andiron": (andiron.remote, andiron.process.pid)}
-        if spark:
-            servers["Apache Spark 3.5"] = (spark.remote, spark.process.pid)
-        for n in range(3):
-            for name, (remote, pid) in servers.items():
-                out = folder / f"{name.replace(' ', '-')}-{n}"
-                seconds, cpu = job(remote, andiron.bootstrap, out, pid)
-                print(f"  {'warm-up' if n == 0 else f'round {n}'}: {name}: {seconds:.2f} s, {cpu:.2f} CPU s", flush=True)
-                sums[name, n] = checksums(out / "table")
-                results.setdefault(name, []).append((seconds, cpu, measure.memory_mb(pid, "VmHWM")))
-                shutil.rmtree(out)
-        if spark:
-            spark.stop()
+        delta = rounds(andiron, folder, lambda: ApacheSpark(folder / "spark"), ["delta"], sums)
+        iceberg = rounds(andiron, folder, lambda: spark_with_iceberg(folder / "spark-iceberg"), ["delta", "iceberg"], sums)
     finally:
         andiron.stop()
-    assert len({json.dumps(s, sort_keys=True) for s in sums.values()}) == 1, sums
-    assert next(iter(sums.values()))[:2] == (rows, source), (sums, source)
-    best = {name: min(figures[1:]) for name, figures in results.items()}
-    measure.table(f"bench flights: {rows:,} rows, Kafka (lz4) -> from_json -> Delta (snappy), checksums equal; best of 2 after a warm-up",
-                  list(best), [
-                      ("rows/s", *(f"{rows / s:,.0f}" for s, _, _ in best.values())),
-                      ("rows per CPU second", *(f"{rows / c:,.0f}" for _, c, _ in best.values())),
-                      ("rows/s, first run", *(f"{rows / figures[0][0]:,.0f}" for figures in results.values())),
-                      ("peak resident, MB", *(f"{figures[-1][2]:.0f}" for figures in results.values()))])
+    assert len({json.dumps(s, sort_keys=True) for s in sums}) == 1, sums
+    assert sums[0][:2] == (rows, source), (sums, source)
+
+    title = f"bench flights: {rows:,} rows, Kafka (lz4) -> from_json -> %s, checksums equal; best of 2 after a warm-up"
+    best = {name: min(figures[1:]) for (name, _), figures in delta.items()}
+    measure.table(title % "Delta (snappy)", list(best), [
+        ("rows/s", *(f"{rows / s:,.0f}" for s, _, _ in best.values())),
+        ("rows per CPU second", *(f"{rows / c:,.0f}" for _, c, _ in best.values())),
+        ("rows/s, first run", *(f"{rows / figures[0][0]:,.0f}" for figures in delta.values())),
+        ("peak resident, MB", *(f"{figures[-1][2]:.0f}" for figures in delta.values()))])
+
+    _, delta_cpu, _ = min(iceberg.pop(("Andiron", "delta"))[1:])
+    best = {name: min(figures[1:]) for (name, _), figures in iceberg.items()}
+    measure.table(title % "Iceberg (zstd)", list(best), [
+        ("Iceberg: rows/s", *(f"{rows / s:,.0f}" for s, _, _ in best.values())),
+        ("Iceberg: rows per CPU second", *(f"{rows / c:,.0f}" for _, c, _ in best.values()))])
+    print(f"In the same rounds Andiron wrote {rows / delta_cpu:,.0f} rows per CPU second to Delta; Iceberg has {delta_cpu / best['Andiron'][1]:.0%} of that.")
     shutil.rmtree(folder, ignore_errors=True)
 
 

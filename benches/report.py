@@ -66,7 +66,9 @@ BENCHMARKS = {
     "flights": Benchmark("flights.py BINARY", "", [SPARK], [
         Figure("rows/s", "JSON from Kafka to Delta: throughput", "rows/s"),
         Figure("rows per CPU second", "JSON from Kafka to Delta: efficiency", "rows per CPU second", False),
-        Figure("peak resident, MB", "JSON from Kafka to Delta: peak memory", "MB")]),
+        Figure("peak resident, MB", "JSON from Kafka to Delta: peak memory", "MB"),
+        Figure("Iceberg: rows/s", "JSON from Kafka to Iceberg: throughput", "rows/s"),
+        Figure("Iceberg: rows per CPU second", "JSON from Kafka to Iceberg: efficiency", "rows per CPU second", False)]),
     "formats": Benchmark("formats.py BINARY --formats Avro", "", [SPARK], [
         Figure("Avro: rows/s", "Avro from a topic: throughput", "rows/s"),
         Figure("Avro: rows per CPU second", "Avro from a topic: efficiency", "rows per CPU second", False)]),
