@@ -280,6 +280,7 @@ def test_workers_write_the_same_rows(three_workers, warehouse, tmp_path, order):
     table.spark.sql(f"ALTER TABLE {table.name} WRITE {order}")
     plans = three_workers.plans()
     table.insert("SELECT id, if(id = 0, double('nan'), id), string(id % 2) FROM range(0, 600, 1, 6)")
-    assert three_workers.plans() > plans
+    # Workers cannot sort by a transform.
+    assert (three_workers.plans() > plans) == ("truncate" not in order)
     assert sorted((id, k) for id, _, k in table.rows()) == [(id, str(id % 2)) for id in range(600)]
     assert (len(table.stored()), sum(file.nan_value_counts[2] for file in table.files())) == (len(table.files()), 1)
