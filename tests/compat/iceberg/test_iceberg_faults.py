@@ -86,7 +86,7 @@ def test_every_flight_once_after_kills_lost_responses_and_a_second_writer(start,
                 for target in range(1, 3 * kills, 3):
                     run_until(lambda target=target: newest(minio, folder, "offsets") >= target)
                     # The kill follows one of the next requests.
-                    requests = len(proxy.requests) + draw.randrange(16)
+                    requests = len(proxy.requests) + draw.randrange(40)
                     while len(proxy.requests) < requests and not beside.done():
                         time.sleep(0.0005)
                     andiron.kill()

@@ -1,9 +1,11 @@
 """Batch and streaming writes of Iceberg tables, as pyiceberg reads them."""
 import datetime
 import decimal
+import json
 import pathlib
 import random
 import struct
+import uuid
 
 import pyarrow.parquet
 import pytest
@@ -151,6 +153,20 @@ def test_fields_are_matched_by_name_or_position_and_cast(spark, table):
     assert (table.stored(), len(table.summaries("operation"))) == (stored, 2)
 
 
+def test_uuid_and_fixed_are_written_from_strings_and_binary(table):
+    table.create("u string, f binary", "PARTITIONED BY (bucket(100, u), f)")
+    text = json.dumps(metadata(table.folder)).replace('"string"', '"uuid"').replace('"binary"', '"fixed[2]"')
+    (table.folder / "metadata/v2.metadata.json").write_text(text)
+    # The hash of this UUID is in Iceberg's specification.
+    id = uuid.UUID("f79c3e09-677c-4bbd-a479-3f349cb785e7")
+    table.insert(f"VALUES ('{id}', X'0102')")
+    (file,) = table.files()
+    assert (table.rows(), file.partition[0], file.upper_bounds[1]) == ([(id, b"\1\2")], 1488055340 % 100, id.bytes)
+    for values, error in [("'x', null", "Invalid UUID"), ("null, X'01'", "length 1")]:
+        with pytest.raises(PySparkException, match=error):
+            table.insert(f"VALUES ({values})")
+
+
 def test_overwrites_replace_whole_files(spark, table):
     table.create("id int, k string", "PARTITIONED BY (k)")
     frame = lambda *rows: spark.createDataFrame(rows, "id int, k string")  # noqa: E731
@@ -188,8 +204,8 @@ def test_merge_schema_needs_a_table_that_accepts_any_schema(spark, table):
     with pytest.raises(PySparkException, match="Field more not found"):
         wider.option("mergeSchema", False).append()
     wider.option("mergeSchema", True).append()
-    spark.sql("SELECT 2 id").writeTo(table.name).append()
-    assert table.rows() == [(1, "a", 2), (2, None, None)]
+    table.insert("SELECT 2 id, 3 more")
+    assert table.rows() == [(1, "a", 2), (2, None, 3)]
     assert str(pyiceberg_table(table.folder).schema().find_type("id")) == "long"
 
 

@@ -75,6 +75,7 @@ pub(crate) fn inserted_rows(
     names: &[String],
 ) -> Result<Resolved, SparkError> {
     let is_exact = session.conf().case_sensitive();
+    andiron_files::check_names(names.iter().map(String::as_str), is_exact)?;
     let fields = names.iter().map(|name| {
         let field = table.fields.iter().find(|field| is_same_name(name, &field.name, is_exact)).cloned();
         let known = || Vec::from_iter(table.fields.iter().map(|field| field.name.clone()));

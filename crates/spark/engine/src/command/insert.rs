@@ -40,7 +40,7 @@ pub(crate) async fn insert_where(
     replaced: Option<Replaced>,
 ) -> Result<CommandOutcome, SparkError> {
     let mut rows = session.resolve(&write.input).await?;
-    if matching == ColumnMatching::ByPosition {
+    if matching == ColumnMatching::ByPosition && !plugged::write::accepts_any_schema(session, entry).await? {
         let schema = columns(session, entry).await?;
         let names: Vec<String> = schema.fields.iter().map(|field| field.name.clone()).collect();
         rows = match entry.format(session) {
@@ -235,7 +235,9 @@ pub(crate) async fn insert_statement(
     if is_listed || format.is_none() {
         rows = renamed(rows, &names, &table.join("."))?;
     }
-    if let Some(format) = format {
+    if let Some(format) = format
+        && (is_listed || !plugged::write::accepts_any_schema(session, &entry).await?)
+    {
         rows = format.inserted_rows(session, rows, &schema, &names)?;
     }
     if !static_partitions.is_empty() {
