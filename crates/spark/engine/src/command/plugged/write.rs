@@ -185,6 +185,7 @@ pub(crate) async fn check_partition_columns(
 
 /// Whether a table has Spark's capability `ACCEPT_ANY_SCHEMA`. Inserted columns then keep their names.
 pub(crate) async fn accepts_any_schema(session: &ResolverSession, table: &TableEntry) -> Result<bool, SparkError> {
-    let is_set = |(key, value): &(String, String)| key == "write.spark.accept-any-schema" && value.eq_ignore_ascii_case("true");
+    let is_set =
+        |(key, value): &(String, String)| key == "write.spark.accept-any-schema" && value.eq_ignore_ascii_case("true");
     Ok(table.is_plugged(session) && details(session, table).await?.properties.iter().any(is_set))
 }
