@@ -89,7 +89,7 @@ class Writer:
         pyarrow.parquet.write_table(pa.table(keys, pa.schema(field(key, fields.get(key, pa.int32())) for key in keys)), path)
 
         file = table.io().newInputFile(path)
-        deletes = self.iceberg.FileMetadata.deleteFileBuilder(table.spec()).ofEqualityDeletes(ids).withInputFile(file)
+        deletes = self.iceberg.FileMetadata.deleteFileBuilder(table.spec()).ofEqualityDeletes(ids).withInputFile(file).withPath(path)
         deletes = deletes.withMetrics(self.iceberg.parquet.ParquetUtil.fileMetrics(file, self.iceberg.MetricsConfig.getDefault()))
         table.newRowDelta().addDeletes((deletes.withPartitionPath(partition) if partition else deletes).build()).commit()
 
@@ -131,7 +131,7 @@ class Writer:
         table, [file] = self.table("imported"), pathlib.Path(plain).glob("*/*.parquet")
         mapping = self.iceberg.mapping.NameMappingParser.toJson(self.iceberg.mapping.MappingUtil.create(table.schema()))
         table.updateProperties().set("schema.name-mapping.default", mapping).commit()
-        added = self.iceberg.DataFiles.builder(table.spec()).withInputFile(table.io().newInputFile(str(file))).withRecordCount(1)
+        added = self.iceberg.DataFiles.builder(table.spec()).withPath(str(file)).withFileSizeInBytes(file.stat().st_size).withRecordCount(1)
         table.newAppend().appendFile(added.withPartitionPath("k=a").build()).commit()
         self.run("ALTER TABLE imported RENAME COLUMN id TO n; ALTER TABLE imported RENAME COLUMN s.x TO y")
 
