@@ -61,6 +61,11 @@ def test_tables_that_spark_wrote_give_its_answers(spark, recorded):
     assert ids(spark.table("recorded.db.fixed").where("u = 'f79c3e09-677c-4bbd-a479-3f349cb785e7'")) == [1]
 
 
+def test_each_side_of_a_join_has_its_own_metadata_columns(spark, recorded):
+    rows = spark.sql("SELECT a.id, a._pos, b._pos FROM recorded.db.positions a JOIN recorded.db.fixed b ON a.id = b.id ORDER BY 1")
+    assert rows.collect() == [(1, 0, 0), (2, 1, 1), (3, 1, 2)]
+
+
 @pytest.mark.wide
 def test_new_tables_of_spark_give_its_answers_in_one_process_and_on_workers(spark, start_workers, tmp_path):
     with apache_spark() as original:
@@ -166,7 +171,7 @@ def test_earlier_snapshots_have_their_own_columns_and_appends_are_read_increment
 
 DAMAGES = {
     "missing": lambda content: None,
-    "cut": lambda content: content[:len(content) // 2],
+    "cut": lambda content: content[:10],
     "garbled": lambda content: content[:4] + b"\xff" * 60 + content[64:],
 }
 

@@ -72,7 +72,7 @@ impl Resolver<'_> {
                 continue;
             }
             let (name, connectors) = (self.ids.column(), self.session.connectors());
-            let Some(plan) = with_property(&self.ids, connectors, &input.plan, property, &name).await? else {
+            let Some(plan) = with_property(&self.ids, connectors, &input.plan, property, &name, None).await? else {
                 continue;
             };
 
@@ -108,7 +108,7 @@ impl Resolver<'_> {
             let Some(beside) = input.columns.iter().find(|column| column.has_qualifier(&name[..at], same)) else {
                 continue;
             };
-            if input.columns.iter().any(|column| same(&column.name, known)) {
+            if input.columns.iter().any(|column| same(&column.name, known) && column.has_qualifier(&name[..at], same)) {
                 continue;
             }
 
@@ -122,7 +122,8 @@ impl Resolver<'_> {
                 udt: None,
             };
             let (property, connectors) = (FileProperty::Column(known), self.session.connectors());
-            if let Some(plan) = with_property(&self.ids, connectors, &input.plan, property, &added.internal).await? {
+            let beside = (at > 0).then_some(beside.internal.as_str());
+            if let Some(plan) = with_property(&self.ids, connectors, &input.plan, property, &added.internal, beside).await? {
                 input.columns.push(added);
                 input.plan = projected(plan, input.columns.iter().map(|kept| column(&kept.internal)))?;
             }
@@ -136,13 +137,15 @@ fn extended(original: &LogicalPlan, plan: LogicalPlan, added: Expr) -> Result<Lo
     projected(plan, original.schema().columns().into_iter().map(Expr::Column).chain([added]))
 }
 
-/// Adds the property to a plan as the column `name`. `None` if its rows do not come from files.
+/// Adds the property to a plan as the column `name`. `None` if its rows do not come from files. In a join, only
+/// the side with the column `beside` counts, if that is given.
 fn with_property<'a>(
     ids: &'a ColumnIds,
     connectors: Connectors,
     plan: &'a LogicalPlan,
     property: FileProperty,
     name: &'a str,
+    beside: Option<&'a str>,
 ) -> BoxFuture<'a, Result<Option<LogicalPlan>, SparkError>> {
     async move {
         match plan {
@@ -163,13 +166,14 @@ fn with_property<'a>(
                 last.map(|last| extended(plan, rows, last.alias(name))).transpose()
             }
             _ => {
-                let mut inputs = Vec::new();
+                let (mut inputs, beside) = (Vec::new(), beside.and_then(|beside| source_column(plan, beside)));
                 for input in plan.inputs() {
                     let is_subquery = !inputs.is_empty() && tests_existence(plan);
-                    inputs.push(if is_subquery {
+                    let is_other = beside.is_some_and(|beside| !input.schema().has_column_with_unqualified_name(beside));
+                    inputs.push(if is_subquery || (is_other && plan.inputs().len() > 1) {
                         None
                     } else {
-                        with_property(ids, connectors, input, property, name).await?
+                        with_property(ids, connectors, input, property, name, beside).await?
                     });
                 }
                 over_inputs(plan, inputs, property, name)
@@ -177,6 +181,16 @@ fn with_property<'a>(
         }
     }
     .boxed()
+}
+
+/// The name below a node of a column that it passes on.
+fn source_column<'a>(plan: &'a LogicalPlan, name: &'a str) -> Option<&'a str> {
+    let LogicalPlan::Projection(projection) = plan else { return Some(name) };
+    match projection.expr.get(plan.schema().index_of_column_by_name(None, name)?)? {
+        Expr::Alias(alias) => alias.expr.try_as_col(),
+        other => other.try_as_col(),
+    }
+    .map(|column| column.name.as_str())
 }
 
 fn tests_existence(plan: &LogicalPlan) -> bool {

@@ -16,7 +16,7 @@ use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
 use andiron_values::datetime::SECOND_US;
 use arrow::array::{ArrayRef, RecordBatch};
-use arrow::datatypes::{DataType, Schema, SchemaRef};
+use arrow::datatypes::{DataType, Fields, Schema, SchemaRef};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{Result as DataFusionResult, ScalarValue};
 use datafusion::functions::core::get_field;
@@ -117,7 +117,7 @@ impl FileAdapter {
         let mut stored = self.file.field(index);
         let column: Arc<dyn PhysicalExpr> = Arc::new(Column::new(stored.name(), index));
 
-        let (mut arguments, mut default) = (vec![Arc::clone(&column)], None);
+        let (mut arguments, mut default, mut below) = (vec![Arc::clone(&column)], None, 0);
         for (depth, name) in path.iter().enumerate().skip(1) {
             let fields = match stored.data_type() {
                 DataType::Struct(fields) => fields,
@@ -129,7 +129,11 @@ impl FileAdapter {
             };
             let Some(index) = position(fields, name, self.matching.case_sensitive)? else {
                 let Some(value) = self.default(path, depth)? else { return null() };
-                default = Some(Conversion::Constant(value));
+                // The default is null where the struct is. The scan would drop a filter that reads all of that.
+                let unread = || SparkError::unsupported(format!("the default of {} beside only arrays and maps", path.join(".")));
+                let leaf = leaf_path(fields).ok_or_else(unread)?;
+                (default, below) = (Some(Conversion::Constant(value)), leaf.len());
+                arguments.extend(leaf.into_iter().map(lit));
                 break;
             };
             stored = &fields[index];
@@ -153,14 +157,24 @@ impl FileAdapter {
             Conversion::Cast(to) => return Ok(Arc::new(CastExpr::new(column, to, None))),
             _ => column,
         };
-        Ok(Arc::new(Converted { source, conversion: Arc::new(conversion), data_type: target.clone() }))
+        Ok(Arc::new(Converted { source, below, conversion: Arc::new(conversion), data_type: target.clone() }))
     }
+}
+
+/// The names down to some field that is not nested, through structs only.
+fn leaf_path(fields: &Fields) -> Option<Vec<&str>> {
+    fields.iter().find_map(|field| match field.data_type() {
+        DataType::Struct(inner) => Some([vec![field.name().as_str()], leaf_path(inner)?].concat()),
+        other => (!other.is_nested()).then(|| vec![field.name().as_str()]),
+    })
 }
 
 /// A column of a file, or a field of one, in the type of the table.
 #[derive(Debug, Clone, Eq)]
 struct Converted {
     source: Arc<dyn PhysicalExpr>,
+    /// How many levels the source is below the field that is converted.
+    below: usize,
     conversion: Arc<Conversion>,
     data_type: DataType,
 }
@@ -173,13 +187,13 @@ impl Converted {
         };
 
         let column = column.evaluate(batch)?.into_array(batch.num_rows())?;
-        path.into_iter().try_fold(column, |parent, name| field_values(&parent, name))
+        path[..path.len() - self.below].iter().try_fold(column, |parent, name| field_values(&parent, name))
     }
 }
 
 impl PartialEq for Converted {
     fn eq(&self, other: &Self) -> bool {
-        self.source.eq(&other.source) && self.conversion == other.conversion
+        self.source.eq(&other.source) && self.below == other.below && self.conversion == other.conversion
     }
 }
 

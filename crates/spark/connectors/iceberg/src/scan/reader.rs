@@ -64,6 +64,8 @@ pub(super) struct FileRows {
 pub(super) struct Reader {
     pub(super) table: Table,
     pub(super) columns: Vec<Field>,
+    /// Of the columns, by their names.
+    indexes: HashMap<String, usize>,
     /// The columns, followed by the added ones.
     pub(super) schema: SchemaRef,
     added: Vec<(String, Added)>,
@@ -72,7 +74,8 @@ pub(super) struct Reader {
 impl Reader {
     pub(super) fn new(table: Table, columns: Vec<Field>) -> Result<Self, SparkError> {
         let schema = types::to_arrow(&Schema::new(columns.clone()))?;
-        Ok(Self { table, columns, schema, added: Vec::new() })
+        let indexes = columns.iter().map(|column| column.name.clone()).zip(0..).collect();
+        Ok(Self { table, columns, indexes, schema, added: Vec::new() })
     }
 
     /// The same reader with a further column at the end.
@@ -96,7 +99,7 @@ impl Reader {
     }
 
     pub(super) fn column(&self, name: &str) -> Option<&Field> {
-        self.columns.iter().find(|column| column.name == name)
+        self.columns.get(*self.indexes.get(name)?)
     }
 
     fn added(&self, name: &str) -> Option<Added> {
@@ -161,12 +164,7 @@ fn numbered(field: &Field, mapping: &[Mapped]) -> NumberedField {
 
 fn collect_defaults(field: &Field, path: String, found: &mut HashMap<String, ScalarValue>) -> Result<(), SparkError> {
     for child in field.field_type.children() {
-        // These are the names in Arrow's types.
-        let name = match &types::arrow_type(&field.field_type)? {
-            DataType::List(element) => element.name().clone(),
-            _ => child.name.clone(),
-        };
-        collect_defaults(child, format!("{path}, {name}"), found)?;
+        collect_defaults(child, format!("{path}, {}", child.name), found)?;
     }
     if let Some(json) = field.initial_default.as_ref().filter(|json| !json.is_null()) {
         found.insert(path, default(field, json)?);
