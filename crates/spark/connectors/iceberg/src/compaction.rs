@@ -79,7 +79,7 @@ impl<'a> Compaction<'a> {
     /// Writes the rows of some files in one task.
     async fn rewrite(&self, group: &[ScanFile]) -> Result<Vec<DataFile>, SparkError> {
         let Self { session, read, .. } = *self;
-        let mut rows = session.table(scan::of_files(session, read, group.to_vec(), None)?, &[])?;
+        let mut rows = session.table(scan::of_files(read, group.to_vec(), None)?, &[])?;
         if !self.z_order.is_empty() {
             let count = group.iter().map(|file| file.data.file.record_count).sum();
             rows = in_z_order(session, rows, &self.z_order, count).await?;

@@ -85,7 +85,7 @@ impl Connector for Iceberg {
     fn stream_schema<'a>(&'a self, session: &'a dyn ConnectorSession, read: &'a SourceRead) -> Pending<'a, SchemaRef> {
         Box::pin(async move {
             let table = reference::open(session.conf(), &reference_of(read)?).await?;
-            source::schema(session, &table, &read.options).await
+            source::schema(&table, &read.options)
         })
     }
 
@@ -96,7 +96,7 @@ impl Connector for Iceberg {
     ) -> Pending<'a, Box<dyn MicroBatchSource>> {
         Box::pin(async move {
             let table = reference::open(session.conf(), &reference_of(&stream.read)?).await?;
-            source::open(session, table, stream).await
+            source::open(table, stream)
         })
     }
 

@@ -56,7 +56,6 @@ pub(crate) async fn open(
 /// The rows of some files, with the current schema and without deleted rows. `file_column` adds the path of each row's
 /// file.
 pub(crate) fn of_files(
-    _session: &dyn ConnectorSession,
     table: &Table,
     files: Vec<ScanFile>,
     file_column: Option<&str>,

@@ -28,21 +28,13 @@ use crate::{scan, types};
 const IDLE_POLLING_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// Checks the options, and returns the columns.
-pub(crate) async fn schema(
-    _session: &dyn ConnectorSession,
-    table: &Table,
-    options: &Options,
-) -> Result<SchemaRef, SparkError> {
+pub(crate) fn schema(table: &Table, options: &Options) -> Result<SchemaRef, SparkError> {
     StreamOptions::parse(options)?;
     types::to_arrow(table.metadata.schema())
 }
 
 /// The source of one query.
-pub(crate) async fn open(
-    _session: &dyn ConnectorSession,
-    table: Table,
-    stream: &StreamingSource,
-) -> Result<Box<dyn MicroBatchSource>, SparkError> {
+pub(crate) fn open(table: Table, stream: &StreamingSource) -> Result<Box<dyn MicroBatchSource>, SparkError> {
     let is_same = |a: &FieldRef, b: &FieldRef| a.name() == b.name() && a.data_type() == b.data_type();
     let is_loaded = |schema: &&Schema| {
         let (loaded, Ok(columns)) = (stream.stored_fields(), types::to_arrow(schema)) else { return false };

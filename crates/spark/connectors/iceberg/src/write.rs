@@ -183,7 +183,7 @@ async fn removal(session: &dyn ConnectorSession, table: &Table, request: &SinkWr
     let is_dynamic = |key| request.options.get(key).map(|mode| mode.eq_ignore_ascii_case("dynamic"));
     let filter = match &request.table.replaced {
         Some(replaced) => {
-            let current = session.table(scan::of_files(session, table, Vec::new(), None)?, &[])?;
+            let current = session.table(scan::of_files(table, Vec::new(), None)?, &[])?;
             let (filter, is_exact) = scan::predicate(session, table, &current, &replaced.condition).await?;
             let text = session.expression_text(&replaced.condition);
             let message = format!("Exec update failed: cannot translate expression to source filter: {text}.");

@@ -123,7 +123,9 @@ impl Resolver<'_> {
             };
             let (property, connectors) = (FileProperty::Column(known), self.session.connectors());
             let beside = (at > 0).then_some(beside.internal.as_str());
-            if let Some(plan) = with_property(&self.ids, connectors, &input.plan, property, &added.internal, beside).await? {
+            if let Some(plan) =
+                with_property(&self.ids, connectors, &input.plan, property, &added.internal, beside).await?
+            {
                 input.columns.push(added);
                 input.plan = projected(plan, input.columns.iter().map(|kept| column(&kept.internal)))?;
             }
@@ -169,7 +171,8 @@ fn with_property<'a>(
                 let (mut inputs, beside) = (Vec::new(), beside.and_then(|beside| source_column(plan, beside)));
                 for input in plan.inputs() {
                     let is_subquery = !inputs.is_empty() && tests_existence(plan);
-                    let is_other = beside.is_some_and(|beside| !input.schema().has_column_with_unqualified_name(beside));
+                    let is_other =
+                        beside.is_some_and(|beside| !input.schema().has_column_with_unqualified_name(beside));
                     inputs.push(if is_subquery || (is_other && plan.inputs().len() > 1) {
                         None
                     } else {

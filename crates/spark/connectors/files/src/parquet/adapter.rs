@@ -130,7 +130,9 @@ impl FileAdapter {
             let Some(index) = position(fields, name, self.matching.case_sensitive)? else {
                 let Some(value) = self.default(path, depth)? else { return null() };
                 // The default is null where the struct is. The scan would drop a filter that reads all of that.
-                let unread = || SparkError::unsupported(format!("the default of {} beside only arrays and maps", path.join(".")));
+                let unread = || {
+                    SparkError::unsupported(format!("the default of {} beside only arrays and maps", path.join(".")))
+                };
                 let leaf = leaf_path(fields).ok_or_else(unread)?;
                 (default, below) = (Some(Conversion::Constant(value)), leaf.len());
                 arguments.extend(leaf.into_iter().map(lit));

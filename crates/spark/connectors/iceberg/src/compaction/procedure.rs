@@ -75,7 +75,7 @@ pub(crate) async fn rewrite_data_files(
 }
 
 async fn filter(session: &dyn ConnectorSession, table: &Table, text: &str) -> Result<Predicate, SparkError> {
-    let columns = session.table(scan::of_files(session, table, Vec::new(), None)?, &[])?;
+    let columns = session.table(scan::of_files(table, Vec::new(), None)?, &[])?;
     Ok(scan::predicate(session, table, &columns, &sql::expression(text)?).await?.0)
 }
 
@@ -109,7 +109,7 @@ async fn choose_order(
     };
 
     if let Some(names) = z_order(text) {
-        let columns = session.table(scan::of_files(session, table, Vec::new(), None)?, &[])?;
+        let columns = session.table(scan::of_files(table, Vec::new(), None)?, &[])?;
         let chosen = |rows| projected(rows, names.iter().map(Expr::attribute).collect());
         if let Err(error) = session.resolved_over(columns, chosen).await {
             return invalid(format!("Cannot find a column of {text}: {}", error.message()));

@@ -103,8 +103,7 @@ impl<'a> Rewrite<'a> {
 
     fn scan(&self, files: &[ScanFile], file_column: Option<&str>) -> Result<Resolved, SparkError> {
         let Self { session, table, target, .. } = self;
-        let mut rows =
-            target::rows(*session, scan::of_files(*session, table, files.to_vec(), file_column)?, Some(target))?;
+        let mut rows = target::rows(*session, scan::of_files(table, files.to_vec(), file_column)?, Some(target))?;
         if same_name(&target.alias, &table.identifier.name) {
             let mut name = vec![table.catalog.name().to_owned()];
             name.extend(table.identifier.namespace.iter().chain([&target.alias]).cloned());
