@@ -1,6 +1,6 @@
 """Random histories of a topic and its mirror. No original exists, so `faults` is the judge.
 
-    python tests/generators/mirror_histories.py BINARY [--cases N] [--first SEED]
+    python tests/generators/mirror_histories.py BINARY [--cases N] [--first SEED] [--format iceberg]
 """
 
 from __future__ import annotations
@@ -29,8 +29,10 @@ from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 
-sys.path += [str(pathlib.Path(__file__).parent), str(pathlib.Path(__file__).resolve().parents[2] / "examples")]
+FOLDERS = ["examples", "tests/peers", "tests/compat/iceberg"]
+sys.path += [str(pathlib.Path(__file__).parent), *(str(pathlib.Path(__file__).resolve().parents[2] / part) for part in FOLDERS)]
 
+import iceberg_tables  # noqa: E402
 import mirror_records as records  # noqa: E402
 from server import Andiron, free_port  # noqa: E402
 
@@ -44,6 +46,16 @@ MAINTENANCE = [
     "ALTER TABLE {} ADD COLUMNS (remark STRING)", "ALTER TABLE {} ADD COLUMNS (address.floor INT)", "ALTER TABLE {} ALTER COLUMN offset FIRST",
     "ALTER TABLE {} DROP COLUMN remark",
 ]
+ICEBERG_MAINTENANCE = [
+    "CALL ice.system.rewrite_data_files('{}', options => map('rewrite-all', 'true'))", "CALL ice.system.rewrite_manifests('{}')",
+    "CALL ice.system.rewrite_data_files('{}', sort_order => 'zorder(offset, timestamp)', options => map('min-input-files', '1'))",
+    "CALL ice.system.expire_snapshots('{}', TIMESTAMP '2999-01-01 00:00:00', 3)", "CALL ice.system.remove_orphan_files('{}')",
+    "ALTER TABLE {} ADD PARTITION FIELD bucket(2, amount)", "ALTER TABLE {} ADD PARTITION FIELD amount", "ALTER TABLE {} WRITE ORDERED BY amount",
+    *(statement for statement in MAINTENANCE if statement.startswith("ALTER") and "delta." not in statement),
+]
+# With these a short history has expiries, and files are deleted at once.
+EAGER_UPKEEP = {"andiron.mirror.max-snapshots-to-keep": 2, "andiron.mirror.expired-file-age-ms": 0, "andiron.mirror.orphan-file-age-ms": 60_000,
+                "commit.manifest.min-count-to-merge": 3}
 
 
 @dataclasses.dataclass
@@ -104,9 +116,12 @@ def types(of: Any, path: str = "") -> dict[str, str]:
 
 
 class History:
+    FORMAT, MAINTENANCE = "delta", MAINTENANCE
+
     def __init__(self, server: Any, spark: Any, admin: Any, seed: int) -> None:
         self.server, self.spark, self.admin, self.draw = server, spark, admin, random.Random(seed)
-        self.topic, self.path = f"history{seed}", server.folder / f"table{seed}"
+        self.topic, self.path = f"history{seed}", server.folder / f"lake/table{seed}"
+        self.table, self.target = f"delta.`{self.path}`", [str(self.path)]
         self.client = {"bootstrap.servers": server.bootstrap, "log_level": 0, "reconnect.backoff.max.ms": 100}
         self.kind = self.draw.choice(["AVRO"] * 3 + ["PROTOBUF", "JSON"] * 2 + ["plain"] * 3 + ["text"])
         self.upserts, self.partitions = self.draw.random() < 0.5, self.draw.randint(1, 3)
@@ -200,7 +215,7 @@ class History:
 
     def command(self, *words: str) -> list[str]:
         limit = self.draw.choice([[], [], ["--option", "maxOffsetsPerTrigger=4"]])
-        return [self.server.binary, "mirror", self.topic, str(self.path), "--bootstrap-server", self.server.bootstrap, *self.options, *limit, *words]
+        return [self.server.binary, "mirror", self.topic, *self.target, "--bootstrap-server", self.server.bootstrap, *self.options, *limit, *words]
 
     def run_in_background(self) -> None:
         self.stop()
@@ -229,12 +244,12 @@ class History:
     def maintain(self) -> None:
         # A statement may lose against the mirror, or name a column that the table lacks.
         with contextlib.suppress(PySparkException):
-            self.steps.append(statement := self.draw.choice(MAINTENANCE))
-            self.spark.sql(statement.format(f"delta.`{self.path}`"))
+            self.steps.append(statement := self.draw.choice(self.MAINTENANCE))
+            self.spark.sql(statement.format(self.table))
 
     def delete_rows(self) -> None:
         self.check()
-        self.spark.sql(f"DELETE FROM delta.`{self.path}` WHERE unix_millis(timestamp) % 3 = {START_MS % 3}")
+        self.spark.sql(f"DELETE FROM {self.table} WHERE unix_millis(timestamp) % 3 = {START_MS % 3}")
         for record in self.sent[::3]:
             record.is_deleted = True
 
@@ -262,7 +277,7 @@ class History:
         self.stop(self.draw.choice([signal.SIGINT, signal.SIGKILL]))
         done = subprocess.run(self.command("--available-now", *words), capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stderr
-        table = self.spark.read.load(str(self.path), "delta")
+        table = self.spark.read.load(str(self.path), self.FORMAT)
         now = types(table.schema.jsonValue())
         for place, before in self.types.items():
             is_wider = (before, now.get(place)) in [("integer", "long"), ("integer", "double"), ("long", "double")]
@@ -274,6 +289,10 @@ class History:
         found = list(faults(self.sent, rows, [letter for letter in self.letters() if letter[0] not in large], self.upserts))
         assert not found, found[0]
         self.types, self.checked = now, len(self.sent)
+        self.check_files(rows)
+
+    def check_files(self, rows: list[dict[str, Any]]) -> None:
+        """Compares the rows with those of another reader, if the format has one."""
 
     def check_sum(self) -> None:
         """The table of the topic gives the whole sum or an error."""
@@ -307,14 +326,51 @@ class History:
         shutil.rmtree(self.path, ignore_errors=True)
 
 
+class IcebergHistory(History):
+    """The mirror has the table's path, or its name."""
+
+    FORMAT, MAINTENANCE = "iceberg", ICEBERG_MAINTENANCE
+
+    def __init__(self, server: Any, spark: Any, admin: Any, seed: int) -> None:
+        super().__init__(server, spark, admin, seed)
+        self.table = f"ice.lake.table{seed}"
+        if self.draw.random() < 0.7:
+            settings = iceberg_tables.catalog_settings(server.folder)
+            settings |= {f"spark.sql.catalog.ice.table-override.{key}": str(value) for key, value in EAGER_UPKEEP.items()}
+            self.target = [self.table, *(f"--conf={key}={value}" for key, value in settings.items())]
+        self.target += ["--format", "iceberg", *self.draw.choice([[], [], ["--partition-by", "days(timestamp),bucket(2, offset)"]])]
+
+    def check_files(self, rows: list[dict[str, Any]]) -> None:
+        assert iceberg_tables.missing_files(self.path) == []
+        found = {round(row.pop("timestamp").timestamp() * 1000) - START_MS: row for row in iceberg_tables.pyiceberg_rows(self.path)}
+        assert sorted(found) == sorted(row["number"] for row in rows), f"pyiceberg reads the records {sorted(found)}"
+        for row in rows:
+            for name, theirs in found[row["number"]].items():
+                assert name == "headers" or is_same(row[name], theirs), f"pyiceberg reads {theirs} instead of {row[name]} in {name}"
+
+
+def is_same(ours: Any, theirs: Any) -> bool:
+    """Arrow has a map as a list of pairs. pyiceberg reads a null array of structs as an empty one."""
+    if ours is None:
+        return theirs in (None, [])
+    if isinstance(ours, dict):
+        return theirs is not None and ours.keys() == dict(theirs).keys() and all(is_same(it, dict(theirs)[name]) for name, it in ours.items())
+    if isinstance(ours, list):
+        return theirs is not None and len(ours) == len(theirs) and all(map(is_same, ours, theirs))
+    return bool(ours == theirs)
+
+
+HISTORIES = {kind.FORMAT: kind for kind in (History, IcebergHistory)}
+
+
 def session(server: Any) -> Any:
-    return SparkSession.builder.remote(server.remote).create()
+    return iceberg_tables.add_catalog(SparkSession.builder.remote(server.remote).create(), server.folder)
 
 
-def run_all(server: Any, seeds: range, counts: collections.Counter[str]) -> Iterator[str]:
+def run_all(server: Any, seeds: range, counts: collections.Counter[str], table_format: str) -> Iterator[str]:
     spark, admin = session(server), AdminClient({"bootstrap.servers": server.bootstrap, "log_level": 0, "reconnect.backoff.max.ms": 100})
     for seed in seeds:
-        history = History(server, spark, admin, seed)
+        history = HISTORIES[table_format](server, spark, admin, seed)
         try:
             history.run()
         except (AssertionError, PySparkException) as error:
@@ -325,12 +381,12 @@ def run_all(server: Any, seeds: range, counts: collections.Counter[str]) -> Iter
     spark.stop()
 
 
-def differences(binary: str, folder: pathlib.Path, seeds: range, counts: collections.Counter[str]) -> Iterator[str]:
+def differences(binary: str, folder: pathlib.Path, seeds: range, counts: collections.Counter[str], table_format: str = "delta") -> Iterator[str]:
     """Runs the histories on one server, and counts their steps. Clients close while it runs, or they would wait for it."""
     settings = [*SETTINGS, f"schema.registry.listeners=http://127.0.0.1:{free_port()}"]
     server = Andiron(binary, folder, kafka_port=free_port(), connect_port=free_port(), overrides=settings, cwd=folder).start()
     try:
-        yield from run_all(server, seeds, counts)
+        yield from run_all(server, seeds, counts, table_format)
         assert "panicked" not in server.said()
     finally:
         server.stop()
@@ -341,10 +397,12 @@ def main() -> int:
     parser.add_argument("binary", type=os.path.abspath)
     parser.add_argument("--cases", type=int, default=1000)
     parser.add_argument("--first", type=int, default=0)
+    parser.add_argument("--format", choices=HISTORIES, default="delta")
     arguments, found = parser.parse_args(), 0
     counts: collections.Counter[str] = collections.Counter()
     with tempfile.TemporaryDirectory(prefix="mirrors-", dir="/dev/shm" if os.path.isdir("/dev/shm") else None) as folder:
-        for text in differences(arguments.binary, pathlib.Path(folder), range(arguments.first, arguments.first + arguments.cases), counts):
+        seeds = range(arguments.first, arguments.first + arguments.cases)
+        for text in differences(arguments.binary, pathlib.Path(folder), seeds, counts, arguments.format):
             print(text[:2000], flush=True)
             found += 1
     print(f"{arguments.cases} histories, {found} with a difference; {dict(counts)}")
