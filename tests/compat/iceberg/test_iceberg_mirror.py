@@ -1,23 +1,27 @@
 """`andiron mirror --format iceberg`: its rows and columns, its upkeep, and its job."""
 import collections
+import contextlib
 import decimal
 import json
 import os
+import random
 import statistics
+import time
 import uuid
 
 import iceberg_tables
 import mirror_histories
 import pytest
 from debezium_changes import PARTITIONS
+from iceberg_rest import ReferenceCatalog
 from job_commands import Jobs
 from letters import Topic
 from nodes import wait_for
 from samples import sample
-from server import engine_pid
+from server import engine_pid, free_port
 from test_debezium import GENERATED, expected_rows, flush, generated, ordered, recorded
 from test_debezium import rows as captured_rows
-from test_mirror import optional
+from test_mirror import mirroring, optional
 from test_mirror_promise import avro, unchecked
 
 pytestmark = pytest.mark.spark
@@ -153,6 +157,45 @@ def test_upkeep_bounds_the_table_and_spares_the_files_of_recent_readers(andiron,
         assert on_disk >= before | needed if is_freed_kept else on_disk == needed
         assert [path.exists() for path in left] == [False, False, True, True]
     assert sorted(lake.rows("n")) == [(n,) for n in range(23)]
+
+
+@pytest.mark.wide
+def test_a_partition_without_new_files_is_merged_once(andiron, new_lake):
+    topic, lake = Topic(andiron), new_lake({"andiron.mirror.max-snapshots-to-keep": 3})
+    topic.send(numbers([0] * 4 + [1] * 10 + [0] + [2] * 26))
+    lake.mirror(topic, "--option", "maxOffsetsPerTrigger=1", "--partition-by", "n")
+    files = lake.spark.sql(f"SELECT partition.n, record_count FROM {lake.name}.files WHERE partition.n < 2").collect()
+    assert sorted(map(tuple, files)) == [(0, 5), (1, 10)]
+
+
+@pytest.mark.wide
+@pytest.mark.parametrize("mode", ["--append", "--upsert"])
+@pytest.mark.parametrize("catalog", ["s3", "rest"])
+def test_every_record_once_after_kills_in_other_catalogs(no_cloud, request, start, tmp_path, catalog, mode):
+    seed = int(os.environ.get("SEED", random.randrange(2**32)))
+    print(f"SEED={seed}")
+    draw, server, key = random.Random(seed), start(kafka_port=free_port()), "spark.sql.catalog.ice"
+    topic, count = Topic(server, 2), 600
+    topic.send((str(n % 200), None if n % 7 == 0 else b'{"n": %d}' % n) for n in range(count))
+    with contextlib.ExitStack() as stack:
+        if catalog == "rest":
+            port = stack.enter_context(ReferenceCatalog(tmp_path)).port
+            settings = {key: "org.apache.iceberg.spark.SparkCatalog", f"{key}.type": "rest", f"{key}.uri": f"http://127.0.0.1:{port}"}
+        else:
+            settings = iceberg_tables.catalog_settings(f"s3a://lake/{topic.name}")
+            settings |= {f"spark.hadoop.{name}": it for name, it in request.getfixturevalue("minio").hadoop_keys().items()}
+        settings |= {f"{key}.table-override.{name}": it for name, it in mirror_histories.EAGER_UPKEEP.items()}
+        conf = [f"--conf={name}={it}" for name, it in settings.items()]
+        words = ["--format", "iceberg", mode, "--option", "maxOffsetsPerTrigger=10", *conf]
+        for _ in range(8):
+            with mirroring(topic, "ice.db.t", *words) as process:
+                assert (line := process.stdout.readline()).startswith("Mirroring"), line
+                time.sleep(draw.uniform(0, 2))
+                server.kill()
+            server.start()
+        topic.run("mirror", topic.name, "ice.db.t", "--available-now", *words)
+        found = [json.loads(line)["n"] for line in topic.run("sql", "--json", *conf, "SELECT n FROM ice.db.t WHERE n >= 0").splitlines()]
+    assert sorted(found) == [n for n in range(400 * (mode == "--upsert"), count) if n % 7]
 
 
 def test_a_failure_of_upkeep_fails_no_batch(andiron, new_lake):

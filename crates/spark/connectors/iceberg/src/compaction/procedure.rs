@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use andiron_connectors::connector::ConnectorSession;
 use andiron_dml::relations::projected;
+use andiron_dml::same_name;
 use andiron_iceberg_metadata::Properties;
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::commit::{Change, Removal};
@@ -12,6 +13,7 @@ use andiron_iceberg_metadata::manifest::{read_entries, read_list};
 use andiron_iceberg_metadata::predicate::Predicate;
 use andiron_iceberg_metadata::scan::{ScanFile, plan};
 use andiron_iceberg_metadata::snapshot::Operation;
+use andiron_iceberg_metadata::transform::Transform;
 use andiron_plan::spec::{Expr, LayoutChange, NameParts, Parameters, Relation, Statement, TableChange, TableOperation};
 use andiron_plan::sql;
 use andiron_values::{Options, SparkError};
@@ -76,7 +78,10 @@ pub(crate) async fn rewrite_data_files(
 
 async fn filter(session: &dyn ConnectorSession, table: &Table, text: &str) -> Result<Predicate, SparkError> {
     let columns = session.table(scan::of_files(table, Vec::new(), None)?, &[])?;
-    Ok(scan::predicate(session, table, &columns, &sql::expression(text)?).await?.0)
+    match scan::predicate(session, table, &columns, &sql::expression(text)?).await? {
+        (Predicate::True, false) => Err(SparkError::illegal_argument("It is no comparison of columns with constants.")),
+        (predicate, _) => Ok(predicate),
+    }
 }
 
 /// Sets the order of the new files.
@@ -108,11 +113,18 @@ async fn choose_order(
         }
     };
 
-    if let Some(names) = z_order(text) {
+    if let Some(mut names) = z_order(text) {
         let columns = session.table(scan::of_files(table, Vec::new(), None)?, &[])?;
         let chosen = |rows| projected(rows, names.iter().map(Expr::attribute).collect());
         if let Err(error) = session.resolved_over(columns, chosen).await {
             return invalid(format!("Cannot find a column of {text}: {}", error.message()));
+        }
+        let (schema, fields) = (table.metadata.schema(), &table.metadata.spec().fields);
+        let constants = fields.iter().filter(|field| field.transform == Transform::Identity);
+        let constants = Vec::from_iter(constants.filter_map(|field| schema.name_of(field.source_id)));
+        names.retain(|name| !constants.iter().any(|constant| same_name(constant, &name.join("."))));
+        if names.is_empty() {
+            return invalid("Cannot ZOrder, all columns provided were identity partition columns".to_owned());
         }
         compaction.z_order = names;
         return Ok(Strategy::ZOrder);
