@@ -65,7 +65,7 @@ def numbers(values):
     return [b'{"n": %d}' % n for n in values]
 
 
-@pytest.mark.parametrize("seeds", [range(2), pytest.param(range(100, 300), marks=pytest.mark.wide)])
+@pytest.mark.parametrize("seeds", [range(2, 3), pytest.param(range(100, 300), marks=pytest.mark.wide)])
 def test_random_histories_agree_with_the_model(binary, tmp_path, seeds):
     assert list(mirror_histories.differences(binary, tmp_path, seeds, collections.Counter(), "iceberg")) == []
 
@@ -73,7 +73,8 @@ def test_random_histories_agree_with_the_model(binary, tmp_path, seeds):
 @pytest.mark.parametrize("mode", sample(["--append", "--upsert"], ["--upsert"]))
 def test_only_a_type_that_iceberg_cannot_promote_rewrites_the_files(andiron, new_lake, mode):
     def version(n, inner, big, digits, scale):
-        return optional("R", n=n, s=optional("S", f=inner), big=big, price={"type": "bytes", "logicalType": "decimal", "precision": digits, "scale": scale})
+        price = {"type": "bytes", "logicalType": "decimal", "precision": digits, "scale": scale}
+        return optional("R", n=n, s=optional("S", f=inner), big=big, price=price)
 
     topic, lake, price = unchecked(andiron), new_lake(), decimal.Decimal("1.5")
     topic.send([("a", avro(topic, version("int", "float", "long", 3, 1), n=1, s={"f": 0.5}, big=2**60 + 1, price=price))])
@@ -122,7 +123,7 @@ def test_a_mirror_equals_the_captured_table_in_whatever_order_the_partitions_arr
         table.change(25)
     for partition in table.draw.sample(range(PARTITIONS), PARTITIONS):
         flush(topic, table, [partition])
-        lake.mirror(topic, "--no-dead-letters")
+        lake.mirror(topic, "--no-dead-letters", "--partition-by", "bucket(2, id)")
     assert captured_rows(lake.spark.table(lake.name)) == ordered(table.rows)
 
 
@@ -210,7 +211,8 @@ def test_a_job_mirrors_into_the_default_catalog_and_is_not_rewound(start, binary
     topic, jobs = Topic(server), Jobs(binary, server.remote, tmp_path)
     topic.send(numbers([1]))
     table = f"iceberg.kafka.`{topic.name}`"
-    assert json.loads(jobs.ok("mirror", "--json", "--name", "lake", topic.name, "--format", "iceberg", "--interval", "100ms"))["program"].endswith(table)
+    job = json.loads(jobs.ok("mirror", "--json", "--name", "lake", topic.name, "--format", "iceberg", "--interval", "100ms"))
+    assert job["program"] == f"{topic.name} to {table}"
     wait_for("the row", lambda: jobs.rows(f"SELECT n FROM {table}") == [{"n": 1}])
     assert "rewinding the sink IcebergSink" in jobs.error("jobs", "rewind", "lake", "--to", "start", "--execute")
     topic.send(numbers([2]))

@@ -7,7 +7,9 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use andiron_client::{Admin, Isolation, MetadataError, TopicPartition};
-use andiron_jobs::definition::Mirror;
+use andiron_jobs::definition::{Format, Mirror};
+use andiron_plan::spec::Transform;
+use andiron_plan::sql;
 use anyhow::{Context as _, bail};
 
 use self::table::Table;
@@ -118,7 +120,11 @@ async fn is_captured(mirror: &Mirror, session: &SparkSession, existing: &[Column
     options.insert(DEBEZIUM.to_owned(), "auto".to_owned());
     let columns = session.columns(topic_table(mirror, options)).await?;
     let has = |name: &String| columns.iter().any(|column| column.name.eq_ignore_ascii_case(name));
-    Ok(has_changes(&columns) && mirror.partition_by.iter().all(has))
+    let transforms_one = |term: &String| {
+        let transform = sql::expression(term).and_then(|term| Transform::of_expression(&term));
+        mirror.format == Format::Iceberg && transform.is_ok_and(|it| it.column.first().is_some_and(has))
+    };
+    Ok(has_changes(&columns) && mirror.partition_by.iter().all(|term| has(term) || transforms_one(term)))
 }
 
 /// A table keeps the mode in which it was created.

@@ -16,6 +16,7 @@ use andiron_iceberg_metadata::commit::{Change, Epoch, last_epoch};
 use andiron_plan::spec::{CreateTable, SaveMode, StructType, Transform};
 use andiron_plan::sql;
 use andiron_planner::Resolved;
+use andiron_values::conf::Conf;
 use andiron_values::types::nullable_schema;
 use andiron_values::{Options, SparkError};
 
@@ -26,14 +27,12 @@ use crate::{create, dml, files, reference, scan, types, write};
 
 const EVOLUTION: &str = "schemaEvolution";
 
-/// How the description of such a sink begins. The reference of its table follows.
-const DESCRIPTION: &str = "IcebergSink";
-
 pub(super) fn is_mirror(options: &Options) -> Result<bool, SparkError> {
     Ok(options.bool(EVOLUTION)? == Some(true) || options.bool(upserts::OPTION)? == Some(true))
 }
 
 pub(super) struct MirrorSink {
+    conf: Conf,
     reference: String,
     options: Options,
     partition_by: Vec<String>,
@@ -68,14 +67,30 @@ impl MirrorSink {
         if let Some(table) = &table {
             Settings { options: &options, conf: session.conf(), metadata: &table.metadata }.check()?;
         }
-        Ok(Self { reference, options, partition_by, growth, upserts, table, upkeep: Default::default() })
+        Ok(Self {
+            conf: session.conf().clone(),
+            reference,
+            options,
+            partition_by,
+            growth,
+            upserts,
+            table,
+            upkeep: Default::default(),
+        })
+    }
+
+    async fn find(&self) -> Result<Option<Table>, SparkError> {
+        match &self.table {
+            Some(table) => table.refresh().await.map(Some),
+            None => reference::find(&self.conf, &self.reference).await,
+        }
     }
 
     /// The latest version. The first batch creates the table.
     async fn latest(&self, batch: &Batch<'_>, columns: &StructType) -> Result<Table, SparkError> {
         let (session, reference) = (batch.session, &self.reference);
-        if let Some(table) = &self.table {
-            return table.refresh().await;
+        if let Some(table) = self.find().await? {
+            return Ok(table);
         }
         if batch.id > 0 {
             return Err(SparkError::illegal_argument(format!(
@@ -147,7 +162,7 @@ impl MirrorSink {
 
 impl MicroBatchSink for MirrorSink {
     fn description(&self) -> String {
-        format!("{DESCRIPTION}[{}]", self.reference)
+        format!("IcebergSink[{}]", self.reference)
     }
 
     fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {
@@ -158,10 +173,8 @@ impl MicroBatchSink for MirrorSink {
 
     fn stored_schema(&self) -> Pending<'_, StructType> {
         Box::pin(async move {
-            match &self.table {
-                Some(table) => Ok(columns::with_reserved(columns::stored(&table.refresh().await?.metadata)?)),
-                None => Ok(columns::with_reserved(StructType::default())),
-            }
+            let stored = self.find().await?.map(|table| columns::stored(&table.metadata)).transpose()?;
+            Ok(columns::with_reserved(stored.unwrap_or_default()))
         })
     }
 
