@@ -5,7 +5,7 @@ mod layout;
 mod name_mapping;
 mod properties;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use andiron_values::{Exception, SparkError};
 
@@ -52,9 +52,9 @@ impl Definition {
         let schema = self.schema(Ids { last: old.last_column_id, known: self.kept_ids(old) }, version)?;
         let spec = layout::replacement(old, layout::new_fields(&schema, &self.partitioning)?)?;
         layout::check_names(&schema, &spec)?;
-        old.partition_specs.iter().try_for_each(|spec| layout::check_names(&schema, &spec.fields))?;
 
         draft.upgrade(version)?;
+        draft.metadata().partition_specs.iter().try_for_each(|spec| layout::check_names(&schema, &spec.fields))?;
         draft.remove_reference(MAIN);
         draft.set_properties(self.stored_properties(&schema)?);
         draft.set_schema(schema);
@@ -72,12 +72,11 @@ impl Definition {
         let specs = old.partition_specs.iter().flat_map(|spec| &spec.fields).map(|it| (it.source_id, &it.transform));
         let orders = old.sort_orders.iter().flat_map(|order| &order.fields).map(|it| (it.source_id, &it.transform));
         let uses = Vec::from_iter(specs.chain(orders.filter(|(_, transform)| **transform != Transform::Identity)));
-        let ids: HashMap<_, _> = full_names(&old.schema().fields).into_iter().map(|(name, it)| (name, it.id)).collect();
+        let mut taken = HashSet::new();
         let kept = |(name, new): (String, &Field)| {
-            let id = *ids.get(&name)?;
-            uses.iter()
-                .all(|(source, transform)| *source != id || transform.accepts(&new.field_type))
-                .then_some((name, id))
+            let id = find_field(&old.schema().fields, &name)?.id;
+            let fits = uses.iter().all(|(source, transform)| *source != id || transform.accepts(&new.field_type));
+            (fits && taken.insert(id)).then_some((name, id))
         };
         full_names(&self.fields).into_iter().filter_map(kept).collect()
     }

@@ -99,6 +99,8 @@ pub(super) fn new_fields(schema: &Schema, terms: &[Term]) -> Result<Vec<Partitio
             let message = format!("Cannot create partition from name that exists in schema: {name}");
             return Err(SparkError::illegal_argument(message));
         }
+        // Here a nested source is reported as such, whatever the transform.
+        Term { transform: Transform::Identity, ..term.clone() }.single_source(schema, "partition")?;
         let new = PartitionField { name, transform, source_id: term.single_source(schema, "partition")?, field_id };
         let is_redundant = |it: &&PartitionField| it.source_id == new.source_id && is_time(&it.transform);
         if let Some(old) = fields.iter().find(is_redundant).filter(|_| is_time(&new.transform)) {
