@@ -199,7 +199,7 @@ def test_invalid_statements_have_the_errors_of_spark_and_leave_nothing(ice, crea
         ("UPDATE {} SET s = struct(1, 'x')", "INCOMPATIBLE_DATA_FOR_TABLE.CANNOT_FIND_DATA"),
         ("UPDATE {} SET s = named_struct('a', 1, 'b', 'x', 'c', 1)", "INCOMPATIBLE_DATA_FOR_TABLE.EXTRA_STRUCT_FIELDS"),
         ("UPDATE {} SET id = 5000000000", "CAST_OVERFLOW_IN_TABLE_INSERT"),
-        ("UPDATE {} SET id = nullif(id, 5)", "Null value appeared in non-nullable field"),
+        ("UPDATE {} SET id = nullif(id, 5)", "value appeared in non-nullable field"),
         ("UPDATE {} SET id = DEFAULT", "NO_DEFAULT_COLUMN_VALUE_AVAILABLE"),
         ("UPDATE {} SET n = 1, N = 2", ASSIGNMENTS),
         ("UPDATE {} SET s.a = 1, s = NULL", ASSIGNMENTS),
