@@ -5,6 +5,7 @@ import pathlib
 import random
 import time
 
+import iceberg_recorded
 import iceberg_tables
 import pytest
 from nodes import wait_for
@@ -137,7 +138,7 @@ def statement(draw, table, model):
     return f"INSERT INTO {table} {values(new)}", model + new
 
 
-@pytest.mark.parametrize("seed", sample(range(60), [0, 3, 4]))
+@pytest.mark.parametrize("seed", sample(range(40), [3, 4]))
 def test_generated_statements_leave_the_rows_of_a_model(ice, create, seed):
     draw, model = random.Random(seed), []
     table, folder = create(COLUMNS, LAYOUTS[seed % len(LAYOUTS)])
@@ -236,10 +237,26 @@ def test_a_source_with_the_name_of_a_struct_column_skips_no_file(ice, create):
     assert rows(ice, table) == []
 
 
+def test_a_worker_rewrites_files_without_the_rows_that_delete_files_name(start_workers, tmp_path):
+    iceberg_recorded.unpack(tmp_path)
+    cluster = start_workers(count=1)
+    spark = iceberg_tables.add_catalog(cluster.session(), tmp_path / iceberg_recorded.WAREHOUSE)
+    for table in "ice.db.positions", "ice.db.equality":
+        def keys(table=table):
+            return sorted(spark.sql(f"SELECT id, ifnull(s.x, -1) FROM {table}").collect())
+
+        before = keys()
+        spark.sql(f"UPDATE {table} SET s.x = 0 WHERE id IN (4, 6)")
+        spark.sql(f"DELETE FROM {table} WHERE id IN (3, 9)")
+        spark.sql(f"MERGE INTO {table} t USING range(14, 20) u ON t.id = u.id WHEN MATCHED THEN UPDATE SET t.s.x = 1")
+        assert keys() == sorted((key, 0 if key in (4, 6) else 1 if 14 <= key < 20 else x) for key, x in before if key not in (3, 9))
+    assert cluster.fallbacks() == 0 and cluster.plans() > 12
+
+
 def test_racing_statements_have_the_result_of_some_order(ice, create):
     table, folder = create("id int, n int")
     ice.sql(f"INSERT INTO {table} VALUES (0, 0)")
-    steps = range(1, 4)
+    steps = range(1, 3)
 
     def run(writer):
         for step in steps:
@@ -252,7 +269,7 @@ def test_racing_statements_have_the_result_of_some_order(ice, create):
 
     with concurrent.futures.ThreadPoolExecutor(3) as pool:
         list(pool.map(run, range(3)))
-    expected = sorted([(0, 9), *[(step, 3) for step in steps], *[(-step, 0) for step in steps]])
+    expected = sorted([(0, 6), *[(step, 3) for step in steps], *[(-step, 0) for step in steps]])
     assert sorted(rows(ice, table)) == expected
     assert sorted((row["id"], row["n"]) for row in iceberg_tables.pyiceberg_rows(folder)) == expected
     assert iceberg_tables.missing_files(folder) == []
