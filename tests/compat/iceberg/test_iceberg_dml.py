@@ -230,6 +230,14 @@ def test_several_matches_of_a_row_that_no_clause_updates_leave_it_once_or_delete
     assert [row[0] for row in rows(ice, table)] == [3, 5]
 
 
+def test_an_assignment_to_one_of_two_names_that_differ_only_in_case_is_refused(ice, create):
+    table, folder = create("id int, s struct<one: int, two: int>")
+    file = pathlib.Path(iceberg_tables.metadata_file(folder))
+    file.with_name("v2.metadata.json").write_text(file.read_text().replace('"two"', '"ONE"'))
+    with pytest.raises(Exception, match="differ only in case"):
+        ice.sql(f"UPDATE {table} SET s.one = 1")
+
+
 def test_a_source_with_the_name_of_a_struct_column_skips_no_file(ice, create):
     table, _ = create(COLUMNS)
     ice.sql(f"INSERT INTO {table} {values([(1, 'a', 1, (1, 'x'))])}")

@@ -76,7 +76,7 @@ async fn update_rows(
     condition: &Expr,
 ) -> Result<Table, SparkError> {
     let (session, table, columns) = (rewrite.session, &rewrite.table, rewrite.rows(&[])?);
-    let (dialect, mut assignments) = (V2Dialect(table.metadata.schema()), assignments.to_vec());
+    let (dialect, mut assignments) = (V2Dialect::new(table.metadata.schema())?, assignments.to_vec());
     dialect.prepare(session, &mut assignments, &[&columns])?;
     let items = update_items(session, &dialect, &columns, &assignments).await?;
     let (filter, _) = predicate(&rewrite, condition).await?;

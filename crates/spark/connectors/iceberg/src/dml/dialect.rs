@@ -1,5 +1,7 @@
 //! Spark's rules and errors for UPDATE and MERGE on the tables of a catalog plugin.
 
+use std::collections::HashSet;
+
 use andiron_connectors::connector::ConnectorSession;
 use andiron_dml::assignments::SetItem;
 use andiron_dml::merge::Forbidden;
@@ -10,9 +12,24 @@ use andiron_plan::spec::{Expr, walk};
 use andiron_planner::Resolved;
 use andiron_values::SparkError;
 
-pub(super) struct V2Dialect<'a>(pub(super) &'a Schema);
+pub(super) struct V2Dialect<'a>(&'a Schema);
 
-impl V2Dialect<'_> {
+impl<'a> V2Dialect<'a> {
+    /// Assignments find their fields without regard to case, so one would reach both of two such fields.
+    pub(super) fn new(schema: &'a Schema) -> Result<Self, SparkError> {
+        for fields in
+            [schema.fields.as_slice()].into_iter().chain(schema.all_fields().map(|it| it.field_type.children()))
+        {
+            let mut names = HashSet::new();
+            if let Some(Field { name, .. }) = fields.iter().find(|field| !names.insert(field.name.to_lowercase())) {
+                return Err(SparkError::unsupported(format!(
+                    "UPDATE or MERGE of a table with fields whose names differ only in case, such as `{name}`"
+                )));
+            }
+        }
+        Ok(Self(schema))
+    }
+
     /// Replaces DEFAULT by null, unless `sides` have a column of that name, and refuses window functions, which would see
     /// only the files that are rewritten.
     pub(super) fn prepare(

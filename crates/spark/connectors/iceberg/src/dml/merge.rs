@@ -104,7 +104,8 @@ async fn analyze(
     target: &Resolved,
     source: &Resolved,
 ) -> Result<Vec<WhenClause>, SparkError> {
-    let (session, dialect, mut merge) = (rewrite.session, &V2Dialect(rewrite.table.metadata.schema()), merge.clone());
+    let (session, mut merge) = (rewrite.session, merge.clone());
+    let dialect = &V2Dialect::new(rewrite.table.metadata.schema())?;
     for clause in merge.matched.iter_mut().chain(&mut merge.not_matched).chain(&mut merge.not_matched_by_source) {
         if let MergeActionKind::Update(list) | MergeActionKind::Insert(list) = &mut clause.kind {
             dialect.prepare(session, list, &[target, source])?;

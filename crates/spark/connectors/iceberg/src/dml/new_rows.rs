@@ -34,11 +34,11 @@ pub(super) async fn new_rows(
     query: Resolved,
 ) -> Result<Resolved, SparkError> {
     let schema = table.metadata.schema();
-    let columns = types::to_arrow(schema)?.fields().clone();
+    let (dialect, columns) = (V2Dialect::new(schema)?, types::to_arrow(schema)?.fields().clone());
     // For each column of the query up to the old row's, the type and the name of the field that it is assigned to.
     let (mut targets, mut writing) = (vec![None], Vec::new());
     for (number, (action, items)) in (1..).zip(clauses) {
-        let origins = origins(&V2Dialect(schema), &columns, items, &|_, to| Ok(to.clone()))?;
+        let origins = origins(&dialect, &columns, items, &|_, to| Ok(to.clone()))?;
         let first_value = targets.len();
         targets.resize(first_value + items.len(), None);
         let mut pending = Vec::from_iter(&origins);
