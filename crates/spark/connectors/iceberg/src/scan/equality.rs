@@ -1,6 +1,6 @@
 //! Applies equality deletes: an anti join of the data files with the delete files, one for each set of key columns.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use andiron_files::parquet::listed::{self, Planning};
@@ -15,13 +15,15 @@ use andiron_planner::plans::{column, joined, not_distinct, projected};
 use andiron_values::SparkError;
 use arrow::datatypes::{Schema as ArrowSchema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
-use datafusion::common::project_schema;
+use datafusion::common::{Column, project_schema};
 use datafusion::datasource::{TableType, provider_as_source};
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, LogicalPlanBuilder, and};
 use roaring::RoaringTreemap;
 
 use super::reader::{Added, FileRows, Reader};
 
+/// The name of each scan in the join.
+const FILES: &str = "files";
 const SEQUENCE_NUMBER: &str = "__andiron_sequence_number";
 const PARTITION_NUMBER: &str = "__andiron_partition_number";
 
@@ -59,20 +61,24 @@ pub(super) fn remaining(
     }
     let reader = reader.with(SEQUENCE_NUMBER, Added::SequenceNumber)?.with(PARTITION_NUMBER, Added::PartitionNumber)?;
     let (columns, reader) = (Schema::new(reader.columns.clone()), Arc::new(reader));
-    let scan = |name: &str, files| {
+    let keys = BTreeSet::from_iter(deletes.keys().flat_map(|(ids, _)| ids.clone()));
+    let scan = |files| {
         let table = provider_as_source(Arc::new(Files { reader: Arc::clone(&reader), files }));
-        LogicalPlanBuilder::scan(name, table, None)?.build()
+        let keys = keys.iter().filter_map(|id| Some(value_of(&columns, *id)?.alias(key_name(*id))));
+        let kept = output.fields().iter().map(|field| field.name().as_str()).chain([SEQUENCE_NUMBER, PARTITION_NUMBER]);
+        let values = kept.map(|name| qualified(name).alias(name)).chain(keys);
+        projected(LogicalPlanBuilder::scan(FILES, table, None)?.build()?, values)
     };
 
-    let mut rows = scan("data", data)?;
+    let mut rows = scan(data)?;
     for ((ids, is_global), files) in deletes {
-        let mut keys = Vec::from_iter(ids.iter().filter_map(|id| value_of(&columns, *id)));
+        let mut keys = Vec::from_iter(ids.iter().map(|id| column(&key_name(*id))));
         keys.extend((!is_global).then(|| column(PARTITION_NUMBER)));
         let names = Vec::from_iter((0..=keys.len()).map(|index| format!("__andiron_deleted_{index}")));
 
         let values = std::iter::once(column(SEQUENCE_NUMBER)).chain(keys.clone());
         let values = values.zip(&names).map(|(value, name)| value.alias(name));
-        let deleted = projected(scan("deletes", files.into_values().collect())?, values)?;
+        let deleted = projected(scan(files.into_values().collect())?, values)?;
         let is_older = column(SEQUENCE_NUMBER).lt(column(&names[0]));
         let is_same = not_distinct(keys, names[1..].iter().map(|name| column(name)));
         rows = joined(rows, deleted, JoinType::LeftAnti, is_same.map(|is_same| and(is_same, is_older)))?;
@@ -80,12 +86,20 @@ pub(super) fn remaining(
     projected(rows, output.fields().iter().map(|field| column(field.name())))
 }
 
+fn qualified(name: &str) -> Expr {
+    Expr::Column(Column::new(Some(FILES), name))
+}
+
+fn key_name(id: i32) -> String {
+    format!("__andiron_key_{id}")
+}
+
 /// A column, or a field of its structs.
 fn value_of(columns: &Schema, id: i32) -> Option<Expr> {
     let path = columns.path(id)?;
     let (key, parents) = path.split_last()?;
     let is_key = !key.field_type.is_nested() && parents.iter().all(|it| matches!(it.field_type, Type::Struct(_)));
-    is_key.then(|| path[1..].iter().fold(column(&path[0].name), |parent, inner| field(parent, &inner.name)))
+    is_key.then(|| path[1..].iter().fold(qualified(&path[0].name), |parent, inner| field(parent, &inner.name)))
 }
 
 /// The key columns of a delete file that the reader lacks. They have been dropped, but the deletes still hold.
