@@ -323,6 +323,7 @@ print(spark.table("db.t").count(), [row.operation for row in spark.sql("SELECT *
 """
 
 
+@pytest.mark.usefixtures("kafka_port")
 def test_a_program_runs_unchanged_and_as_a_job(binary, start, tmp_path):
     options = ["--packages", "org.apache.iceberg:iceberg-spark-runtime-3.5_2.12:1.9.2", "--conf", "spark.sql.catalog.local.warehouse=lake"]
     (tmp_path / "program.py").write_text(PROGRAM)
