@@ -19,10 +19,13 @@ from letters import Topic
 from nodes import wait_for
 from samples import sample
 from server import engine_pid, free_port
+from test_console_api import Api
+from test_console_jobs import flows
 from test_debezium import GENERATED, expected_rows, flush, generated, ordered, recorded
 from test_debezium import rows as captured_rows
 from test_mirror import mirroring, optional
 from test_mirror_promise import avro, unchecked
+from test_monitoring import LISTENERS, new_url
 
 pytestmark = pytest.mark.spark
 
@@ -207,13 +210,16 @@ def test_a_failure_of_upkeep_fails_no_batch(andiron, new_lake):
 
 
 def test_a_job_mirrors_into_the_default_catalog_and_is_not_rewound(start, binary, tmp_path):
-    server = start(cwd=tmp_path)
+    api = Api(url := new_url())
+    server = start(cwd=tmp_path, overrides=[f"{LISTENERS}={url}"])
     topic, jobs = Topic(server), Jobs(binary, server.remote, tmp_path)
     topic.send(numbers([1]))
     table = f"iceberg.kafka.`{topic.name}`"
     job = json.loads(jobs.ok("mirror", "--json", "--name", "lake", topic.name, "--format", "iceberg", "--interval", "100ms"))
     assert job["program"] == f"{topic.name} to {table}"
     wait_for("the row", lambda: jobs.rows(f"SELECT n FROM {table}") == [{"n": 1}])
+    assert api.get("job/definition", job="lake")["mirror"]["format"] == "iceberg"
+    wait_for("the graph", lambda: ("job lake", f"table iceberg.kafka.{topic.name}", None) in flows(api))
     assert "rewinding the sink IcebergSink" in jobs.error("jobs", "rewind", "lake", "--to", "start", "--execute")
     topic.send(numbers([2]))
     wait_for("the next row", lambda: jobs.rows(f"SELECT sum(n) AS n FROM {table}") == [{"n": 3}])
@@ -223,6 +229,7 @@ def test_mistakes_are_refused(andiron, new_lake, tmp_path):
     topic, lake, other = Topic(andiron), new_lake(), new_lake()
     topic.send(numbers([1]))
     assert "write ./orders" in topic.run("mirror", topic.name, "orders", "--format", "iceberg", code=1)
+    assert "spark.sql.catalog.NAME" in topic.run("mirror", topic.name, "unknown.db.t", "--format", "iceberg", code=1)
     assert "<PATH>" in topic.run("mirror", topic.name, code=2)
     other.spark.sql(f"CREATE TABLE {other.name} (n INT) USING iceberg")
     assert "not a mirror of" in other.mirror(topic, code=1)

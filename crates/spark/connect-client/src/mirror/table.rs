@@ -66,7 +66,10 @@ impl Table {
 /// Where a catalog puts a new table. None if it does not tell.
 async fn directory_of_name(session: &SparkSession, table: &str) -> anyhow::Result<Option<String>> {
     let (namespace, name) = split_name(table)?;
-    session.sql(&format!("CREATE NAMESPACE IF NOT EXISTS {namespace}"), None).await?;
+    let created = session.sql(&format!("CREATE NAMESPACE IF NOT EXISTS {namespace}"), None).await;
+    created.with_context(|| {
+        format!("cannot use the namespace of {table}; check the setting spark.sql.catalog.NAME of its catalog")
+    })?;
     let mut rows = session.sql(&format!("DESCRIBE NAMESPACE {namespace}"), None).await?;
     while let Some(rows) = rows.next_text().await? {
         for row in rows {
