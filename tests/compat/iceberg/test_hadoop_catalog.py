@@ -1,5 +1,6 @@
 """Catalogs from settings, and the versions of a hadoop table on a disk and on an object store."""
 import concurrent.futures
+import contextlib
 import gzip
 import json
 import threading
@@ -8,6 +9,7 @@ import pytest
 from bucket import Bucket
 from iceberg_tables import metadata, metadata_files, session
 from pyspark.errors import PySparkException
+from stores import Azurite
 
 pytestmark = pytest.mark.usefixtures("no_cloud")
 
@@ -144,3 +146,24 @@ def test_a_writer_that_has_paused_does_not_create_a_deleted_version(ice, bucket)
         late.result()
     assert ids(ice) == [0, 1, 2, 3, 4, 9]
     assert bucket.keys("w/db/t/metadata/v") == ["5.metadata.json", "6.metadata.json", "7.metadata.json", "ersion-hint.text"]
+
+
+@pytest.mark.wide
+@pytest.mark.parametrize("store", ["azure", "google"])
+def test_the_properties_of_other_stores_are_translated(ice, tmp_path, store):
+    with contextlib.ExitStack() as servers:
+        if store == "azure":
+            servers.callback((azurite := Azurite(tmp_path / "azurite")).stop)
+            host = f"{azurite.start().ACCOUNT}.dfs.core.windows.net"
+            configure(ice, {"warehouse": f"abfss://lake@{host}/w", f"adls.connection-string.{host}": azurite.endpoint,
+                            "adls.auth.shared-key.account.name": azurite.ACCOUNT, "adls.auth.shared-key.account.key": azurite.KEY})
+        else:
+            endpoint = servers.enter_context(Bucket(is_cloud_storage=True)).endpoint
+            configure(ice, {"warehouse": "gs://lake/w", "gcs.service.host": endpoint, "gcs.no-auth": "true"})
+
+        ice.sql(f"CREATE TABLE ice.db.t (id int) USING iceberg {FEW_VERSIONS}")
+        for number in range(4):
+            ice.sql(f"INSERT INTO ice.db.t VALUES ({number})")
+        assert ids(ice) == [0, 1, 2, 3]
+        ice.sql("DROP TABLE ice.db.t PURGE")
+        assert ice.sql("SHOW TABLES IN ice.db").collect() == []

@@ -82,13 +82,14 @@ def test_the_configuration_pages_and_tokens_of_a_catalog_are_followed(spark, pro
 
 @pytest.mark.parametrize(("properties", "response", "message"), [
     ({"rest.sigv4-enabled": "true"}, None, "SigV4"), ({"rest.auth.type": "google"}, None, "google"),
-    ({"uri": "http://127.0.0.1:1/?key=hunter2"}, None, "`uri`"), ({"uri": "http://me:hunter2@127.0.0.1:1"}, None, "`uri`"),
+    ({"uri": "http://127.0.0.1:{port}/?key=hunter2"}, None, "`uri`"), ({"uri": "http://me:hunter2@127.0.0.1:{port}"}, None, "`uri`"),
     ({"token": "a\nb"}, None, "`token`"), ({"rest.client.max-retries": "0"}, None, "No answer from the Iceberg catalog"),
     ({}, Response(404, "a page"), "status 404"), ({}, Response(200, ["hunter2"]), "not that of an Iceberg catalog"),
     ({"credential": "hunter2"}, Response(401, {"error": "invalid_client", "error_description": "hunter2 is wrong"}), "invalid_client"),
 ])
 def test_a_catalog_that_cannot_be_used_gets_an_error_without_secrets(spark, proxy, properties, response, message):
     proxy.answer = lambda _: response
+    properties = {key: value.format(port=proxy.server_port) for key, value in properties.items()}
     with pytest.raises(PySparkException, match=message) as raised:
         add_rest_catalog(spark, proxy.server_port, **properties).table("rest.a.t").count()
     assert "hunter2" not in str(raised.value)
