@@ -153,7 +153,7 @@ def test_a_writer_that_has_paused_does_not_create_a_deleted_version(ice, bucket)
 def test_the_properties_of_other_stores_are_translated(ice, tmp_path, store):
     with contextlib.ExitStack() as servers:
         if store == "azure":
-            servers.callback((azurite := Azurite(tmp_path / "azurite")).stop)
+            servers.callback((azurite := Azurite(tmp_path)).stop)
             host = f"{azurite.start().ACCOUNT}.dfs.core.windows.net"
             configure(ice, {"warehouse": f"abfss://lake@{host}/w", f"adls.connection-string.{host}": azurite.endpoint,
                             "adls.auth.shared-key.account.name": azurite.ACCOUNT, "adls.auth.shared-key.account.key": azurite.KEY})

@@ -4,8 +4,6 @@ use std::sync::Arc;
 
 use andiron_iceberg_metadata::Properties;
 use andiron_iceberg_metadata::catalog::{Catalog, Identifier};
-use andiron_iceberg_metadata::errors::validation;
-use andiron_iceberg_metadata::metadata::TableMetadata;
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
 
@@ -113,24 +111,5 @@ fn kind(name: &str, properties: &Properties) -> Result<&'static str, SparkError>
         Some((kind, _, "")) => Ok(kind),
         Some((.., product)) => Err(SparkError::unsupported(format!("Iceberg's {product} catalog ({remedy})"))),
         None => Err(SparkError::unsupported(format!("{given} of an Iceberg catalog ({remedy})"))),
-    }
-}
-
-pub(crate) fn is_true(properties: &Properties, key: &str) -> bool {
-    properties.get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
-}
-
-/// The properties of a new table: a catalog's defaults, then the user's, then its overrides.
-pub(crate) fn table_properties(catalog: &Properties, given: Properties) -> Properties {
-    let below = |prefix: &'static str| {
-        catalog.iter().filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone())))
-    };
-    below("table-default.").chain(given).chain(below("table-override.")).collect()
-}
-
-pub(crate) fn check_purgeable(metadata: &TableMetadata) -> Result<(), SparkError> {
-    match metadata.flag("gc.enabled", true) {
-        true => Ok(()),
-        false => Err(validation("Cannot purge table: GC is disabled (deleting files may corrupt other tables)")),
     }
 }

@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use self::versions::{Creation, Version};
 use self::warehouse::Folder;
 use crate::limits::{CACHED_TABLES_MAX, LOOKUPS_MAX};
-use crate::{config, storage};
+use crate::{properties, storage};
 
 type Loaded = (Version, Arc<TableMetadata>);
 
@@ -277,7 +277,7 @@ impl Catalog for Hadoop {
     }
 
     fn table_properties(&self, given: Properties) -> Pending<'_, Properties> {
-        Box::pin(ready(Ok(config::table_properties(&self.properties, given))))
+        Box::pin(ready(Ok(properties::of_new_table(&self.properties, given))))
     }
 
     fn load(self: Arc<Self>, identifier: &Identifier) -> Pending<'_, Option<Table>> {
@@ -336,9 +336,9 @@ impl Catalog for Hadoop {
             }
             // Those in the folder are deleted in any case.
             let mut elsewhere = Vec::new();
-            let (paths, path) = config::at_path(self.io.conf(), &folder.path)?;
-            if purges && let Some(table) = paths.load(&path).await? {
-                config::check_purgeable(&table.metadata)?;
+            let path = Identifier { namespace: Vec::new(), name: folder.path.clone() };
+            if purges && let Some(table) = Arc::new(Self::of_paths(self.io.conf())).load(&path).await? {
+                properties::check_purgeable(&table.metadata)?;
                 elsewhere = reachable_files(&table).await?;
                 elsewhere.retain(|path| !path.starts_with(&format!("{}/", folder.path)));
             }

@@ -3,6 +3,7 @@
 mod config;
 mod hadoop;
 mod limits;
+mod properties;
 mod rest;
 mod routes;
 pub mod service;

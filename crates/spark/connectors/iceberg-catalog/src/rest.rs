@@ -25,8 +25,8 @@ use tokio::time::Instant;
 
 use self::client::{Call, Client};
 use self::http::{Failure, Response};
-use crate::config::{self, is_true};
 use crate::limits::TABLE_CONFIG_AGE_MAX;
+use crate::properties::{self, is_true};
 use crate::{routes, storage};
 
 pub(crate) struct Rest {
@@ -260,7 +260,7 @@ impl Catalog for Rest {
     }
 
     fn table_properties(&self, given: Properties) -> Pending<'_, Properties> {
-        Box::pin(async move { Ok(config::table_properties(&self.client().await?.properties, given)) })
+        Box::pin(async move { Ok(properties::of_new_table(&self.client().await?.properties, given)) })
     }
 
     fn load(self: Arc<Self>, identifier: &Identifier) -> Pending<'_, Option<Table>> {
@@ -303,7 +303,7 @@ impl Catalog for Rest {
             if purges {
                 let catalog = Arc::new(Self::new(&self.name, &self.conf, self.properties.clone())?);
                 let Some(table) = catalog.load(identifier).await? else { return Ok(false) };
-                config::check_purgeable(&table.metadata)?;
+                properties::check_purgeable(&table.metadata)?;
                 // As in Spark, the client deletes the files unless it is told otherwise.
                 match is_true(&self.properties, "rest-catalog-purge") {
                     true => call.query.push(("purgeRequested", "true".to_owned())),

@@ -5,7 +5,7 @@ use andiron_store::Remote;
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
 
-use crate::config::is_true;
+use crate::properties::is_true;
 
 const FILE_IOS: [&str; 5] = [
     "org.apache.iceberg.hadoop.HadoopFileIO",

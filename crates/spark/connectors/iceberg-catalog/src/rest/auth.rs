@@ -12,8 +12,8 @@ use tokio::sync::Mutex;
 use tokio::time::{Duration, Instant};
 
 use super::http::{Http, failure, header_value, parse_url};
-use crate::config::is_true;
 use crate::limits::TOKEN_LIFETIME;
+use crate::properties::is_true;
 
 const TYPE: &str = "rest.auth.type";
 pub(super) const TOKEN: &str = "token";

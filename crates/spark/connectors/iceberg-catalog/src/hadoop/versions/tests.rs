@@ -1,3 +1,5 @@
+//! Versions with bad hints, and with writers that have paused.
+
 use std::sync::Arc;
 
 use andiron_store::Remote;
