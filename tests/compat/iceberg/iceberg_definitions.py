@@ -85,7 +85,8 @@ def definition(rng: random.Random, metadata: dict[str, Any] | None) -> str:
         fields = {name: text for name, text in fields.items() if "{" not in text} or {"g": "g int"}
     plain = [name for name, text in fields.items() if not re.search("<|float|double|boolean", text) or rng.random() < 0.05]
     keys = [transform(rng, name, fields[name]) for name in rng.sample(plain, min(len(plain), rng.randrange(3)))]
-    clauses = [f"PARTITIONED BY ({', '.join(keys)})"] * bool(keys) + [f"TBLPROPERTIES ('format-version' = '{rng.choice('112')}')"] * (rng.random() < 0.5)
+    clauses = [f"PARTITIONED BY ({', '.join(keys)})"] * bool(keys)
+    clauses += [f"TBLPROPERTIES ('format-version' = '{rng.choice('112')}')"] * (rng.random() < 0.5)
     return " ".join([f"({', '.join(fields.values())}) USING iceberg", *clauses, rng.choice(["", "COMMENT 'x'", "OPTIONS (k = 'v')"])]).strip()
 
 
@@ -123,7 +124,8 @@ def statement(rng: random.Random, metadata: dict[str, Any] | None) -> str:
         f"ALTER COLUMN {column()[0]} {rng.choice(['FIRST', 'AFTER ' + rng.choice(NAMES[:6])])}",
         f"ADD PARTITION FIELD {key()}{alias}", f"ADD PARTITION FIELD {key()}", f"DROP PARTITION FIELD {partition()}",
         f"REPLACE PARTITION FIELD {partition()} WITH {key()}{alias}",
-        "WRITE " + rng.choice([f"ORDERED BY {key()} DESC, {key()} NULLS LAST", f"LOCALLY ORDERED BY {key()}", "UNORDERED", "DISTRIBUTED BY PARTITION"]),
+        "WRITE " + rng.choice([f"ORDERED BY {key()} DESC, {key()} NULLS LAST", f"LOCALLY ORDERED BY {key()}", "UNORDERED",
+                               "DISTRIBUTED BY PARTITION"]),
         f"{rng.choice(['SET', 'SET', 'DROP'])} IDENTIFIER FIELDS {required}",
         rng.choice([f"SET TBLPROPERTIES ('format-version' = '{rng.choice('122')}', 'uuid' = 'x')", "UNSET TBLPROPERTIES ('k', 'comment')",
                     f"SET TBLPROPERTIES ('write.parquet.bloom-filter-enabled.column.{rng.choice(schema['fields'])['name']}' = 'true')",
@@ -132,7 +134,8 @@ def statement(rng: random.Random, metadata: dict[str, Any] | None) -> str:
 
 
 def type_text(of: Any) -> str:
-    fields = (f"{field['id']} {field['name']}{'!' * field['required']} {type_text(field['type'])} {field.get('doc', '')}".strip() for field in children(of))
+    fields = (f"{field['id']} {field['name']}{'!' * field['required']} {type_text(field['type'])} {field.get('doc', '')}".strip()
+              for field in children(of))
     return of if isinstance(of, str) else f"{of['type']}<{', '.join(fields)}>"
 
 
@@ -145,15 +148,18 @@ def state(metadata: dict[str, Any]) -> dict[str, str]:
     schema = current(metadata, "schemas", "schema-id", "current-schema-id")
     spec = current(metadata, "partition-specs", "spec-id", "default-spec-id")
     order = current(metadata, "sort-orders", "order-id", "default-sort-order-id")
-    properties = {key: mapping_text(json.loads(value)) if key == MAPPING else value for key, value in metadata["properties"].items() if key != "owner"}
+    properties = {key: mapping_text(json.loads(value)) if key == MAPPING else value
+                  for key, value in metadata["properties"].items() if key != "owner"}
     return {
         "format": str(metadata["format-version"]),
-        "schema": f"{schema['schema-id']} of {len(metadata['schemas'])}, up to {metadata['last-column-id']}: {[field['id'] for field in schema['fields']]}",
+        "schema": f"{schema['schema-id']} of {len(metadata['schemas'])}, up to {metadata['last-column-id']}: "
+                  f"{[field['id'] for field in schema['fields']]}",
         **{f"column {field['id']}": type_text({"type": "", "fields": [field]})[1:-1] for field in schema["fields"]},
         "keys": str(sorted(schema.get("identifier-field-ids", []))),
         "spec": f"{spec['spec-id']}, up to {metadata['last-partition-id']}: "
                 + ", ".join("{field-id} {name} {transform}({source-id})".format(**field) for field in spec["fields"]),
-        "order": f"{order['order-id']}: " + ", ".join("{transform}({source-id}) {direction} {null-order}".format(**field) for field in order["fields"]),
+        "order": f"{order['order-id']}: "
+                 + ", ".join("{transform}({source-id}) {direction} {null-order}".format(**field) for field in order["fields"]),
         **dict(sorted(properties.items())),
     }
 

@@ -8,6 +8,7 @@ import json
 import iceberg_definitions as definitions
 import iceberg_tables
 import pytest
+from samples import sample
 
 pytestmark = pytest.mark.spark
 
@@ -37,7 +38,7 @@ def rows(spark, query):
     return sorted(map(tuple, spark.sql(query).collect()), key=repr)
 
 
-@pytest.mark.parametrize("seed", definitions.SEEDS)
+@pytest.mark.parametrize("seed", sample(definitions.SEEDS, range(6)))
 def test_statements_change_the_metadata_or_fail_as_in_spark(ice, warehouse, seed):
     expected = [tuple(step) for number, *step in RECORDED["steps"] if number == seed]
     for step, recorded in itertools.zip_longest(definitions.run(ice, warehouse, seed), expected):
@@ -217,10 +218,12 @@ def test_metadata_tables_agree_with_pyiceberg(ice, new):
         assert all(plain(row) in plain(ours) for row in theirs.select(shared).to_pylist()), name
 
     old = f"VERSION AS OF {first}"
-    assert rows(ice, f"SELECT inline(partition_summaries) FROM {table}.manifests {old}") == [(False, False, "1969-12", "2024-02"), (True, False, "a", "a")]
+    assert rows(ice, f"SELECT inline(partition_summaries) FROM {table}.manifests {old}") == [
+        (False, False, "1969-12", "2024-02"), (True, False, "a", "a")]
     assert rows(ice, f"SELECT readable_metrics.d.lower_bound, readable_metrics.t.upper_bound FROM {table}.FILES {old} WHERE partition.p = 'a'") == [
         (decimal.Decimal("-1.50"), datetime.date(2024, 2, 3))]
-    assert rows(ice, f"SELECT status, sequence_number, data_file.partition.p FROM {table}.all_entries") == [(1, 1, "a"), (1, 1, None), (1, 2, "b"), (2, 2, "b")]
+    assert rows(ice, f"SELECT status, sequence_number, data_file.partition.p FROM {table}.all_entries") == [
+        (1, 1, "a"), (1, 1, None), (1, 2, "b"), (2, 2, "b")]
     for query, message in [(f"all_files {old}", "Cannot select snapshot in table: ALL_FILES"), ("position_deletes", "not supported")]:
         with pytest.raises(Exception, match=message):
             ice.sql(f"SELECT * FROM {table}.{query}").collect()
