@@ -12,11 +12,12 @@ use andiron_iceberg_metadata::partition::{Direction, NullOrder, SortField};
 use andiron_iceberg_metadata::schema::Schema;
 use andiron_iceberg_metadata::transform::Transform;
 use andiron_plan::spec::{self, LayoutChange, NameParts, StructType, TableChange, TransformKind};
+use andiron_store::Location;
 use andiron_values::conf::Conf;
 use andiron_values::{Exception, SparkError};
 
 use self::columns::Columns;
-use crate::{create, types};
+use crate::types;
 
 /// Commits one statement. After a conflict it is applied to the latest version. SET LOCATION is the property `location`.
 pub(crate) async fn alter(
@@ -76,7 +77,7 @@ fn set_properties(draft: &mut Draft, conf: &Conf, pairs: &[(String, String)]) ->
             "sort-order" => return reserved(key, "WRITE ORDERED BY"),
             "identifier-fields" => return reserved(key, "SET IDENTIFIER FIELDS"),
             "cherry-pick-snapshot-id" => return Err(SparkError::unsupported("cherry-picking an Iceberg snapshot")),
-            lower @ "location" => properties.insert(lower.to_owned(), create::absolute(conf, value)?),
+            lower @ "location" => properties.insert(lower.to_owned(), absolute(conf, value)?),
             lower @ "current-snapshot-id" => properties.insert(lower.to_owned(), value.clone()),
             _ => properties.insert(key.clone(), value.clone()),
         };
@@ -130,6 +131,14 @@ pub(crate) fn sort_fields(
         })
     };
     order.iter().map(field).collect()
+}
+
+/// A location as the metadata stores it.
+pub(crate) fn absolute(conf: &Conf, location: &str) -> Result<String, SparkError> {
+    if !Location::is_local(location) {
+        return Ok(location.trim_end_matches('/').to_owned());
+    }
+    Ok(format!("file:{}", Location::parse_catalog(location, conf)?.absolute().plain().trim_end_matches('/')))
 }
 
 /// Iceberg's form of a transform in a statement.

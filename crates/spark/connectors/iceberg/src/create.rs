@@ -11,13 +11,12 @@ use andiron_iceberg_metadata::predicate::Predicate;
 use andiron_iceberg_metadata::schema::{Field, Type};
 use andiron_plan::spec::{CreateTable, SaveMode, StructField, StructType, Transform, TransformKind, clustering};
 use andiron_planner::Resolved;
-use andiron_store::Location;
 use andiron_values::conf::Conf;
 use andiron_values::error::quote_name;
 use andiron_values::types::nullable_schema;
 use andiron_values::{Exception, Options, SparkError};
 
-use crate::alter::term;
+use crate::alter::{absolute, term};
 use crate::write::assignment::is_same_name;
 use crate::{files, reference, types, write};
 
@@ -119,14 +118,6 @@ pub(crate) fn definition(conf: &Conf, create: &CreateTable, columns: &StructType
         fields,
         location,
     })
-}
-
-/// A location as the metadata stores it.
-pub(crate) fn absolute(conf: &Conf, location: &str) -> Result<String, SparkError> {
-    if !Location::is_local(location) {
-        return Ok(location.trim_end_matches('/').to_owned());
-    }
-    Ok(format!("file:{}", Location::parse_catalog(location, conf)?.absolute().plain().trim_end_matches('/')))
 }
 
 /// As in Spark, each of OPTIONS is stored under two keys.
