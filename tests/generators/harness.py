@@ -159,9 +159,8 @@ def read_sample(name: str) -> list[tuple[int, Any, Any]]:
     return json.loads(lzma.decompress(sample_path(name).read_bytes()))
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(prog="cargo xtask compare", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("generator")
+def options_parser(description: str | None) -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog="cargo xtask compare", description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--andiron", metavar="BINARY", help="without it, Spark's answers are only recorded")
     parser.add_argument("--seed", type=int, default=0, help="the first seed")
     parser.add_argument("--cases", type=int, help="default: the generator's CASES")
@@ -169,6 +168,12 @@ def main() -> None:
     parser.add_argument("--cached", action="store_true", help="do not start Spark; skip the cases that have no answer yet")
     parser.add_argument("--again", action="store_true", help="ask Spark also for the cases that have an answer")
     parser.add_argument("--write-sample", action="store_true", help="write the cases of SAMPLE with their answers for CI")
+    return parser
+
+
+def main() -> None:
+    parser = options_parser(__doc__)
+    parser.add_argument("generator")
     options = parser.parse_args()
 
     name = options.generator.replace("-", "_")

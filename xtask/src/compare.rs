@@ -26,6 +26,8 @@ enum Generator {
     DeltaClustering,
     /// Change data feeds of Delta tables, in batches and streams
     ChangeFeeds,
+    /// Histories of an Iceberg table, in which Spark and Andiron take turns to write
+    IcebergHistories,
     /// Statements that create, change, describe and drop tables and views
     CatalogHistories,
     /// Folders with empty, corrupt and removed files
@@ -73,6 +75,7 @@ pub fn run(compare: &Compare) -> anyhow::Result<()> {
         | Generator::StreamSources
         | Generator::Caches
         | Generator::SchemaPairs => with_pyspark("spark-3.5", name.get_name(), &compare.options),
+        Generator::IcebergHistories => with_turns(&compare.options),
         Generator::Operators => with_pyspark("spark-4.3-suite", name.get_name(), &compare.options),
         Generator::Statements => with_parser(&compare.options),
         Generator::Patterns | Generator::Chains | Generator::Queries => with_sql(name.get_name(), &compare.options),
@@ -85,6 +88,14 @@ fn with_pyspark(environment: &str, name: &str, options: &[String]) -> anyhow::Re
     harness.arg("-B").arg(crate::tidy::root()?.join("tests/generators/harness.py")).arg(name);
     harness.arg("--andiron").arg(python::andiron(false)?).args(options);
     python::run(harness.env("ANDIRON_CACHE", python::cache()?))
+}
+
+/// The generator whose cases need both sides at once.
+fn with_turns(options: &[String]) -> anyhow::Result<()> {
+    let mut script = Command::new(python::environment("spark-3.5")?);
+    script.arg("-B").arg(crate::tidy::root()?.join("tests/compat/script.py")).arg("iceberg_histories");
+    script.arg("--andiron").arg(python::andiron(false)?).args(options);
+    python::run(script.env("ANDIRON_CACHE", python::cache()?))
 }
 
 /// A generator of `tests/golden`, which writes files of the golden corpus. They stay in the cache with Spark's answers.

@@ -1,0 +1,96 @@
+"""Compares the answers of iceberg_histories.py, without what differs from run to run, and knows the reasons of differences."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from delta_histories import Answer
+from delta_statements import Step
+from iceberg_steps import ORPHAN, Table
+
+# Columns of metadata tables and of the results of procedures with times, names of files and sizes.
+VARYING = {
+    "committed_at", "made_current_at", "timestamp", "last_updated_at", "file", "file_path", "path", "manifest_list", "referenced_data_file",
+    "file_size_in_bytes", "total_data_file_size_in_bytes", "length", "column_sizes", "column_size", "split_offsets", "rewritten_bytes_count",
+    "content_offset", "content_size_in_bytes", "summary",
+}
+# What a snapshot has whatever files were written, and what it counts.
+LINEAGE = ["id", "parent", "sequence", "schema", "origin"]
+TOTALS = ["total-records", "total-data-files", "total-delete-files", "total-position-deletes"]
+CHANGES = ["operation", "added-records", "deleted-records", "added-data-files", "deleted-data-files", "changed-partition-count", "replace-partitions"]
+
+
+def steady(value: Any) -> Any:
+    """A row without its varying columns. The bounds of a delete file hold paths."""
+    if isinstance(value, list):
+        return [steady(element) for element in value]
+    if not isinstance(value, dict):
+        return value
+    varying = VARYING | ({"lower_bounds", "upper_bounds"} if value.get("content") == "1" else set())
+    return {key: steady(part) for key, part in value.items() if key not in varying}
+
+
+def chosen(snapshots: list[dict[str, Any]], keys: list[str]) -> list[Any]:
+    return [{key: snapshot[key] for key in keys if key in snapshot} for snapshot in snapshots]
+
+
+def narrowed(left: Any, right: Any) -> tuple[Any, Any]:
+    """Two values without the parts that they have in common."""
+    if isinstance(left, dict) and isinstance(right, dict):
+        pairs = {key: narrowed(left.get(key), right.get(key)) for key in {**left, **right} if left.get(key, ...) != right.get(key, ...)}
+        return {key: pair[0] for key, pair in pairs.items() if key in left}, {key: pair[1] for key, pair in pairs.items() if key in right}
+    if isinstance(left, list) and isinstance(right, list) and len(left) == len(right):
+        parts = [narrowed(one, other) for one, other in zip(left, right, strict=True) if one != other]
+        return [part[0] for part in parts], [part[1] for part in parts]
+    return left, right
+
+
+class Comparison:
+    """Compares the answers of one history. What depends on files is compared as long as both tables have had the same numbers of them."""
+
+    def __init__(self) -> None:
+        self.has_same_files = True
+
+    def comparable(self, step: Step, answer: Answer) -> Answer:
+        found = {key: part for key, part in answer.items() if key not in ("message", "error", "version")}
+        if "snapshots" in answer:
+            found["snapshots"] = chosen(answer["snapshots"], LINEAGE + CHANGES * self.has_same_files)
+            found["properties"] = {key: value for key, value in answer["properties"].items() if key != "owner"}
+        if "result" in answer:
+            rows = [steady(row) for row in answer["result"]["rows"] if row.get("orphan_file_location", ORPHAN).endswith(ORPHAN)]
+            counts_files = any(field["name"].endswith("_count") for field in answer["result"]["schema"]["fields"])
+            found["result"] = {**answer["result"], "rows": rows if self.has_same_files or not counts_files else None}
+        if "metadata" in step and "rows" in answer:
+            is_comparable = self.has_same_files or step["metadata"] in ("history", "refs")
+            found["rows"] = sorted(map(steady, answer["rows"]), key=json.dumps) if is_comparable else None
+        if "_spec_id" in step.get("select", "") and "rows" in answer and not self.has_same_files:
+            found["rows"] = sorted(str(row["k"]) for row in answer["rows"])
+        return found
+
+    def differences(self, step: Step, theirs: Answer, ours: Answer) -> dict[str, tuple[Any, Any]]:
+        """The parts that differ, each as it was expected and found."""
+        # An error without a class in Spark matches any error.
+        if ("error" in theirs) != ("error" in ours) or theirs.get("error") not in (None, "INTERNAL_ERROR", ours.get("error")):
+            return {"error": (theirs.get("message"), ours.get("message"))}
+        if "unreadable" in theirs or "unreadable" in ours:
+            is_same = "unreadable" in theirs and "unreadable" in ours
+            return {} if is_same else {"unreadable": (theirs.get("unreadable"), ours.get("unreadable"))}
+
+        if "snapshots" in theirs and "snapshots" in ours:
+            self.has_same_files &= chosen(theirs["snapshots"], TOTALS) == chosen(ours["snapshots"], TOTALS)
+            # Rows are read only after a commit, and a commit that changes nothing may be left out.
+            if ("rows" in theirs) != ("rows" in ours):
+                theirs, ours = ({key: part for key, part in side.items() if key not in ("rows", "schema")} for side in (theirs, ours))
+        left, right = self.comparable(step, theirs), self.comparable(step, ours)
+        return {key: narrowed(left.get(key), right.get(key)) for key in {**left, **right} if left.get(key) != right.get(key)}
+
+
+def known_reason(comparison: Comparison, step: Step, keys: set[str], theirs: Answer, ours: Answer) -> str | None:
+    """The differences that docs/development/generators.md lists."""
+    return None
+
+
+def unreadable_reason(reader: str, table: Table, rows: list[Any], found: Answer) -> str | None:
+    """The faults of the other readers, which they also have with Spark's tables."""
+    return None
