@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Any
 
-from delta_histories import Answer
+from delta_histories import Answer, plain_type
 from delta_statements import Step
 from iceberg_steps import ORPHAN, Table
 
@@ -31,6 +32,11 @@ def steady(value: Any) -> Any:
     return {key: steady(part) for key, part in value.items() if key not in varying}
 
 
+def same_decimals(value: Any) -> Any:
+    """PySpark with a JVM gives -1.00E-10 for -1E-10."""
+    return json.loads(re.sub(r'(\d)\.0+E-', r"\1E-", json.dumps(value)))
+
+
 def chosen(snapshots: list[dict[str, Any]], keys: list[str]) -> list[Any]:
     return [{key: snapshot[key] for key in keys if key in snapshot} for snapshot in snapshots]
 
@@ -53,6 +59,7 @@ class Comparison:
         self.has_same_files = True
 
     def comparable(self, step: Step, answer: Answer) -> Answer:
+        answer = plain_type(same_decimals(answer))
         found = {key: part for key, part in answer.items() if key not in ("message", "error", "version")}
         if "snapshots" in answer:
             found["snapshots"] = chosen(answer["snapshots"], LINEAGE + CHANGES * self.has_same_files)
@@ -91,6 +98,17 @@ def known_reason(comparison: Comparison, step: Step, keys: set[str], theirs: Ans
     return None
 
 
-def unreadable_reason(reader: str, table: Table, rows: list[Any], found: Answer) -> str | None:
+def without_empty_maps(value: Any) -> Any:
+    if isinstance(value, list):
+        return [without_empty_maps(element) for element in value]
+    return ({key: without_empty_maps(part) for key, part in value.items()} or None) if isinstance(value, dict) else value
+
+
+def rows_for(reader: str, rows: list[Any]) -> list[Any]:
+    """Rows as they are compared with those of another reader. pyiceberg reads a null map of structs as an empty one."""
+    return sorted(same_decimals(without_empty_maps(rows) if reader == "pyiceberg" else rows), key=json.dumps)
+
+
+def unreadable_reason(reader: str, table: Table, found: Any) -> str | None:
     """The faults of the other readers, which they also have with Spark's tables."""
     return None

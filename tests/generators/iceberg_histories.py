@@ -25,7 +25,7 @@ import iceberg_tables
 from delta_histories import Answer
 from delta_statements import Step
 from harness import Difference
-from iceberg_answers import Comparison, known_reason, unreadable_reason
+from iceberg_answers import Comparison, known_reason, narrowed, rows_for, unreadable_reason
 from iceberg_statements import IcebergHistory
 from iceberg_steps import WAREHOUSE, Table, plain_rows, reference
 
@@ -57,6 +57,10 @@ def turn_of_spark(case: Case) -> int | None:
     return random.Random(case["namespace"]).choice(writes[1:]) if writes[1:] else None
 
 
+def shown(part: str, expected: Any, found: Any) -> str:
+    return f"\n  {part}\n    expected: {json.dumps(expected)}\n    found:    {json.dumps(found)}"
+
+
 class Run:
     """One history with both writers. `apache` is None without a JVM; `counts` sums up what was compared."""
 
@@ -67,8 +71,8 @@ class Run:
 
     def compare(self, what: str, step: Step, theirs: Answer, ours: Answer) -> Iterator[Difference]:
         if differing := self.comparison.differences(step, theirs, ours):
-            lines = [f"\n  {key}\n    expected: {json.dumps(left)}\n    found:    {json.dumps(right)}" for key, (left, right) in differing.items()]
-            yield Difference(f"{what}: {json.dumps(step)}{''.join(lines)}", known_reason(self.comparison, step, set(differing), theirs, ours))
+            text = f"{what}: {json.dumps(step)}" + "".join(shown(key, *sides) for key, sides in differing.items())
+            yield Difference(text, known_reason(self.comparison, step, set(differing), theirs, ours))
 
     def steps(self) -> Iterator[Difference]:
         case, table = self.case, self.table
@@ -97,15 +101,16 @@ class Run:
         self.counts["tables that Spark read"] += 1
 
     def other_reads(self, name: str, read: Any) -> Iterator[Difference]:
+        expected = rows_for(name, self.contents["rows"])
+        found: Any
         try:
-            found = {"rows": plain_rows(read(self.table.path), self.contents["schema"])}
+            found = rows_for(name, plain_rows(read(self.table.path), self.contents["schema"]))
         except Exception as error:
-            found = {"unreadable": f"{type(error).__name__}: {error}"[:400]}
-        if found.get("rows") == self.contents["rows"]:
+            found = f"{type(error).__name__}: {error}"[:400]
+        if found == expected:
             self.counts[f"tables that {name} read"] += 1
-            return
-        text = f"{name} reads\n  rows\n    expected: {json.dumps(self.contents['rows'])}\n    found:    {json.dumps(found.get('rows', found))}"
-        yield Difference(text, unreadable_reason(name, self.table, self.contents["rows"], found))
+        else:
+            yield Difference(f"{name} reads" + shown("rows", *narrowed(expected, found)), unreadable_reason(name, self.table, found))
 
     def differences(self, duckdb: Any) -> Iterator[Difference]:
         yield from self.steps()
