@@ -18,8 +18,14 @@ VARYING = {
 }
 # What a snapshot has whatever files were written, and what it counts.
 LINEAGE = ["id", "parent", "sequence", "schema", "origin"]
-TOTALS = ["total-records", "total-data-files", "total-delete-files", "total-position-deletes"]
-CHANGES = ["operation", "added-records", "deleted-records", "added-data-files", "deleted-data-files", "changed-partition-count", "replace-partitions"]
+COUNTS = ["operation", "added-records", "deleted-records", "added-data-files", "deleted-data-files", "changed-partition-count", "replace-partitions",
+          "total-records", "total-data-files", "total-delete-files", "total-position-deletes"]
+# Parts of the messages with which Spark fails where Andiron does not.
+FAILURES_OF_SPARK = {
+    "phase optimization failed with an internal error": "Spark fails with an internal error",
+    "Invalid schema: multiple fields for name": "Iceberg fails if two partition fields have had the same name",
+    "Unable to resolve": "Spark refuses data without the source of a partition field, also if the table accepts any schema",
+}
 
 
 def steady(value: Any) -> Any:
@@ -53,7 +59,7 @@ def narrowed(left: Any, right: Any) -> tuple[Any, Any]:
 
 
 class Comparison:
-    """Compares the answers of one history. What depends on files is compared as long as both tables have had the same numbers of them."""
+    """Compares the answers of one history. What depends on files is compared until Andiron has copied a file for which Spark wrote deletes."""
 
     def __init__(self) -> None:
         self.has_same_files = True
@@ -62,7 +68,7 @@ class Comparison:
         answer = plain_type(same_decimals(answer))
         found = {key: part for key, part in answer.items() if key not in ("message", "error", "version")}
         if "snapshots" in answer:
-            found["snapshots"] = chosen(answer["snapshots"], LINEAGE + CHANGES * self.has_same_files)
+            found["snapshots"] = chosen(answer["snapshots"], LINEAGE + COUNTS * self.has_same_files)
             found["properties"] = {key: value for key, value in answer["properties"].items() if key != "owner"}
         if "result" in answer:
             rows = [steady(row) for row in answer["result"]["rows"] if row.get("orphan_file_location", ORPHAN).endswith(ORPHAN)]
@@ -85,7 +91,9 @@ class Comparison:
             return {} if is_same else {"unreadable": (theirs.get("unreadable"), ours.get("unreadable"))}
 
         if "snapshots" in theirs and "snapshots" in ours:
-            self.has_same_files &= chosen(theirs["snapshots"], TOTALS) == chosen(ours["snapshots"], TOTALS)
+            command = step.get("sql", "").split(" ")[0].lower()
+            if theirs["properties"].get(f"write.{command}.mode") == "merge-on-read":
+                self.has_same_files &= chosen(theirs["snapshots"], COUNTS) == chosen(ours["snapshots"], COUNTS)
             # Rows are read only after a commit, and a commit that changes nothing may be left out.
             if ("rows" in theirs) != ("rows" in ours):
                 theirs, ours = ({key: part for key, part in side.items() if key not in ("rows", "schema")} for side in (theirs, ours))
@@ -95,18 +103,23 @@ class Comparison:
 
 def known_reason(comparison: Comparison, step: Step, keys: set[str], theirs: Answer, ours: Answer) -> str | None:
     """The differences that docs/development/generators.md lists."""
+    sql, message = step.get("sql", ""), theirs.get("message") or theirs.get("unreadable") or ""
+    if not comparison.has_same_files and "rewrite_" in sql and keys <= {"current", "log", "snapshots"}:
+        return "whether there is something to rewrite depends on the files, and Andiron writes no delete files"
+    if "error" not in ours and "unreadable" not in ours:
+        return next((reason for text, reason in FAILURES_OF_SPARK.items() if text in message), None)
     return None
 
 
-def without_empty_maps(value: Any) -> Any:
+def empty_as_null(value: Any) -> Any:
     if isinstance(value, list):
-        return [without_empty_maps(element) for element in value]
-    return ({key: without_empty_maps(part) for key, part in value.items()} or None) if isinstance(value, dict) else value
+        return [empty_as_null(element) for element in value] or None
+    return ({key: empty_as_null(part) for key, part in value.items()} or None) if isinstance(value, dict) else value
 
 
 def rows_for(reader: str, rows: list[Any]) -> list[Any]:
-    """Rows as they are compared with those of another reader. pyiceberg reads a null map of structs as an empty one."""
-    return sorted(same_decimals(without_empty_maps(rows) if reader == "pyiceberg" else rows), key=json.dumps)
+    """Rows as they are compared with those of another reader. pyiceberg reads a null map or list of structs as an empty one."""
+    return sorted(same_decimals([empty_as_null(row) if reader == "pyiceberg" else row for row in rows]), key=json.dumps)
 
 
 def unreadable_reason(reader: str, table: Table, found: Any) -> str | None:
