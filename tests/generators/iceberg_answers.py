@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterator
 from typing import Any
 
 from delta_histories import Answer, plain_type
 from delta_statements import Step
-from iceberg_steps import ORPHAN, Table
+from iceberg_steps import ORPHAN
 
 # Columns of metadata tables and of the results of procedures with times, names of files and sizes.
 VARYING = {
@@ -16,6 +17,7 @@ VARYING = {
     "file_size_in_bytes", "total_data_file_size_in_bytes", "length", "column_sizes", "column_size", "split_offsets", "rewritten_bytes_count",
     "content_offset", "content_size_in_bytes", "summary",
 }
+METRICS = {"value_counts", "null_value_counts", "nan_value_counts", "readable_metrics"}
 # What a snapshot has whatever files were written, and what it counts.
 LINEAGE = ["id", "parent", "sequence", "schema", "origin"]
 COUNTS = ["operation", "added-records", "deleted-records", "added-data-files", "deleted-data-files", "changed-partition-count", "replace-partitions",
@@ -24,18 +26,19 @@ COUNTS = ["operation", "added-records", "deleted-records", "added-data-files", "
 FAILURES_OF_SPARK = {
     "phase optimization failed with an internal error": "Spark fails with an internal error",
     "Invalid schema: multiple fields for name": "Iceberg fails if two partition fields have had the same name",
+    'Cannot invoke "String.startsWith': "Iceberg fails if LIKE meets a null partition",
     "Unable to resolve": "Spark refuses data without the source of a partition field, also if the table accepts any schema",
 }
 
 
-def steady(value: Any) -> Any:
+def steady(value: Any, varying: set[str] = VARYING) -> Any:
     """A row without its varying columns. The bounds of a delete file hold paths."""
     if isinstance(value, list):
-        return [steady(element) for element in value]
+        return [steady(element, varying) for element in value]
     if not isinstance(value, dict):
         return value
-    varying = VARYING | ({"lower_bounds", "upper_bounds"} if value.get("content") == "1" else set())
-    return {key: steady(part) for key, part in value.items() if key not in varying}
+    left_out = varying | ({"lower_bounds", "upper_bounds"} if value.get("content") == "1" else set())
+    return {key: steady(part, varying) for key, part in value.items() if key not in left_out}
 
 
 def same_decimals(value: Any) -> Any:
@@ -58,11 +61,34 @@ def narrowed(left: Any, right: Any) -> tuple[Any, Any]:
     return left, right
 
 
+def identity_sources(answer: Answer) -> list[str]:
+    def names(struct: Any, prefix: str) -> Iterator[tuple[int, str]]:
+        for field in struct.get("fields", []) if isinstance(struct, dict) else []:
+            yield field["id"], prefix + field["name"]
+            yield from names(field["type"], f"{prefix}{field['name']}.")
+
+    ids = {field["source-id"] for field in answer["spec"]["fields"] if field["transform"] == "identity"}
+    return [name for field_id, name in names(answer["columns"], "") if field_id in ids]
+
+
+def field_of(row: Any, path: str) -> Any:
+    """The value at a path, or `...` if the row has no such column."""
+    for name in path.split("."):
+        row = row.get(name, ...) if isinstance(row, dict) else row
+    return row
+
+
 class Comparison:
     """Compares the answers of one history. What depends on files is compared until Andiron has copied a file for which Spark wrote deletes."""
 
-    def __init__(self) -> None:
+    def __init__(self, reference: dict[str, Any]) -> None:
         self.has_same_files = True
+        answers = [reference.get("contents", {}), *reference["answers"]]
+        sources = {name for answer in answers if "spec" in answer for name in identity_sources(answer)}
+        rows = [row for answer in answers for row in answer.get("rows", [])]
+        self.accepts_any_schema = any("write.spark.accept-any-schema" in answer.get("properties", {}) for answer in answers)
+        # The sources of identity partitions that have had a null.
+        self.null_partitions = [name for name in sources if any(field_of(row, name) is None for row in rows)]
 
     def comparable(self, step: Step, answer: Answer) -> Answer:
         answer = plain_type(same_decimals(answer))
@@ -101,14 +127,48 @@ class Comparison:
         return {key: narrowed(left.get(key), right.get(key)) for key in {**left, **right} if left.get(key) != right.get(key)}
 
 
+def null_structs(value: Any) -> Any:
+    """The value with null for each struct of nulls."""
+    if not isinstance(value, dict):
+        return value
+    fields = {key: null_structs(part) for key, part in value.items()}
+    return fields if any(part is not None for part in fields.values()) else None
+
+
+def null_partition_reason(name: str, step: Step, theirs: Answer, ours: Answer) -> str | None:
+    """The faults of Iceberg with a null in the identity partition of this column."""
+    left, right = (same_decimals(side.get("rows", [])) for side in (theirs, ours))
+    if "." in name and left != right and sorted(map(null_structs, left), key=str) == sorted(map(null_structs, right), key=str):
+        return "Iceberg reads a null struct as a struct of nulls if a field of it is an identity partition"
+
+    condition = re.split(r" WHERE | ON ", step.get("sql") or step.get("select") or "", maxsplit=1)[1:] or [step.get("where", "")]
+    differing = [row for row in left + right if left.count(row) != right.count(row)]
+    if re.search(rf"\b{name}\b", condition[0].replace("`", "").lower()) and all(field_of(row, name) in (None, ...) for row in differing):
+        return "Iceberg takes a comparison with a null partition for true"
+    return None
+
+
 def known_reason(comparison: Comparison, step: Step, keys: set[str], theirs: Answer, ours: Answer) -> str | None:
     """The differences that docs/development/generators.md lists."""
-    sql, message = step.get("sql", ""), theirs.get("message") or theirs.get("unreadable") or ""
-    if not comparison.has_same_files and "rewrite_" in sql and keys <= {"current", "log", "snapshots"}:
-        return "whether there is something to rewrite depends on the files, and Andiron writes no delete files"
-    if "error" not in ours and "unreadable" not in ours:
+    if keys <= {"error", "unreadable"}:
+        if all((side.get("error") or "").startswith("INCOMPATIBLE_DATA_FOR_TABLE") for side in (theirs, ours)) and "FIND_DATA" in theirs["error"]:
+            return "of two mistakes in an INSERT, Spark reports a missing column first"
+        message = "" if "error" in ours or "unreadable" in ours else theirs.get("message") or theirs["unreadable"]
         return next((reason for text, reason in FAILURES_OF_SPARK.items() if text in message), None)
+
+    if not comparison.has_same_files and "rewrite_" in step.get("sql", "") and keys <= {"current", "log", "snapshots"}:
+        return "whether there is something to rewrite depends on the files, and Andiron writes no delete files"
+    if not comparison.has_same_files and "start-snapshot-id" in step.get("read", {}) and keys == {"rows"} and not ours["rows"]:
+        return "a MERGE that matches rows but only inserts is an append only with merge-on-read"
+    if "metadata" in step and comparison.accepts_any_schema and keys == {"rows"} and without_metrics(theirs) == without_metrics(ours):
+        return "Andiron writes nulls for the columns that the data lacks, so its files have metrics for them"
+    if keys <= {"rows", "snapshots"}:
+        return next(filter(None, (null_partition_reason(name, step, theirs, ours) for name in comparison.null_partitions)), None)
     return None
+
+
+def without_metrics(answer: Answer) -> list[str]:
+    return sorted(json.dumps(steady(row, VARYING | METRICS)) for row in answer["rows"])
 
 
 def empty_as_null(value: Any) -> Any:
@@ -122,6 +182,8 @@ def rows_for(reader: str, rows: list[Any]) -> list[Any]:
     return sorted(same_decimals([empty_as_null(row) if reader == "pyiceberg" else row for row in rows]), key=json.dumps)
 
 
-def unreadable_reason(reader: str, table: Table, found: Any) -> str | None:
+def unreadable_reason(reader: str, found: Any) -> str | None:
     """The faults of the other readers, which they also have with Spark's tables."""
+    if reader == "DuckDB" and "required field 'sequence_number' is NULL" in found:
+        return "DuckDB cannot read a snapshot of format 1 in a table of format 2"
     return None

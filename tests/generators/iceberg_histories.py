@@ -66,7 +66,7 @@ class Run:
 
     def __init__(self, case: Case, expected: dict[str, Any], spark: Any, apache: Any, counts: collections.Counter[str]) -> None:
         self.case, self.expected, self.spark, self.apache, self.counts = case, expected, spark, apache, counts
-        self.table, self.comparison = Table(case), Comparison()
+        self.table, self.comparison = Table(case), Comparison(expected)
         self.contents: Answer = expected.get("contents", {})
 
     def compare(self, what: str, step: Step, theirs: Answer, ours: Answer) -> Iterator[Difference]:
@@ -110,7 +110,7 @@ class Run:
         if found == expected:
             self.counts[f"tables that {name} read"] += 1
         else:
-            yield Difference(f"{name} reads" + shown("rows", *narrowed(expected, found)), unreadable_reason(name, self.table, found))
+            yield Difference(f"{name} reads" + shown("rows", *narrowed(expected, found)), unreadable_reason(name, found))
 
     def differences(self, duckdb: Any) -> Iterator[Difference]:
         yield from self.steps()
