@@ -7,7 +7,6 @@ Spark and sometimes DuckDB read the table. With --cached no JVM starts, and Andi
 
 from __future__ import annotations
 
-import argparse
 import collections
 import contextlib
 import json

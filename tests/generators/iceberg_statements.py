@@ -183,7 +183,8 @@ class IcebergHistory(History):
         declared = {"INT": self.one("INT", "INT", "SMALLINT", "TINYINT"), "STRING": self.one("STRING", "STRING", "VARCHAR(40)")}
         columns = [f"{name} {declared.get(ddl(field), ddl(field))}" + " NOT NULL" * (name == "k" and self.chance(0.25))
                    + " COMMENT 'c'" * self.chance(0.1) for name, field in self.schema.items()]
-        return [{"sql": f"{verb} TABLE {{table}} ({', '.join(columns)}) USING iceberg{clauses}"}, {"sql": f"INSERT INTO {{table}} {self.some_rows()}"}]
+        definition = f"{verb} TABLE {{table}} ({', '.join(columns)}) USING iceberg{clauses}"
+        return [{"sql": definition}, {"sql": f"INSERT INTO {{table}} {self.some_rows()}"}]
 
     def replace(self) -> list[Step]:
         self.schema = {name: field for name, field in self.schema.items() if name in self.kept or self.chance(0.7) or isinstance(field, dict)}

@@ -63,7 +63,7 @@ def session(remote: str, warehouse: Table, name: str = "ice") -> Iterator[Any]:
 
 @contextlib.contextmanager
 def apache_spark(settings: dict[str, str] | None = None) -> Iterator[Any]:
-    """A local session of Apache Spark 3.5 with Iceberg and without a catalog. One process can have it once; its tests are `wide`."""
+    """A local session of Apache Spark 3.5 with Iceberg and without a catalog. It has a JVM of its own, so its tests are `wide`."""
     from pyspark import SparkConf, SparkContext
     from pyspark.sql import SparkSession
 
@@ -84,6 +84,11 @@ def apache_spark(settings: dict[str, str] | None = None) -> Iterator[Any]:
             yield spark
         finally:
             spark.stop()
+            # PySpark would use this JVM again, whose class path is fixed. It ends with its input.
+            gateway, SparkContext._gateway, SparkContext._jvm = SparkContext._gateway, None, None
+            gateway.shutdown()
+            gateway.proc.stdin.close()
+            gateway.proc.wait()
 
 
 def metadata_files(folder: Table) -> list[pathlib.Path]:
