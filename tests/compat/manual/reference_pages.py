@@ -104,7 +104,8 @@ OPTION_SECTIONS = {
         "Reading Delta": "connectors/delta/options READ", "Streams from Delta": "connectors/delta/source/options OPTIONS",
         "Writing Delta": "connectors/delta/options WRITE"},
     "Iceberg": {
-        "Reading Iceberg": "connectors/iceberg/scan/options READ", "Streams from Iceberg": "connectors/iceberg/source/options OPTIONS"},
+        "Reading Iceberg": "connectors/iceberg/scan/options READ", "Streams from Iceberg": "connectors/iceberg/source/options OPTIONS",
+        "Writing Iceberg": "connectors/iceberg/files/settings WRITE"},
     "Databases": {
         "JDBC": "connectors/jdbc/options OPTIONS", "Connections to PostgreSQL": "connectors/jdbc/postgres PROPERTIES",
         "Connections to MySQL and MariaDB": "connectors/jdbc/mysql/properties PROPERTIES", "Cassandra": "connectors/nosql/cassandra/options OPTIONS",
