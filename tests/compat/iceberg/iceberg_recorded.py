@@ -21,8 +21,10 @@ METADATA = "substring_index(_file, '/', -1) f, _pos, _spec_id"
 QUERIES = [
     *(query.format(t=table) for table in ("positions", "vectors", "equality") for query in (
         "SELECT * FROM {t}", "SELECT count(*) FROM {t}", "SELECT k, count(*) FROM {t} GROUP BY k", "SELECT id FROM {t} WHERE id > 14 AND k = 'a'",
-        "SELECT count(*) FROM (SELECT id FROM {t} LIMIT 15)", "SELECT id FROM {t} ORDER BY id LIMIT 3", f"SELECT id, {METADATA}, _partition FROM {{t}}")),
-    "SELECT * FROM positions VERSION AS OF 'first'", "SELECT id, _pos FROM positions p WHERE p._pos = 2", "SELECT input_file_name() = _file FROM positions",
+        "SELECT count(*) FROM (SELECT id FROM {t} LIMIT 15)", "SELECT id FROM {t} ORDER BY id LIMIT 3",
+        f"SELECT id, {METADATA}, _partition FROM {{t}}")),
+    "SELECT * FROM positions VERSION AS OF 'first'", "SELECT id, _pos FROM positions p WHERE p._pos = 2",
+    "SELECT input_file_name() = _file FROM positions",
     "SELECT id FROM vectors WHERE n = 7 AND s.d = 'none'", "SELECT id, s.d, s.d IS NULL FROM vectors", "SELECT id FROM equality WHERE s.x > 5",
     "SELECT * FROM evolved", "SELECT * FROM evolved VERSION AS OF 'first'", "SELECT a, s.y, s.x FROM evolved WHERE b = 'b1' OR s.y = 2",
     "SELECT a FROM evolved WHERE a = 1 AND c IS NULL AND f > 1.25 AND d = 1.5", f"SELECT a, {METADATA}, _partition FROM evolved",
@@ -111,8 +113,9 @@ class Writer:
         self.run("ALTER TABLE odd_keys DROP COLUMN n")
 
     def evolved(self) -> None:
-        self.run("""CREATE TABLE evolved (b int, a string, c int, f float, d decimal(4, 1), s struct<y: int, x: string>, l array<struct<p: int, q: int>>,
-                m map<string, struct<p: int, q: int>>) USING iceberg PARTITIONED BY (bucket(2, b)) TBLPROPERTIES ('format-version' = '1');
+        self.run("""CREATE TABLE evolved (b int, a string, c int, f float, d decimal(4, 1), s struct<y: int, x: string>,
+                l array<struct<p: int, q: int>>, m map<string, struct<p: int, q: int>>)
+                USING iceberg PARTITIONED BY (bucket(2, b)) TBLPROPERTIES ('format-version' = '1');
             INSERT INTO evolved VALUES (1, 'b1', 1, 1.5, 1.5, struct(1, 'x'), array(struct(1, 2), NULL), map('k', struct(3, 4)));
             ALTER TABLE evolved CREATE TAG first;
             ALTER TABLE evolved RENAME COLUMN a TO z; ALTER TABLE evolved RENAME COLUMN b TO a; ALTER TABLE evolved RENAME COLUMN z TO b;

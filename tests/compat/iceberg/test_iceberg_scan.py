@@ -20,9 +20,11 @@ COLUMNS = {
     "f": ("float", [], ["float('nan')", "0.1F", "-0.0F", "1F"]),
     "n": ("decimal(6, 2)", ["bucket(2, {})", "truncate(50, {})"], ["-0.51", "-0.50", "0.00", "0.49", "0.50", "12.00"]),
     "s": ("string", ["{}", "bucket(4, {})", "truncate(2, {})"], ["''", "'a'", "'ab'", "'abc'", "'b'", f"'{'é' * 16}a'", f"'{'é' * 16}b'", "'😀'"]),
-    "day": ("date", ["{}", "months({})", "years({})"], [f"date'{day}'" for day in ("1969-11-30", "1969-12-31", "1970-01-01", "2024-02-29", "2024-03-01")]),
+    "day": ("date", ["{}", "months({})", "years({})"],
+            [f"date'{day}'" for day in ("1969-11-30", "1969-12-31", "1970-01-01", "2024-02-29", "2024-03-01")]),
     "t": ("timestamp", ["days({})", "hours({})", "bucket(2, {})"],
-          [f"timestamp'{time}'" for time in ("1969-12-31 23:59:59.999999", "1970-01-01", "2024-02-29 23:00", "2024-02-29 23:59:59.999999", "2024-03-01")]),
+          [f"timestamp'{time}'"
+           for time in ("1969-12-31 23:59:59.999999", "1970-01-01", "2024-02-29 23:00", "2024-02-29 23:59:59.999999", "2024-03-01")]),
     "b": ("boolean", ["{}"], ["true", "false"]),
 }
 OTHER_CONDITIONS = ["i > 4294967296", "i IN (9L, 3000000000L)", "i < 9.5", "f = 0.1D", "f <= 0.1D", "n > 0.495", "n <= -0.505", "n IN (0.495, 12)",
@@ -177,8 +179,9 @@ DAMAGES = {
 
 
 @pytest.mark.parametrize("name, pattern, columns", [
-    ("positions", "data/k=a/*-00001.parquet", "id"), ("positions", "data/k=a/*-00001.parquet", "s"), ("positions", "data/k=null/*-deletes.parquet", "id"),
-    ("vectors", "data/**/*.puffin", "id"), ("equality", "data/????????-????-????-????-????????????-deletes.parquet", "id"), ("fixed", "metadata/*.avro", "id")])
+    ("positions", "data/k=a/*-00001.parquet", "id"), ("positions", "data/k=a/*-00001.parquet", "s"),
+    ("positions", "data/k=null/*-deletes.parquet", "id"), ("vectors", "data/**/*.puffin", "id"),
+    ("equality", "data/????????-????-????-????-????????????-deletes.parquet", "id"), ("fixed", "metadata/*.avro", "id")])
 def test_the_error_for_a_damaged_file_names_it(andiron, spark, recorded, name, pattern, columns):
     file = min(pathlib.Path(andiron.cwd, WAREHOUSE, "db", name).glob(pattern), key=lambda file: file.name)
     content = file.read_bytes()

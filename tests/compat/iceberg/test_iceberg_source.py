@@ -40,9 +40,9 @@ class Stream:
 
     def batches(self):
         """The ids of each batch that the sink has."""
-        logs = sorted((log for log in self.folder.glob("out/_spark_metadata/[0-9]*") if log.suffix in ("", ".compact")), key=lambda log: int(log.stem))
+        logs = [log for log in self.folder.glob("out/_spark_metadata/[0-9]*") if log.suffix in ("", ".compact")]
         seen, batches = set(), []
-        for log in logs:
+        for log in sorted(logs, key=lambda log: int(log.stem)):
             names = {json.loads(line)["path"].rsplit("/", 1)[1] for line in log.read_text().splitlines()[1:]} - seen
             batches.append(sorted(json.loads(line)["id"] for name in names for line in (self.folder / "out" / name).read_text().splitlines()))
             seen |= names

@@ -112,13 +112,13 @@ impl IcebergSource {
             let passed = self.passed.iter().find(|passed| passed.offset == from)?;
             Some(after(passed.through_snapshot_id)?.collect())
         };
-        let anew = || match self.first_offset(metadata)? {
+        let from_first = || match self.first_offset(metadata)? {
             Offset::START => Some(Vec::new()),
             first => at(first),
         };
         let route = match from {
-            Offset::START => anew().or_else(passed),
-            _ => at(from).or_else(passed).or_else(|| is_first.then(anew)?),
+            Offset::START => from_first().or_else(passed),
+            _ => at(from).or_else(passed).or_else(|| is_first.then(from_first)?),
         };
         route.ok_or_else(|| self.gap(metadata, from))
     }
