@@ -6,6 +6,7 @@ import os
 import re
 import subprocess
 import sys
+import uuid
 
 import pytest
 from iceberg_tables import add_catalog, apache_spark, catalog_settings, pyiceberg_rows, session
@@ -85,7 +86,8 @@ DESCRIPTIONS = [
        "PARTITIONED BY (days(ts), truncate(2, s))\nCLUSTERED BY (id)\nINTO 4 BUCKETS\nCOMMENT 'c'\nLOCATION 'WAREHOUSE/db/t'\nTBLPROPERTIES (\n  "
        + ",\n  ".join(f"'{key}' = '{value}'" for key, value in [("a", "1"), *DERIVED, CODEC]) + ")\n",)]),
     ("DESCRIBE ice.db.t id", [("col_name", "id"), ("data_type", "int"), ("comment", "i")]),
-    ("> [row[0] for row in spark.sql('DESCRIBE ice.db.t.history').collect()]", ["made_current_at", "snapshot_id", "parent_id", "is_current_ancestor"]),
+    ("> [row[0] for row in spark.sql('DESCRIBE ice.db.t.history').collect()]",
+     ["made_current_at", "snapshot_id", "parent_id", "is_current_ancestor"]),
     ("> [spark.catalog.getTable('ice.db.t')[:]]", [("t", "ice", ["db"], "c", "MANAGED", False)]),
     ("ALTER TABLE ice.db.t REPLACE PARTITION FIELD ts_day WITH hours(ts) AS h", []),
     ("ALTER TABLE ice.db.t DROP PARTITION FIELD bucket(4, id)", []),
@@ -193,12 +195,13 @@ SCRIPTS = {"namespaces": NAMESPACES, "descriptions": DESCRIPTIONS, "writes": WRI
 def differences(spark, warehouse, script):
     """The steps whose outcome is not the expected one. A step in Python begins with `>`; the order of a query's rows does not count."""
     def stream(rows, start):
-        start(rows.writeStream.trigger(availableNow=True).option("checkpointLocation", f"{warehouse}/checkpoint{at}")).awaitTermination()
+        checkpoint = f"{warehouse}/checkpoints/{uuid.uuid4()}"
+        start(rows.writeStream.trigger(availableNow=True).option("checkpointLocation", checkpoint)).awaitTermination()
 
     names = {"spark": spark, "F": F, "catalog_settings": catalog_settings, "stream": stream,
              "rows": lambda id, k: spark.sql(f"SELECT {id} id, '{k}' k")}
     found = []
-    for at, (step, expected) in enumerate(script):
+    for step, expected in script:
         step = step.replace("WAREHOUSE", str(warehouse))
         try:
             got = eval(step[2:], names) if step.startswith(">") else spark.sql(step)
