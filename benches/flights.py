@@ -119,7 +119,8 @@ def main():
     measure.table(title % "Iceberg (zstd)", list(best), [
         ("Iceberg: rows/s", *(f"{rows / s:,.0f}" for s, _, _ in best.values())),
         ("Iceberg: rows per CPU second", *(f"{rows / c:,.0f}" for _, c, _ in best.values()))])
-    print(f"In the same rounds Andiron wrote {rows / delta_cpu:,.0f} rows per CPU second to Delta; Iceberg has {delta_cpu / best['Andiron'][1]:.0%} of that.")
+    share = delta_cpu / best["Andiron"][1]
+    print(f"In the same rounds Andiron wrote {rows / delta_cpu:,.0f} rows per CPU second to Delta; Iceberg has {share:.0%} of that.")
     shutil.rmtree(folder, ignore_errors=True)
 
 

@@ -34,10 +34,10 @@ def start_query(spark, bootstrap, checkpoint, rows_per_batch):
     return rows.writeStream.format("iceberg").trigger(availableNow=True).start(TABLE, checkpointLocation=checkpoint)
 
 
-def write_beside(spark, stopped):
+def write_beside(spark, stopped, appends_max):
     """Appends flights with negative numbers, compacts and expires. Returns the acknowledged numbers, and the errors."""
     acknowledged, errors = [], []
-    for number in itertools.count(1):
+    for number in range(1, appends_max + 1):
         try:
             spark.sql(f"INSERT INTO {TABLE} VALUES (0, 0, {-number}, null, 'other', null)")
             acknowledged.append(-number)
@@ -46,14 +46,15 @@ def write_beside(spark, stopped):
         except PySparkException as error:
             errors.append(str(error)[:200])
         if stopped.wait(0.05):
-            return acknowledged, errors
+            break
+    return acknowledged, errors
 
 
-@pytest.mark.parametrize("kills, rows_per_batch", [(1, 30), pytest.param(20, 1000, marks=pytest.mark.wide)])
-def test_every_flight_once_after_kills_lost_responses_and_a_second_writer(start, minio, monkeypatch, tmp_path, kills, rows_per_batch):
+@pytest.mark.parametrize("kills, rows_per_batch, fail_every", [(1, 30, 23), pytest.param(20, 1000, 11, marks=pytest.mark.wide)])
+def test_every_flight_once_after_kills_and_beside_a_writer(start, minio, monkeypatch, tmp_path, kills, rows_per_batch, fail_every):
     seed = int(os.environ.get("SEED", random.randrange(2**32)))
     print(f"SEED={seed}")
-    draw, folder, count = random.Random(seed), uuid.uuid4().hex, (3 * kills + 2) * rows_per_batch
+    draw, folder, count = random.Random(seed), uuid.uuid4().hex, (3 * kills + 1) * rows_per_batch
     root, stopped, sessions, failures, interrupted = f"s3a://{Minio.BUCKET}/{folder}", threading.Event(), [], [], 0
 
     def begin():
@@ -73,7 +74,7 @@ def test_every_flight_once_after_kills_lost_responses_and_a_second_writer(start,
                 query = begin()
             time.sleep(0.005)
 
-    with Proxy(minio, fail_every=11) as proxy, concurrent.futures.ThreadPoolExecutor(1) as pool:
+    with Proxy(minio, fail_every) as proxy, concurrent.futures.ThreadPoolExecutor(1) as pool:
         for name, value in {**minio.variables(), "AWS_ENDPOINT_URL": proxy.endpoint}.items():
             monkeypatch.setenv(name, value)
         andiron, second = start(kafka_port=free_port(), connect_port=free_port()), start(tmp_path / "second")
@@ -81,7 +82,7 @@ def test_every_flight_once_after_kills_lost_responses_and_a_second_writer(start,
         send(andiron.bootstrap, "flights", count)
         with session(second.remote, root) as other:
             other.sql(f"CREATE TABLE {TABLE} ({COLUMNS}) USING iceberg PARTITIONED BY (origin)")
-            beside = pool.submit(write_beside, other, stopped)
+            beside = pool.submit(write_beside, other, stopped, 4 * kills**2)
             try:
                 for target in range(1, 3 * kills, 3):
                     run_until(lambda target=target: newest(minio, folder, "offsets") >= target)

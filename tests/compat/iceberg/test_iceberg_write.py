@@ -62,7 +62,8 @@ def generated(seed, count):
     def row(number):
         time = datetime.datetime(1970, 1, 1, tzinfo=UTC) + datetime.timedelta(microseconds=draw.choice([-1, 0, draw.randrange(-10**15, 10**15)]))
         values = [draw.randrange(-2**40, 2**40), decimal.Decimal(draw.randrange(-10**4, 10**4)).scaleb(-2),
-                  decimal.Decimal(draw.randrange(-10**24, 10**24)).scaleb(-3), "".join(draw.choices("a/ =é\U0010ffff\ud7ff", k=draw.choice([1, 3, 20]))),
+                  decimal.Decimal(draw.randrange(-10**24, 10**24)).scaleb(-3),
+                  "".join(draw.choices("a/ =é\U0010ffff\ud7ff", k=draw.choice([1, 3, 20]))),
                   bytes(draw.choices([0, 127, 255], k=draw.choice([1, 20]))), time.date(), time, draw.random() < 0.5, draw.uniform(-9, 9)]
         return (number, *(None if draw.random() < 0.15 else value for value in values))
 
@@ -215,7 +216,8 @@ def test_properties_decide_the_folder_codec_size_and_order_of_files(spark, table
     spark.sql(f"ALTER TABLE {table.name} WRITE ORDERED BY bucket(2, id), s DESC")
     table.insert("SELECT id, md5(string(id)) FROM range(0, 2500, 1, 3)")
     files = sorted(table.files(), key=lambda file: file.file_path)
-    assert [(pathlib.Path(file.file_path).parent, file.record_count, file.sort_order_id) for file in files] == [(tmp_path, n, 1) for n in (1000, 1000, 500)]
+    assert [file.record_count for file in files] == [1000, 1000, 500]
+    assert {(pathlib.Path(file.file_path).parent, file.sort_order_id) for file in files} == {(tmp_path, 1)}
     assert pyarrow.parquet.read_metadata(files[0].file_path).row_group(0).column(0).compression == "SNAPPY"
 
     opened = pyiceberg_table(table.folder)
