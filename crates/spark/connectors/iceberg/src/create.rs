@@ -17,7 +17,7 @@ use andiron_values::types::nullable_schema;
 use andiron_values::{Exception, Options, SparkError};
 
 use crate::alter::{absolute, term};
-use crate::write::assignment::is_same_name;
+use crate::types::is_same_name;
 use crate::{files, reference, types, write};
 
 /// The option `path` of `request` is the reference. `rows` are those of AS SELECT.

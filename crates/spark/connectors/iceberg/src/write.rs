@@ -19,8 +19,9 @@ use andiron_values::error::quote_name;
 use andiron_values::{Exception, Options, SparkError};
 use arrow::datatypes::Fields;
 
-use self::assignment::{Assignment, Matching, is_same_name};
+use self::assignment::{Assignment, Matching};
 use crate::files::settings::Settings;
+use crate::types::is_same_name;
 use crate::{alter, files, scan, types};
 
 /// A write to a table that exists.

@@ -10,7 +10,7 @@ use andiron_values::error::quote_name;
 use andiron_values::{Exception, SparkError};
 
 use crate::types;
-use crate::write::assignment::is_same_name;
+use crate::types::is_same_name;
 
 pub(super) struct Columns<'a> {
     pub update: SchemaUpdate,

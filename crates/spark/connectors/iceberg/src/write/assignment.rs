@@ -19,6 +19,8 @@ use arrow::datatypes::{DataType, Field, FieldRef, Fields};
 use datafusion::common::{Column, ScalarValue};
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
 
+use crate::types::is_same_name;
+
 /// For each field, the position of its values and their conversion; none for nulls.
 type Sources = Vec<Option<(usize, Conversion)>>;
 
@@ -195,10 +197,6 @@ impl<'a> Assignment<'a> {
         );
         SparkError::analysis(&format!("INSERT_COLUMN_ARITY_MISMATCH.{subclass}"), "21S01", message)
     }
-}
-
-pub(crate) fn is_same_name(a: &str, b: &str, is_case_sensitive: bool) -> bool {
-    a == b || !is_case_sensitive && (a.eq_ignore_ascii_case(b) || !a.is_ascii() && a.to_lowercase() == b.to_lowercase())
 }
 
 fn listed(fields: &[FieldRef]) -> String {

@@ -5,8 +5,8 @@ use andiron_iceberg_metadata::schema::{Field, Type};
 use andiron_values::{SparkError, types};
 use arrow::datatypes::{DataType, Fields, TimeUnit};
 
-use super::assignment::is_same_name;
 use crate::files::settings::Settings;
+use crate::types::is_same_name;
 
 pub(super) fn check(settings: Settings<'_>, table: &str, given: &Fields) -> Result<(), SparkError> {
     let mut check = Check {
