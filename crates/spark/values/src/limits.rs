@@ -85,8 +85,8 @@ pub const DELTA_CHECKPOINT_INTERVAL_DEFAULT: u64 = 100;
 /// Bytes of a Delta log on an object store that a statement or a streaming sink keeps in memory.
 pub const DELTA_LOG_CACHE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// The concurrent requests of one task to an object store, when it writes Delta files or reads commit times.
-pub const DELTA_REQUESTS_CONCURRENT_MAX: usize = 8;
+/// The concurrent requests of one task to an object store, for the files of a Delta or Iceberg table.
+pub const TABLE_REQUESTS_CONCURRENT_MAX: usize = 8;
 
 /// The damaged checkpoints that are skipped when a Delta table is loaded; Delta's `snapshotLoading.maxRetries`.
 pub const DELTA_DAMAGED_CHECKPOINTS_MAX: usize = 2;
@@ -169,8 +169,8 @@ pub const FOREACH_BATCH_KEPT_BYTES_MAX: usize = 96 << 20;
 /// How often a stream from a Delta table loads that table, to find out whether it was replaced.
 pub const DELTA_STREAM_RELOAD_MS: i64 = 10_000;
 
-/// The bytes of small batches that a task collects before it encodes them for Delta files.
-pub const DELTA_ENCODED_TOGETHER_BYTES: usize = 4 << 20;
+/// The bytes of small batches that a task collects before it encodes them for a table's files.
+pub const TABLE_ENCODED_TOGETHER_BYTES: usize = 4 << 20;
 
 /// The encoded size at which a Delta file is closed and the next one started. Files are built in memory.
 pub const DELTA_FILE_BYTES_TARGET: usize = 128 * 1024 * 1024;
@@ -179,7 +179,7 @@ pub const DELTA_FILE_BYTES_TARGET: usize = 128 * 1024 * 1024;
 pub const MERGE_SOURCE_KEPT_BYTES_MAX: usize = 128 << 20;
 
 /// Files of different partition values that one writing task keeps open.
-pub const DELTA_PARTITIONS_OPEN_MAX: usize = 64;
+pub const TABLE_PARTITIONS_OPEN_MAX: usize = 64;
 
 /// The target size of an Arrow message to a client. This is Spark's limit, well below gRPC's 4 MiB.
 pub const CLIENT_CHUNK_BYTES: usize = 2 * 1024 * 1024;

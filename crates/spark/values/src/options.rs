@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{SparkError, units};
 
+/// The prefix of the settings that define catalogs.
+pub const CATALOG_PREFIX: &str = "spark.sql.catalog.";
+
 /// Options of a source or a sink, by lower-case key.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -37,7 +40,7 @@ pub fn redacted<'a>(key: &str, value: &'a str) -> &'a str {
     // Those of an Iceberg catalog and its store.
     const CATALOG_PATTERNS: [&str; 5] = [".credential", ".header.", ".sse.key", "-key", "connection-string"];
 
-    let is_of_catalog = key.starts_with(crate::settings::CATALOG_PREFIX);
+    let is_of_catalog = key.starts_with(CATALOG_PREFIX);
     let has_user_info = value.split_once("://").is_some_and(|(scheme, rest)| {
         (scheme.contains("mongodb") || is_of_catalog && scheme.starts_with("http")) && rest.contains('@')
     });

@@ -10,6 +10,8 @@ use std::marker::PhantomData;
 
 use serde::{Deserialize, Serialize};
 pub use table::{Definition, Scope, Support};
+
+pub use crate::options::CATALOG_PREFIX;
 pub use types::Value;
 
 /// The Spark release that a session emulates, which is that of its client.
@@ -36,9 +38,6 @@ pub struct Setting<T> {
 
 /// The prefix of the settings that give new Delta tables their properties.
 pub const DELTA_PROPERTY_DEFAULTS: &str = "spark.databricks.delta.properties.defaults.";
-
-/// The prefix of the settings that define catalogs.
-pub const CATALOG_PREFIX: &str = "spark.sql.catalog.";
 
 /// The operation that refuses the settings of Iceberg's staged writes.
 pub const ICEBERG_TABLES: &str = "Iceberg tables";

@@ -35,6 +35,16 @@ pub fn nullable_schema(schema: &StructType) -> StructType {
     StructType::new(schema.fields.iter().map(field))
 }
 
+/// Compares the names of columns, ignoring case.
+pub fn same_name(a: &str, b: &str) -> bool {
+    a.eq_ignore_ascii_case(b) || !(a.is_ascii() && b.is_ascii()) && a.to_lowercase() == b.to_lowercase()
+}
+
+/// Compares the names of columns as `spark.sql.caseSensitive` says.
+pub fn is_same_name(a: &str, b: &str, case_sensitive: bool) -> bool {
+    if case_sensitive { a == b } else { same_name(a, b) }
+}
+
 /// Finds a field of a file by name. A field with exactly this name is preferred to those that differ in case.
 pub fn position_by_name<'a>(
     names: impl Iterator<Item = &'a str> + Clone,

@@ -173,14 +173,13 @@ fn refused<'a, T: Send + 'a>(operation: &str, format: &str) -> Pending<'a, T> {
 }
 
 /// Data sources of Spark and of widely used libraries that have no connector here. No package can add them.
-const MISSING: [&str; 14] = [
+const MISSING: [&str; 13] = [
     "orc",
     "com.databricks.spark.xml",
     "binaryFile",
     "image",
     "libsvm",
     "hive",
-    "iceberg",
     "hudi",
     "org.apache.hudi",
     "opensearch",

@@ -6,6 +6,7 @@ use andiron_functions::scalar::cast::{CastRules, cast_array};
 use andiron_functions::scalar::conversion::insert_overflow;
 use andiron_plan::spec::DataType as SparkType;
 use andiron_values::SparkError;
+pub use andiron_values::types::same_name;
 use arrow::array::{
     Array, ArrayRef, AsArray, ListArray, MapArray, RecordBatch, RecordBatchOptions, StructArray, new_null_array,
 };
@@ -136,11 +137,6 @@ fn cast_by_name(input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<Arr
         }
         _ => cast_array(input, to, rules).map_err(insert_overflow),
     }
-}
-
-/// Compares column names as Delta does, ignoring case.
-pub fn same_name(a: &str, b: &str) -> bool {
-    a == b || a.to_lowercase() == b.to_lowercase()
 }
 
 #[cfg(test)]

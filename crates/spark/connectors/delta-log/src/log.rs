@@ -22,7 +22,7 @@ use andiron_store::durable::{self, io_error};
 use andiron_store::local::{self, DirectoryIdentity};
 use andiron_store::{Listing, Location, Store, blocking};
 use andiron_values::conf::Conf;
-use andiron_values::limits::DELTA_REQUESTS_CONCURRENT_MAX;
+use andiron_values::limits::TABLE_REQUESTS_CONCURRENT_MAX;
 use andiron_values::{Exception, Options, SparkError};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
@@ -193,7 +193,7 @@ impl Log {
             let line = content.split(|&byte| byte == b'\n').next().unwrap_or_default();
             Ok(serde_json::from_slice(line).unwrap_or_default())
         };
-        futures::stream::iter(versions).map(read).buffered(DELTA_REQUESTS_CONCURRENT_MAX).try_collect().await
+        futures::stream::iter(versions).map(read).buffered(TABLE_REQUESTS_CONCURRENT_MAX).try_collect().await
     }
 
     /// Makes the commits durable. On an object store they already are.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, Pending};
 use andiron_store::Location;
-use andiron_values::limits::DELTA_REQUESTS_CONCURRENT_MAX;
+use andiron_values::limits::TABLE_REQUESTS_CONCURRENT_MAX;
 use andiron_values::{Exception, SparkError};
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
@@ -212,7 +212,7 @@ impl TableRewind {
         let (mut scan, log) = (Scan::new(&self.cuts), &table.log);
         let read = |version| async move { log.read_commit(version).await.map(|actions| (version, actions)) };
         let versions = futures::stream::iter((0..=table.version().unwrap_or(0)).rev());
-        let mut commits = versions.map(read).buffered(DELTA_REQUESTS_CONCURRENT_MAX).boxed();
+        let mut commits = versions.map(read).buffered(TABLE_REQUESTS_CONCURRENT_MAX).boxed();
         while let Some((version, actions)) = commits.try_next().await? {
             if !scan.needs(version) {
                 break;
@@ -253,6 +253,6 @@ pub(crate) async fn missing_file(
             if path.contains(":/") { Location::parse(&path, session.conf())? } else { table.log.root().join(&path) };
         Ok::<_, SparkError>((!andiron_store::exists(&location).await?).then_some(path))
     };
-    let looked = futures::stream::iter(paths).map(look).buffered(DELTA_REQUESTS_CONCURRENT_MAX);
+    let looked = futures::stream::iter(paths).map(look).buffered(TABLE_REQUESTS_CONCURRENT_MAX);
     looked.try_filter_map(|missing| std::future::ready(Ok(missing))).boxed().try_next().await
 }

@@ -12,6 +12,7 @@ pub mod upserts;
 
 use andiron_planner::Resolved;
 use andiron_values::SparkError;
+pub use andiron_values::types::same_name;
 
 use self::assignments::SetItem;
 use self::merge::Forbidden;
@@ -32,9 +33,4 @@ pub trait Dialect: Sync {
 
     /// Checks the list of an INSERT clause.
     fn insert_items(&self, items: Vec<SetItem>) -> Result<Vec<SetItem>, SparkError>;
-}
-
-/// Compares the names of columns, ignoring case.
-pub fn same_name(a: &str, b: &str) -> bool {
-    a == b || a.to_lowercase() == b.to_lowercase()
 }

@@ -18,3 +18,9 @@ pub fn relation(schema: &str, rows: &[Value]) -> Result<Relation, SparkError> {
     let data = Some(writer.into_inner()?.into());
     Ok(RelationNode::LocalRelation(LocalRelation { data, schema: Some(schema) }).into())
 }
+
+/// One row, from the names, types and values of its columns.
+pub fn row(columns: &[(&str, &str, Value)]) -> Result<Relation, SparkError> {
+    let schema = Vec::from_iter(columns.iter().map(|(name, of, _)| format!("{name} {of}"))).join(", ");
+    relation(&schema, &[columns.iter().map(|(name, _, value)| (*name, value.clone())).collect()])
+}

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use andiron_connectors::connector::WriteTask;
 use andiron_operators::compact;
-use andiron_values::limits::{DELTA_ENCODED_TOGETHER_BYTES, DELTA_FILE_BYTES_TARGET, DELTA_PARTITIONS_OPEN_MAX};
+use andiron_values::limits::{DELTA_FILE_BYTES_TARGET, TABLE_ENCODED_TOGETHER_BYTES, TABLE_PARTITIONS_OPEN_MAX};
 use andiron_values::{Exception, SparkError};
 use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
@@ -115,11 +115,11 @@ impl<L: Layout> PartitionedWriter<L> {
         if batch.num_rows() == 0 {
             return Ok(());
         }
-        if batch.get_array_memory_size() >= DELTA_ENCODED_TOGETHER_BYTES {
+        if batch.get_array_memory_size() >= TABLE_ENCODED_TOGETHER_BYTES {
             self.encode_pending().await?;
         }
         self.pending.push(batch.clone());
-        if self.pending.bytes >= DELTA_ENCODED_TOGETHER_BYTES { self.encode_pending().await } else { Ok(()) }
+        if self.pending.bytes >= TABLE_ENCODED_TOGETHER_BYTES { self.encode_pending().await } else { Ok(()) }
     }
 
     pub async fn finish(mut self) -> Result<Vec<L::File>, SparkError> {
@@ -135,7 +135,7 @@ impl<L: Layout> PartitionedWriter<L> {
         self.pending = Waiting::default();
 
         for (partition, rows) in self.layout.split(&batch)? {
-            let has_no_place = !self.open.contains_key(&partition) && self.open.len() >= DELTA_PARTITIONS_OPEN_MAX;
+            let has_no_place = !self.open.contains_key(&partition) && self.open.len() >= TABLE_PARTITIONS_OPEN_MAX;
             if L::HOLDS_ROWS && (has_no_place || self.held.contains_key(&partition)) {
                 self.held.entry(partition).or_default().push(compact(&rows)?);
                 continue;

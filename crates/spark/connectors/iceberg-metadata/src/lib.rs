@@ -1,6 +1,5 @@
 //! An Iceberg table without its rows: metadata, manifests, the planning of scans, and commits. The format is that of
 //! Iceberg's specification. Versions 1 to 3 are read, and 1 and 2 are written.
-#![allow(dead_code, unused)]
 
 mod avro;
 pub mod catalog;

@@ -18,7 +18,7 @@ use crate::manifest::{DataFile, Manifest, read_entries, read_list};
 use crate::metadata::TableMetadata;
 use crate::snapshot::{MAIN, ReferenceKind, Snapshot};
 
-const DAY_MS: i64 = 86_400_000;
+pub const DAY_MS: i64 = 86_400_000;
 
 /// Which snapshots expire. What is not given comes from the table's properties.
 #[derive(Debug, Clone, Default)]

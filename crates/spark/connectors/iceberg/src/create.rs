@@ -13,11 +13,11 @@ use andiron_plan::spec::{CreateTable, SaveMode, StructField, StructType, Transfo
 use andiron_planner::Resolved;
 use andiron_values::conf::Conf;
 use andiron_values::error::quote_name;
+use andiron_values::types::is_same_name;
 use andiron_values::types::nullable_schema;
 use andiron_values::{Exception, Options, SparkError};
 
 use crate::alter::{absolute, term};
-use crate::types::is_same_name;
 use crate::{files, reference, types, write};
 
 /// The option `path` of `request` is the reference. `rows` are those of AS SELECT.

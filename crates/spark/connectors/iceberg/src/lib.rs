@@ -1,5 +1,4 @@
 //! The connector `iceberg`: reads and writes in batches and streams, DML, DDL and procedures.
-#![allow(dead_code, unused)]
 
 mod alter;
 mod compaction;

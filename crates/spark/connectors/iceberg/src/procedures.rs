@@ -3,10 +3,10 @@
 mod arguments;
 
 use andiron_connectors::connector::{ConnectorSession, catalog_plugin};
-use andiron_dml::results::relation;
+use andiron_dml::results::{relation, row};
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::errors::validation;
-use andiron_iceberg_metadata::maintenance::{self, Expiry};
+use andiron_iceberg_metadata::maintenance::{self, DAY_MS, Expiry};
 use andiron_iceberg_metadata::snapshot::MAIN;
 use andiron_iceberg_metadata::{Properties, commit};
 use andiron_plan::spec::{Expr, Relation};
@@ -17,8 +17,6 @@ use andiron_values::{Exception, SparkError};
 use serde_json::{Value, json};
 
 use crate::{compaction, reference};
-
-const DAY_MS: i64 = 86_400_000;
 
 #[derive(Clone, Copy)]
 enum Procedure {
@@ -128,12 +126,6 @@ fn ancestors(table: &Table, given: &Value) -> Result<Relation, SparkError> {
         rows if rows.is_empty() => Err(SparkError::illegal_argument(format!("Cannot find snapshot: {id}"))),
         rows => relation("snapshot_id long, `timestamp` long", &rows),
     }
-}
-
-/// One row, from the names, types and values of its columns.
-pub(crate) fn row(columns: &[(&str, &str, Value)]) -> Result<Relation, SparkError> {
-    let schema = Vec::from_iter(columns.iter().map(|(name, of, _)| format!("{name} {of}"))).join(", ");
-    relation(&schema, &[columns.iter().map(|(name, _, value)| (*name, value.clone())).collect()])
 }
 
 async fn expire(table: &Table, given: &Value) -> Result<Relation, SparkError> {

@@ -113,8 +113,3 @@ pub(crate) fn from_spark_type(of: &DataType) -> Result<Type, SparkError> {
         }
     })
 }
-
-/// Compares the names of columns or fields.
-pub(crate) fn is_same_name(a: &str, b: &str, is_case_sensitive: bool) -> bool {
-    a == b || !is_case_sensitive && (a.eq_ignore_ascii_case(b) || !a.is_ascii() && a.to_lowercase() == b.to_lowercase())
-}

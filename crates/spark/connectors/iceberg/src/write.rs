@@ -16,12 +16,12 @@ use andiron_plan::spec::{SaveMode, StructType};
 use andiron_planner::Resolved;
 use andiron_values::conf::Conf;
 use andiron_values::error::quote_name;
+use andiron_values::types::is_same_name;
 use andiron_values::{Exception, Options, SparkError};
 use arrow::datatypes::Fields;
 
 use self::assignment::{Assignment, Matching};
 use crate::files::settings::Settings;
-use crate::types::is_same_name;
 use crate::{alter, files, scan, types};
 
 /// A write to a table that exists.

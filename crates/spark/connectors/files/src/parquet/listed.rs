@@ -9,7 +9,7 @@ use andiron_operators::codec::Plan;
 use andiron_operators::table_scan::Planned;
 use andiron_planner::cluster::is_for_workers;
 use andiron_values::SparkError;
-use andiron_values::limits::DELTA_REQUESTS_CONCURRENT_MAX;
+use andiron_values::limits::TABLE_REQUESTS_CONCURRENT_MAX;
 use arrow::datatypes::{Field, FieldRef, Schema, SchemaRef};
 use datafusion::catalog::Session;
 use datafusion::common::stats::Precision;
@@ -187,7 +187,7 @@ async fn plan_group<T: ListedFiles>(
 
     let opening = Vec::from_iter(files.iter().map(|(file, _)| table.open(file)));
     let opened: Vec<_> =
-        futures::stream::iter(opening).buffered(DELTA_REQUESTS_CONCURRENT_MAX).boxed().try_collect().await?;
+        futures::stream::iter(opening).buffered(TABLE_REQUESTS_CONCURRENT_MAX).boxed().try_collect().await?;
     for (opened, (_, values)) in opened.into_iter().zip(files) {
         if let Some((file, selection)) = opened {
             scan.add(&TableFile { file, values }, selection, state)?;

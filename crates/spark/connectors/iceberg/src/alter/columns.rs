@@ -7,10 +7,10 @@ use andiron_iceberg_metadata::schema::{Field, Type};
 use andiron_plan::spec::{ColumnChange, ColumnPosition, DataType, NameParts, NewColumn, StructField};
 use andiron_plan::types::{sql_string, tree_string};
 use andiron_values::error::quote_name;
+use andiron_values::types::is_same_name;
 use andiron_values::{Exception, SparkError};
 
 use crate::types;
-use crate::types::is_same_name;
 
 pub(super) struct Columns<'a> {
     pub update: SchemaUpdate,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use andiron_connectors::connector::ConnectorSession;
 use andiron_dml::relations::projected;
+use andiron_dml::results;
 use andiron_dml::same_name;
 use andiron_iceberg_metadata::Properties;
 use andiron_iceberg_metadata::catalog::Table;
@@ -21,7 +22,7 @@ use serde_json::json;
 
 use super::options::{RewriteOptions, Strategy};
 use super::{Compaction, file_size};
-use crate::{alter, files, procedures, scan};
+use crate::{alter, files, scan};
 
 #[derive(Default)]
 struct Counts {
@@ -67,7 +68,7 @@ pub(crate) async fn rewrite_data_files(
         partitions.entry(partition.filter(|values| values.iter().any(Option::is_some))).or_default().push(file);
     }
     let counts = rewrite(&compaction, &options.groups(partitions.into_values()), &options).await?;
-    procedures::row(&[
+    results::row(&[
         ("rewritten_data_files_count", "int NOT NULL", json!(counts.rewritten)),
         ("added_data_files_count", "int NOT NULL", json!(counts.added)),
         ("rewritten_bytes_count", "long NOT NULL", json!(counts.bytes)),

@@ -14,12 +14,11 @@ use andiron_planner::column_ids::ColumnIds;
 use andiron_planner::resolved::OutputColumn;
 use andiron_values::datetime::Zone;
 use andiron_values::error::quote_name;
+use andiron_values::types::is_same_name;
 use andiron_values::{SparkError, types};
 use arrow::datatypes::{DataType, Field, FieldRef, Fields};
 use datafusion::common::{Column, ScalarValue};
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
-
-use crate::types::is_same_name;
 
 /// For each field, the position of its values and their conversion; none for nulls.
 type Sources = Vec<Option<(usize, Conversion)>>;

@@ -2,11 +2,11 @@
 //! with `write.spark.accept-any-schema`. Optional fields may be missing, and types may only be promoted.
 
 use andiron_iceberg_metadata::schema::{Field, Type};
+use andiron_values::types::is_same_name;
 use andiron_values::{SparkError, types};
 use arrow::datatypes::{DataType, Fields, TimeUnit};
 
 use crate::files::settings::Settings;
-use crate::types::is_same_name;
 
 pub(super) fn check(settings: Settings<'_>, table: &str, given: &Fields) -> Result<(), SparkError> {
     let mut check = Check {
