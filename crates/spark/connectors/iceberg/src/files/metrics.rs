@@ -9,7 +9,7 @@ use andiron_iceberg_metadata::schema::{Field, Type};
 use andiron_iceberg_metadata::transform::Transform;
 use andiron_iceberg_metadata::value::Value;
 use andiron_values::SparkError;
-use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::{Float32Type, Float64Type};
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 use parquet::file::statistics::Statistics;
