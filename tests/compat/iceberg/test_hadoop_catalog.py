@@ -91,6 +91,9 @@ def test_metadata_is_compressed_on_request_and_a_damaged_file_is_named(ice, tmp_
     assert len(json.loads(gzip.decompress(file.read_bytes()))["snapshots"]) == 1
     assert ice.read.format("iceberg").load(str(file)).count() == 1
 
+    (tmp_path / "edited.metadata.json").write_text(gzip.decompress(file.read_bytes()).decode(), encoding="utf-8-sig")
+    assert ice.read.format("iceberg").load(str(tmp_path / "edited.metadata.json")).count() == 1
+
     file.write_bytes(file.read_bytes()[:-20])
     with pytest.raises(PySparkException, match=r"v1\.gz\.metadata\.json"):
         ids(ice)

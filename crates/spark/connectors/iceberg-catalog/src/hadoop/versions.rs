@@ -284,7 +284,8 @@ fn compressed(json: &[u8]) -> std::io::Result<Vec<u8>> {
 /// The JSON in the content of a metadata file.
 pub(crate) fn decompressed(content: Vec<u8>, file: &str) -> Result<Vec<u8>, SparkError> {
     if !content.starts_with(&[0x1f, 0x8b]) {
-        return Ok(content);
+        // An editor may have added a byte order mark.
+        return Ok(content.strip_prefix("\u{feff}".as_bytes()).map(Vec::from).unwrap_or(content));
     }
     let mut json = Vec::new();
     match flate2::read::MultiGzDecoder::new(&content[..]).take(METADATA_BYTES_MAX as u64).read_to_end(&mut json) {
