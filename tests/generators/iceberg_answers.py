@@ -27,7 +27,9 @@ FAILURES_OF_SPARK = {
     "phase optimization failed with an internal error": "Spark fails with an internal error",
     "Invalid schema: multiple fields for name": "Iceberg fails if two partition fields have had the same name",
     'Cannot invoke "String.startsWith': "Iceberg fails if LIKE meets a null partition",
-    "Unable to resolve": "Spark refuses data without the source of a partition field, also if the table accepts any schema",
+    "Cannot create expression literal from NaN": "Iceberg fails on some conditions with NaN",
+    "java.lang.Long cannot be cast to class java.lang.Integer": "Iceberg cannot read a snapshot from before a partition's source was widened",
+    **dict.fromkeys(["Unable to resolve", "[FIELD_NOT_FOUND]"], "Spark refuses data without a partition's source, also with accept-any-schema"),
 }
 
 
@@ -135,6 +137,11 @@ def null_structs(value: Any) -> Any:
     return fields if any(part is not None for part in fields.values()) else None
 
 
+def differing_rows(theirs: Answer, ours: Answer) -> list[Any]:
+    left, right = (same_decimals(side.get("rows", [])) for side in (theirs, ours))
+    return [row for row in left + right if left.count(row) != right.count(row)]
+
+
 def null_partition_reason(name: str, step: Step, theirs: Answer, ours: Answer) -> str | None:
     """The faults of Iceberg with a null in the identity partition of this column."""
     left, right = (same_decimals(side.get("rows", [])) for side in (theirs, ours))
@@ -142,7 +149,7 @@ def null_partition_reason(name: str, step: Step, theirs: Answer, ours: Answer) -
         return "Iceberg reads a null struct as a struct of nulls if a field of it is an identity partition"
 
     condition = re.split(r" WHERE | ON ", step.get("sql") or step.get("select") or "", maxsplit=1)[1:] or [step.get("where", "")]
-    differing = [row for row in left + right if left.count(row) != right.count(row)]
+    differing = differing_rows(theirs, ours)
     if re.search(rf"\b{name}\b", condition[0].replace("`", "").lower()) and all(field_of(row, name) in (None, ...) for row in differing):
         return "Iceberg takes a comparison with a null partition for true"
     return None
@@ -162,9 +169,18 @@ def known_reason(comparison: Comparison, step: Step, keys: set[str], theirs: Ans
         return "a MERGE that matches rows but only inserts is an append only with merge-on-read"
     if "metadata" in step and comparison.accepts_any_schema and keys == {"rows"} and without_metrics(theirs) == without_metrics(ours):
         return "Andiron writes nulls for the columns that the data lacks, so its files have metrics for them"
+    if keys <= {"rows", "snapshots"} and differs_in_nan(step, theirs, ours):
+        return "Iceberg skips files by bounds that leave out NaN, which Spark takes for the greatest number"
     if keys <= {"rows", "snapshots"}:
         return next(filter(None, (null_partition_reason(name, step, theirs, ours) for name in comparison.null_partitions)), None)
     return None
+
+
+def differs_in_nan(step: Step, theirs: Answer, ours: Answer) -> bool:
+    """Whether each row that only one side has holds NaN in a column that the step compares with >."""
+    names = re.findall(r"(\w+) >", (step.get("sql") or step.get("select") or "").replace("`", "").lower())
+    differing = differing_rows(theirs, ours)
+    return bool(differing) and all(any(f'"{name}": "nan"' in json.dumps(row) for name in names) for row in differing)
 
 
 def without_metrics(answer: Answer) -> list[str]:
