@@ -149,7 +149,8 @@ def null_partition_reason(name: str, step: Step, theirs: Answer, ours: Answer) -
         return "Iceberg reads a null struct as a struct of nulls if a field of it is an identity partition"
 
     condition = re.split(r" WHERE | ON ", step.get("sql") or step.get("select") or "", maxsplit=1)[1:] or [step.get("where", "")]
-    differing = differing_rows(theirs, ours)
+    # An UPDATE may have replaced the null in Spark's rows.
+    differing = [row for row in differing_rows(theirs, ours) if row in right or not step.get("sql", "").startswith("UPDATE")]
     if re.search(rf"\b{name}\b", condition[0].replace("`", "").lower()) and all(field_of(row, name) in (None, ...) for row in differing):
         return "Iceberg takes a comparison with a null partition for true"
     return None
