@@ -29,7 +29,8 @@ FAILURES_OF_SPARK = {
     'Cannot invoke "String.startsWith': "Iceberg fails if LIKE meets a null partition",
     "Cannot create expression literal from NaN": "Iceberg fails on some conditions with NaN",
     "java.lang.Long cannot be cast to class java.lang.Integer": "Iceberg cannot read a snapshot from before a partition's source was widened",
-    **dict.fromkeys(["Unable to resolve", "[FIELD_NOT_FOUND]"], "Spark refuses data without a partition's source, also with accept-any-schema"),
+    **dict.fromkeys(["Unable to resolve", "[FIELD_NOT_FOUND]", "Cannot build accessor"],
+                    "Spark refuses data without a partition's source, also with accept-any-schema"),
 }
 
 
@@ -158,6 +159,8 @@ def null_partition_reason(name: str, step: Step, theirs: Answer, ours: Answer) -
 
 def known_reason(comparison: Comparison, step: Step, keys: set[str], theirs: Answer, ours: Answer) -> str | None:
     """The differences that docs/development/generators.md lists."""
+    if is_folded(step, keys, theirs, ours):
+        return "Spark folds a condition that is always true or false, and Andiron does not"
     if keys <= {"error", "unreadable"}:
         if all((side.get("error") or "").startswith("INCOMPATIBLE_DATA_FOR_TABLE") for side in (theirs, ours)) and "FIND_DATA" in theirs["error"]:
             return "of two mistakes in an INSERT, Spark reports a missing column first"
@@ -177,11 +180,24 @@ def known_reason(comparison: Comparison, step: Step, keys: set[str], theirs: Ans
     return None
 
 
+def is_folded(step: Step, keys: set[str], theirs: Answer, ours: Answer) -> bool:
+    """Whether Andiron has refused an overwrite by `c <=> c`, or committed an empty DELETE by `c IS NULL` that Spark leaves out."""
+    if re.fullmatch(r"(\w+) <=> \1", step.get("where", "").replace("`", "")):
+        return "cannot translate expression" in ours.get("message", "")
+    if keys != {"current", "log", "snapshots"} or not re.fullmatch(r"DELETE .* WHERE \S+ IS NULL", step.get("sql", "")):
+        return False
+    return [snapshot.get("changed-partition-count") for snapshot in ours["snapshots"][len(theirs["snapshots"]):]] == ["0"]
+
+
 def differs_in_nan(step: Step, theirs: Answer, ours: Answer) -> bool:
-    """Whether each row that only one side has holds NaN in a column that the step compares with >."""
-    names = re.findall(r"(\w+) >", (step.get("sql") or step.get("select") or "").replace("`", "").lower())
+    """Whether each row that only one side has holds NaN in a column that the step compares. If none differs, one row must hold it."""
+    names = re.findall(r"(\w+) (?:>|between)", (step.get("sql") or step.get("select") or "").replace("`", "").lower())
+
+    def has_nan(row: Any) -> bool:
+        return any(f'"{name}": "nan"' in json.dumps(row) for name in names)
+
     differing = differing_rows(theirs, ours)
-    return bool(differing) and all(any(f'"{name}": "nan"' in json.dumps(row) for name in names) for row in differing)
+    return all(map(has_nan, differing)) if differing else any(map(has_nan, ours.get("rows", [])))
 
 
 def without_metrics(answer: Answer) -> list[str]:
