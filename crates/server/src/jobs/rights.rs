@@ -8,6 +8,7 @@ use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 
 use andiron_broker::config::BrokerConfig;
+use andiron_engine::settings::CATALOG_PREFIX;
 use andiron_jobs::definition::Definition;
 use andiron_protocol::{KafkaUuid as _, Uuid};
 use andiron_security::jaas::LoginModule;
@@ -34,8 +35,7 @@ const LOGIN_SECRETS: [&str; 2] = ["password", "clientSecret"];
 fn is_of_catalog(key: &str) -> bool {
     let key = key.to_ascii_lowercase();
     let ends = [".credential", ".header.authorization", ".header.andiron-spark-token", ".s3.session-token"];
-    key.starts_with("spark.sql.catalog.")
-        && (ends.iter().any(|end| key.ends_with(end)) || key.contains(".adls.sas-token."))
+    key.starts_with(CATALOG_PREFIX) && (ends.iter().any(|end| key.ends_with(end)) || key.contains(".adls.sas-token."))
 }
 
 pub(crate) struct JobRights {

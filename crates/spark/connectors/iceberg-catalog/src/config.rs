@@ -6,6 +6,7 @@ use andiron_iceberg_metadata::Properties;
 use andiron_iceberg_metadata::catalog::{Catalog, Identifier};
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
+use andiron_values::settings::CATALOG_PREFIX;
 
 use crate::hadoop::Hadoop;
 use crate::rest::Rest;
@@ -15,7 +16,6 @@ pub const DEFAULT_CATALOG: &str = "iceberg";
 /// The setting by which a server gives its sessions that warehouse.
 pub const DEFAULT_WAREHOUSE: &str = "spark.andiron.iceberg.warehouse";
 
-const PREFIX: &str = "spark.sql.catalog.";
 const SESSION_CATALOG: &str = "spark_catalog";
 /// The values of `spark.sql.catalog.NAME` for an Iceberg catalog.
 pub const CLASSES: [&str; 2] =
@@ -37,19 +37,21 @@ const TYPES: [(&str, &str, &str); 7] = [
 pub fn names(conf: &Conf) -> Vec<String> {
     let defined = conf.all().into_iter().filter(|(_, class)| CLASSES.contains(&class.trim()));
     defined
-        .filter_map(|(key, _)| key.strip_prefix(PREFIX).filter(|name| !name.contains('.')).map(str::to_owned))
+        .filter_map(|(key, _)| key.strip_prefix(CATALOG_PREFIX).filter(|name| !name.contains('.')).map(str::to_owned))
         .collect()
 }
 
 /// Whether this is the name of the server's catalog. It must not hide a database of that name.
 pub fn is_implicit(conf: &Conf, name: &str) -> bool {
-    name == DEFAULT_CATALOG && conf.get(&format!("{PREFIX}{name}")).is_none() && conf.get(DEFAULT_WAREHOUSE).is_some()
+    name == DEFAULT_CATALOG
+        && conf.get(&format!("{CATALOG_PREFIX}{name}")).is_none()
+        && conf.get(DEFAULT_WAREHOUSE).is_some()
 }
 
 /// None if the name is not that of an Iceberg catalog, and an error if its kind is not supported. Does no I/O.
 pub fn named(conf: &Conf, name: &str) -> Result<Option<Arc<dyn Catalog>>, SparkError> {
     let mut properties = properties(conf, name);
-    match conf.get(&format!("{PREFIX}{name}")) {
+    match conf.get(&format!("{CATALOG_PREFIX}{name}")) {
         _ if name.contains('.') => return Ok(None),
         Some(class) if CLASSES.contains(&class.trim()) => {}
         Some(_) if name == SESSION_CATALOG => return Ok(None),
@@ -59,7 +61,7 @@ pub fn named(conf: &Conf, name: &str) -> Result<Option<Arc<dyn Catalog>>, SparkE
             && ["type", "catalog-impl", "warehouse", "uri"].iter().any(|key| properties.contains_key(*key)) =>
         {
             return Err(SparkError::illegal_argument(format!(
-                "The catalog {name} needs `{PREFIX}{name}`={}.",
+                "The catalog {name} needs `{CATALOG_PREFIX}{name}`={}.",
                 CLASSES[0]
             )));
         }
@@ -81,14 +83,8 @@ pub fn at_path(conf: &Conf, path: &str) -> Result<(Arc<dyn Catalog>, Identifier)
     Ok((Arc::new(Hadoop::of_paths(conf)), Identifier { namespace: Vec::new(), name: path.to_owned() }))
 }
 
-/// The namespace that is the current one after `USE` of a catalog.
-pub fn default_namespace(conf: &Conf, name: &str) -> Vec<String> {
-    let given = properties(conf, name).remove("default-namespace");
-    given.iter().flat_map(|levels| levels.split('.')).map(str::to_owned).collect()
-}
-
 fn properties(conf: &Conf, name: &str) -> Properties {
-    let prefix = format!("{PREFIX}{name}.");
+    let prefix = format!("{CATALOG_PREFIX}{name}.");
     conf.all().into_iter().filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?.to_owned(), value))).collect()
 }
 
@@ -106,7 +102,7 @@ fn kind(name: &str, properties: &Properties) -> Result<&'static str, SparkError>
             (format!("the type {kind}"), TYPES.iter().find(|known| known.0.eq_ignore_ascii_case(kind)))
         }
     };
-    let remedy = format!("set `{PREFIX}{name}.type` to hadoop or rest");
+    let remedy = format!("set `{CATALOG_PREFIX}{name}.type` to hadoop or rest");
     match found {
         Some((kind, _, "")) => Ok(kind),
         Some((.., product)) => Err(SparkError::unsupported(format!("Iceberg's {product} catalog ({remedy})"))),

@@ -9,6 +9,4 @@ mod routes;
 pub mod service;
 mod storage;
 
-pub use self::config::{
-    CLASSES, DEFAULT_CATALOG, DEFAULT_WAREHOUSE, at_path, default_namespace, is_implicit, named, names,
-};
+pub use self::config::{CLASSES, DEFAULT_CATALOG, DEFAULT_WAREHOUSE, at_path, is_implicit, named, names};

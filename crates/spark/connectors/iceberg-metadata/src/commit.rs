@@ -97,6 +97,13 @@ pub struct Epoch {
     pub batch_id: i64,
 }
 
+impl Epoch {
+    /// Whether a table has this batch or a later one.
+    pub fn is_in(&self, metadata: &TableMetadata) -> bool {
+        last_epoch(metadata, &self.query_id) >= Some(self.batch_id)
+    }
+}
+
 /// The last batch of a query that a table has, even if its snapshot has expired.
 pub fn last_epoch(metadata: &TableMetadata, query_id: &str) -> Option<i64> {
     let kept = metadata.properties.get(&format!("{EPOCH_PROPERTY}{query_id}")).and_then(|id| id.parse().ok());
@@ -117,7 +124,7 @@ impl Change<'_> {
 
     async fn attempt(&self, read: &Table, base: Table, id: i64) -> Result<Attempt, SparkError> {
         let mut draft = base.draft();
-        if self.epoch.as_ref().is_some_and(|it| last_epoch(&base.metadata, &it.query_id) >= Some(it.batch_id)) {
+        if self.epoch.as_ref().is_some_and(|epoch| epoch.is_in(&base.metadata)) {
             return Ok(Attempt { draft, files: self.added.iter().map(|file| file.path.clone()).collect() });
         }
         if let Some(edit) = self.edit {

@@ -144,6 +144,11 @@ impl Draft {
         self.set_current_snapshot(id);
     }
 
+    pub(crate) fn check_snapshot(&self, id: i64) -> Result<(), SparkError> {
+        let unknown = || validation(format!("Cannot roll back to unknown snapshot id: {id}"));
+        self.metadata.snapshot(id).map(drop).ok_or_else(unknown)
+    }
+
     /// The snapshot must exist.
     pub(crate) fn set_current_snapshot(&mut self, snapshot_id: i64) {
         let metadata = &mut self.metadata;

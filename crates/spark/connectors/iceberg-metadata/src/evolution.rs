@@ -11,6 +11,7 @@ use andiron_values::{Exception, SparkError};
 
 pub use self::columns::SchemaUpdate;
 pub use self::layout::{Dropped, Term, change_partitioning, partition_fields, sort_source};
+pub use self::name_mapping::NAME_MAPPING;
 pub use self::properties::{FORMAT_VERSION, set_properties};
 use crate::Properties;
 use crate::draft::Draft;
@@ -143,12 +144,6 @@ pub fn find_field<'a>(fields: &'a [Field], name: &str) -> Option<&'a Field> {
         })
     };
     fields.iter().find(|field| field.name == name).or_else(|| fields.iter().find_map(below))
-}
-
-/// A field as Iceberg's messages have it.
-fn shown(field: &Field) -> String {
-    let Field { id, name, required, field_type, .. } = field;
-    format!("{id}: {name}: {} {field_type}", if *required { "required" } else { "optional" })
 }
 
 /// Refuses types that a format version lacks, and two fields with one full name.

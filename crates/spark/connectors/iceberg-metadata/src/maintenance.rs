@@ -223,10 +223,8 @@ pub fn reachable_files(table: &Table) -> Pending<'_, Vec<String>> {
 pub fn set_current_snapshot(table: &Table, id: i64, is_rollback: bool) -> Pending<'_, Table> {
     Box::pin(async move {
         let edit = |draft: &mut Draft| {
+            draft.check_snapshot(id)?;
             let metadata = draft.metadata();
-            if metadata.snapshot(id).is_none() {
-                return Err(validation(format!("Cannot roll back to unknown snapshot id: {id}")));
-            }
             if is_rollback && metadata.ancestors(metadata.current_snapshot_id).all(|it| it.snapshot_id != id) {
                 return Err(validation(format!(
                     "Cannot roll back to snapshot, not an ancestor of the current state: {id}"

@@ -153,6 +153,14 @@ impl Type {
 }
 
 /// The text of Iceberg's messages, which for a type without fields is also its JSON.
+/// As Iceberg's messages have it.
+impl fmt::Display for Field {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { id, name, required, field_type, .. } = self;
+        write!(f, "{id}: {name}: {} {field_type}", if *required { "required" } else { "optional" })
+    }
+}
+
 impl fmt::Display for Type {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -160,10 +168,7 @@ impl fmt::Display for Type {
             Self::Fixed(length) => write!(f, "fixed[{length}]"),
             Self::Other(text) => f.write_str(text),
             Self::Struct(fields) => {
-                let shown = fields.iter().map(|Field { id, name, required, field_type, .. }| {
-                    format!("{id}: {name}: {} {field_type}", if *required { "required" } else { "optional" })
-                });
-                write!(f, "struct<{}>", Vec::from_iter(shown).join(", "))
+                write!(f, "struct<{}>", Vec::from_iter(fields.iter().map(Field::to_string)).join(", "))
             }
             Self::List(element) => write!(f, "list<{}>", element.field_type),
             Self::Map(entry) => write!(f, "map<{}, {}>", entry[0].field_type, entry[1].field_type),

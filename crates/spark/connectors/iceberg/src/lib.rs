@@ -48,8 +48,7 @@ fn reference_of(read: &SourceRead) -> Result<String, SparkError> {
 
 async fn open_read(session: &dyn ConnectorSession, read: &SourceRead) -> Result<Arc<dyn TableProvider>, SparkError> {
     let name = reference_of(read)?;
-    let missing = || SparkError::table_not_found(&name);
-    let selected = reference::select(session.conf(), &name).await?.ok_or_else(missing)?;
+    let selected = reference::select(session.conf(), &name).await?.ok_or_else(|| SparkError::table_not_found(&name))?;
     let mut options = read.options.clone();
     for (key, value) in selected.options.iter() {
         if scan::TIME_TRAVEL.iter().any(|option| options.get(option).is_some()) {
@@ -58,7 +57,7 @@ async fn open_read(session: &dyn ConnectorSession, read: &SourceRead) -> Result<
         options.set(key, value);
     }
     match &selected.metadata_table {
-        Some(name) => metadata_tables::open(session, &selected.table, name, &options).await?.ok_or_else(missing),
+        Some(name) => metadata_tables::open(session, &selected.table, name, &options).await,
         None => scan::open(session, &selected.table, &options).await,
     }
 }

@@ -47,16 +47,13 @@ pub(crate) fn exists(name: &str) -> bool {
     NAMES.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
-/// None if there is no metadata table of this name. Manifests are read when the table is scanned.
+/// The name is one that [`exists`]. Manifests are read when the table is scanned.
 pub(crate) async fn open(
     session: &dyn ConnectorSession,
     table: &Table,
     name: &str,
     options: &Options,
-) -> Result<Option<Arc<dyn TableProvider>>, SparkError> {
-    if !exists(name) {
-        return Ok(None);
-    }
+) -> Result<Arc<dyn TableProvider>, SparkError> {
     let unsupported = |message: String| Err(SparkError::plain(Exception::Unsupported, message));
     let (name, metadata) = (name.to_ascii_lowercase(), &table.metadata);
     let (is_all, chosen) = (name.starts_with("all_"), time_travel(session.conf(), metadata, options)?);
@@ -68,7 +65,7 @@ pub(crate) async fn open(
     }
     let id = chosen.map(|snapshot| snapshot.snapshot_id).or(metadata.current_snapshot_id);
     let snapshots = metadata.snapshots.iter().filter(|snapshot| is_all || Some(snapshot.snapshot_id) == id);
-    Ok(Some(Arc::new(select(Selection { table: table.clone(), snapshots: snapshots.cloned().collect() }, &name)?)))
+    Ok(Arc::new(select(Selection { table: table.clone(), snapshots: snapshots.cloned().collect() }, &name)?))
 }
 
 /// The columns of a metadata table.

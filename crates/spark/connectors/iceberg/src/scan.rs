@@ -67,6 +67,11 @@ pub(crate) fn of_files(
     Ok(Arc::new(TableScan { reader, files: Arc::new(Files::Listed(files)) }))
 }
 
+/// The current columns, against which an expression can be resolved.
+pub(crate) fn without_rows(session: &dyn ConnectorSession, table: &Table) -> Result<Resolved, SparkError> {
+    session.table(of_files(table, Vec::new(), None)?, &[])
+}
+
 /// The rows of a micro-batch, with these columns followed by the properties.
 pub(crate) fn of_batch(
     table: &Table,

@@ -9,6 +9,7 @@ use andiron_connectors::connector::{
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::commit::{Change, Epoch, Removal, last_epoch};
 use andiron_iceberg_metadata::predicate::Predicate;
+use andiron_planner::Resolved;
 use andiron_values::{Options, SparkError};
 
 use crate::files::settings::Settings;
@@ -51,29 +52,6 @@ struct IcebergSink {
     removed: Removal,
 }
 
-impl IcebergSink {
-    /// Writes and commits a batch, and returns the number of its rows.
-    async fn write(&mut self, batch: &Batch<'_>, epoch: Epoch) -> Result<u64, SparkError> {
-        let (session, options) = (batch.session, &self.options);
-        let (table, converted) = write::fitted(session, self.table.clone(), batch.rows, options).await?;
-        let rows = match converted {
-            Some(rows) => WriteInput::new(session, &rows).await?,
-            None => batch.input().await?,
-        };
-        let added = files::write(session, &table, &table.metadata, rows, options).await?;
-        let change = Change {
-            operation: write::operation(&self.removed, !added.is_empty()),
-            added,
-            removed: self.removed.clone(),
-            summary: write::summary(options),
-            epoch: Some(epoch),
-            ..Change::default()
-        };
-        self.table = files::commit(&table, &change).await?;
-        Ok(change.added.iter().map(|file| file.record_count).sum())
-    }
-}
-
 impl MicroBatchSink for IcebergSink {
     fn description(&self) -> String {
         self.table.name()
@@ -86,12 +64,54 @@ impl MicroBatchSink for IcebergSink {
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
             self.table = self.table.refresh().await?;
-            if last_epoch(&self.table.metadata, batch.query_id) >= Some(batch.id) {
-                tracing::info!("batch {} of query {} is in {} already", batch.id, batch.query_id, self.table.name());
+            if is_written(batch, &self.table) {
                 return Ok(None);
             }
-            let epoch = Epoch { query_id: batch.query_id.to_owned(), batch_id: batch.id };
-            Ok(Some(self.write(batch, epoch).await?.cast_signed()))
+            let (table, converted) =
+                write::fitted(batch.session, self.table.clone(), batch.rows, &self.options).await?;
+            let (table, rows) = write_batch(batch, &table, converted, &self.removed, &self.options).await?;
+            self.table = table;
+            Ok(Some(rows.cast_signed()))
         })
     }
+}
+
+fn epoch(batch: &Batch<'_>) -> Epoch {
+    Epoch { query_id: batch.query_id.to_owned(), batch_id: batch.id }
+}
+
+/// Whether an earlier run has committed the batch, which is then logged.
+fn is_written(batch: &Batch<'_>, table: &Table) -> bool {
+    let is_written = epoch(batch).is_in(&table.metadata);
+    if is_written {
+        tracing::info!("batch {} of query {} is in {} already", batch.id, batch.query_id, table.name());
+    }
+    is_written
+}
+
+/// The version after a batch, and the number of rows that the batch has brought.
+type Written = (Table, u64);
+
+/// Writes and commits a batch. `converted` has its rows with the table's columns, unless they have these already.
+async fn write_batch(
+    batch: &Batch<'_>,
+    table: &Table,
+    converted: Option<Resolved>,
+    removed: &Removal,
+    options: &Options,
+) -> Result<Written, SparkError> {
+    let rows = match converted {
+        Some(rows) => WriteInput::new(batch.session, &rows).await?,
+        None => batch.input().await?,
+    };
+    let added = files::write(batch.session, table, &table.metadata, rows, options).await?;
+    let change = Change {
+        operation: write::operation(removed, !added.is_empty()),
+        added,
+        removed: removed.clone(),
+        summary: write::summary(options),
+        epoch: Some(epoch(batch)),
+        ..Change::default()
+    };
+    Ok((files::commit(table, &change).await?, change.added.iter().map(|file| file.record_count).sum()))
 }

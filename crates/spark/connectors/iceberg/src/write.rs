@@ -184,7 +184,7 @@ async fn removal(session: &dyn ConnectorSession, table: &Table, request: &SinkWr
     let is_dynamic = |key| request.options.get(key).map(|mode| mode.eq_ignore_ascii_case("dynamic"));
     let filter = match &request.table.replaced {
         Some(replaced) => {
-            let current = session.table(scan::of_files(table, Vec::new(), None)?, &[])?;
+            let current = scan::without_rows(session, table)?;
             let (filter, is_exact) = scan::predicate(session, table, &current, &replaced.condition).await?;
             let text = session.expression_text(&replaced.condition);
             let message = format!("Exec update failed: cannot translate expression to source filter: {text}.");
@@ -209,9 +209,15 @@ fn read_set(options: &Options, removed: &Removal) -> Result<Option<ReadSet>, Spa
         (Removal::Partitions, Some(level)) => (Predicate::True, level),
         _ => return Ok(None),
     };
-    let is_serializable = level.eq_ignore_ascii_case("serializable");
-    if !is_serializable && !level.eq_ignore_ascii_case("snapshot") {
-        return Err(SparkError::illegal_argument(format!("Invalid isolation level: {level}")));
-    }
+    let is_serializable = is_serializable(level)?;
     Ok(Some(ReadSet { snapshot_id: options.integer("validate-from-snapshot-id")?, filter, is_serializable }))
+}
+
+/// Parses an isolation level. The other one is `snapshot`.
+pub(crate) fn is_serializable(level: &str) -> Result<bool, SparkError> {
+    match level.to_ascii_lowercase().as_str() {
+        "serializable" => Ok(true),
+        "snapshot" => Ok(false),
+        _ => Err(SparkError::illegal_argument(format!("Invalid isolation level: {level}"))),
+    }
 }

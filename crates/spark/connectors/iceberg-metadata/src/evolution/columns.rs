@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use andiron_values::SparkError;
 
-use super::{Ids, check_schema, find_field, layout, name_mapping, properties, shown};
+use super::{Ids, check_schema, find_field, layout, name_mapping, properties};
 use crate::draft::Draft;
 use crate::metadata::TableMetadata;
 use crate::schema::{Field, Schema, Type};
@@ -81,9 +81,8 @@ impl SchemaUpdate {
         for path in self.schema.identifier_field_ids.iter().filter_map(|key| self.schema.path(*key)) {
             match &path[path.iter().position(|field| field.id == id).unwrap_or(path.len())..] {
                 [] => {}
-                [key] => return invalid(format!("Cannot delete identifier field {}", shown(key))),
+                [key] => return invalid(format!("Cannot delete identifier field {key}")),
                 [field, .., key] => {
-                    let (field, key) = (shown(field), shown(key));
                     return invalid(format!(
                         "Cannot delete field {field} as it will delete nested identifier field {key}"
                     ));
@@ -251,8 +250,8 @@ fn check_identifier(schema: &Schema, id: i32) -> Result<(), SparkError> {
         _ if field.field_type.is_nested() => "not a primitive type field".to_owned(),
         _ if !field.required => "not a required field".to_owned(),
         _ if matches!(field.field_type, Type::Float | Type::Double) => "must not be float or double field".to_owned(),
-        Some(parent) if is_struct(parent) => format!("must not be nested in an optional field {}", shown(parent)),
-        Some(parent) => format!("must not be nested in {}", shown(parent)),
+        Some(parent) if is_struct(parent) => format!("must not be nested in an optional field {parent}"),
+        Some(parent) => format!("must not be nested in {parent}"),
         None => return Ok(()),
     };
     invalid(format!("Cannot add field {} as an identifier field: {reason}", field.name))

@@ -5,18 +5,19 @@ use serde_json::{Value as Json, json};
 use crate::draft::Draft;
 use crate::schema::{Field, Schema};
 
-const PROPERTY: &str = "schema.name-mapping.default";
+/// The property with the ids of the fields in files that have none.
+pub const NAME_MAPPING: &str = "schema.name-mapping.default";
 
 /// Adds the names that the current schema has and `old` lacks. Earlier names stay until another field takes them. As in
 /// Iceberg, a mapping that cannot be parsed stays as it is.
 pub(super) fn follow_columns(draft: &mut Draft, old: &Schema) {
     let metadata = draft.metadata();
-    let parsed = metadata.properties.get(PROPERTY).and_then(|text| serde_json::from_str::<Vec<Json>>(text).ok());
+    let parsed = metadata.properties.get(NAME_MAPPING).and_then(|text| serde_json::from_str::<Vec<Json>>(text).ok());
     let Some(before) = parsed else { return };
     let mut mapping = before.clone();
     update(&mut mapping, &metadata.schema().fields, &old.fields);
     if mapping != before {
-        draft.set_properties([(PROPERTY.to_owned(), Json::from(mapping).to_string())].into());
+        draft.set_properties([(NAME_MAPPING.to_owned(), Json::from(mapping).to_string())].into());
     }
 }
 

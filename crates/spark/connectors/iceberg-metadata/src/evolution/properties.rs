@@ -37,10 +37,7 @@ const COLUMN_PREFIXES: [&str; 3] =
 pub fn set_properties(draft: &mut Draft, mut given: Properties) -> Result<(), SparkError> {
     if let Some(text) = given.get("current-snapshot-id") {
         let id = text.parse().map_err(|_| not_a_number(text))?;
-        draft
-            .metadata()
-            .snapshot(id)
-            .ok_or_else(|| validation(format!("Cannot roll back to unknown snapshot id: {id}")))?;
+        draft.check_snapshot(id)?;
         draft.set_current_snapshot(id);
     }
     if let Some(location) = given.remove("location") {

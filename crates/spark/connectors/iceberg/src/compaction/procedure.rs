@@ -78,7 +78,7 @@ pub(crate) async fn rewrite_data_files(
 }
 
 async fn filter(session: &dyn ConnectorSession, table: &Table, text: &str) -> Result<Predicate, SparkError> {
-    let columns = session.table(scan::of_files(table, Vec::new(), None)?, &[])?;
+    let columns = scan::without_rows(session, table)?;
     match scan::predicate(session, table, &columns, &sql::expression(text)?).await? {
         (Predicate::True, false) => Err(SparkError::illegal_argument("It is no comparison of columns with constants.")),
         (predicate, _) => Ok(predicate),
@@ -115,7 +115,7 @@ async fn choose_order(
     };
 
     if let Some(mut names) = z_order(text) {
-        let columns = session.table(scan::of_files(table, Vec::new(), None)?, &[])?;
+        let columns = scan::without_rows(session, table)?;
         let chosen = |rows| projected(rows, names.iter().map(Expr::attribute).collect());
         if let Err(error) = session.resolved_over(columns, chosen).await {
             return invalid(format!("Cannot find a column of {text}: {}", error.message()));

@@ -6,7 +6,7 @@ use andiron_dml::merge::{Analyzer, Queries, When, WhenClause, check_clauses, sto
 use andiron_dml::relations::number;
 use andiron_dml::same_name;
 use andiron_iceberg_metadata::catalog::Table;
-use andiron_iceberg_metadata::commit::{Change, Epoch, last_epoch};
+use andiron_iceberg_metadata::commit::{Change, Epoch};
 use andiron_iceberg_metadata::predicate::Predicate;
 use andiron_iceberg_metadata::scan::ScanFile;
 use andiron_plan::spec::{Expr, MergeActionKind, MergeIntoTable, RelationNode, SetOperationKind, walk};
@@ -43,13 +43,13 @@ pub(crate) async fn merge_rows(
     target: &TargetTable,
     merge: &MergeIntoTable,
     source: Resolved,
-    epoch: Option<Epoch>,
+    epoch: Epoch,
 ) -> Result<(Table, u64), SparkError> {
-    if epoch.as_ref().is_some_and(|epoch| last_epoch(&table.metadata, &epoch.query_id) >= Some(epoch.batch_id)) {
+    if epoch.is_in(&table.metadata) {
         return Ok((table.clone(), 0));
     }
     let (change, count) = merged(&Rewrite::new(session, table.clone(), target, "merge")?, merge, source).await?;
-    Ok((files::commit(table, &Change { epoch, ..change }).await?, count))
+    Ok((files::commit(table, &Change { epoch: Some(epoch), ..change }).await?, count))
 }
 
 /// Writes the files of a MERGE. Also returns the number of source rows.

@@ -76,13 +76,7 @@ impl<'a> Rewrite<'a> {
     ) -> Result<Self, SparkError> {
         table.metadata.check_writable()?;
         let level = table.metadata.properties.get(&format!("write.{command}.isolation-level"));
-        let is_serializable = match level {
-            Some(level) if level.eq_ignore_ascii_case("snapshot") => false,
-            Some(level) if !level.eq_ignore_ascii_case("serializable") => {
-                return Err(SparkError::illegal_argument(format!("Invalid isolation level: {level}")));
-            }
-            _ => true,
-        };
+        let is_serializable = level.map_or(Ok(true), |level| write::is_serializable(level))?;
         Ok(Self { session, table, target, is_serializable })
     }
 

@@ -11,7 +11,7 @@ use andiron_files::parquet::scan::ParquetScan;
 use andiron_files::paths::FoundFile;
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::errors::validation;
-use andiron_iceberg_metadata::evolution::partition_fields;
+use andiron_iceberg_metadata::evolution::{NAME_MAPPING, partition_fields};
 use andiron_iceberg_metadata::manifest::{Content, DataFile, Entry};
 use andiron_iceberg_metadata::partition::PartitionField;
 use andiron_iceberg_metadata::scan::PUFFIN;
@@ -33,9 +33,6 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use crate::types;
-
-/// The property with the ids of the fields in files that have none.
-const NAME_MAPPING: &str = "schema.name-mapping.default";
 
 /// A column that no file has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

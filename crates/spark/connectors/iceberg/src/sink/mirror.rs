@@ -7,12 +7,12 @@ mod upkeep;
 
 use andiron_connectors::changes::Upserts;
 use andiron_connectors::connector::{
-    Batch, ConnectorSession, MicroBatchSink, OutputMode, Pending, SinkWrite, StreamWrite, TableWrite, WriteInput,
+    Batch, ConnectorSession, MicroBatchSink, OutputMode, Pending, SinkWrite, StreamWrite, TableWrite,
 };
 use andiron_connectors::widening::Growth;
 use andiron_dml::upserts::{self, Changes, DeletedKeys as _};
 use andiron_iceberg_metadata::catalog::Table;
-use andiron_iceberg_metadata::commit::{Change, Epoch, last_epoch};
+use andiron_iceberg_metadata::commit::{Removal, last_epoch};
 use andiron_plan::spec::{CreateTable, SaveMode, StructType, Transform};
 use andiron_plan::sql;
 use andiron_planner::Resolved;
@@ -22,8 +22,9 @@ use andiron_values::{Options, SparkError};
 
 use self::deleted::DeletedTable;
 use self::upkeep::Upkeep;
+use super::{Written, epoch, is_written, write_batch};
 use crate::files::settings::Settings;
-use crate::{create, dml, files, reference, scan, types, write};
+use crate::{create, dml, reference, scan, types, write};
 
 const EVOLUTION: &str = "schemaEvolution";
 
@@ -124,8 +125,7 @@ impl MirrorSink {
             if self.upserts { upserts::stored_columns(batch.rows)? } else { batch.rows.schema()? }.without_udts();
         let table = self.latest(batch, &columns).await?;
         self.table = Some(table.clone());
-        if last_epoch(&table.metadata, batch.query_id) >= Some(batch.id) {
-            tracing::info!("batch {} of query {} is in {} already", batch.id, batch.query_id, table.name());
+        if is_written(batch, &table) {
             return Ok(None);
         }
 
@@ -183,22 +183,9 @@ impl MicroBatchSink for MirrorSink {
     }
 }
 
-/// The version after a batch, and the number of rows that the batch has brought.
-type Written = (Table, u64);
-
-fn epoch(batch: &Batch<'_>) -> Option<Epoch> {
-    Some(Epoch { query_id: batch.query_id.to_owned(), batch_id: batch.id })
-}
-
 async fn append(batch: &Batch<'_>, table: &Table, options: &Options) -> Result<Written, SparkError> {
-    let (session, metadata) = (batch.session, &*table.metadata);
-    let rows = match write::completed(session, metadata, batch.rows)? {
-        Some(rows) => WriteInput::new(session, &rows).await?,
-        None => batch.input().await?,
-    };
-    let added = files::write(session, table, metadata, rows, options).await?;
-    let change = Change { added, summary: write::summary(options), epoch: epoch(batch), ..Change::default() };
-    Ok((files::commit(table, &change).await?, change.added.iter().map(|file| file.record_count).sum()))
+    let converted = write::completed(batch.session, &table.metadata, batch.rows)?;
+    write_batch(batch, table, converted, &Removal::Nothing, options).await
 }
 
 async fn upsert(batch: &Batch<'_>, table: &Table, changes: &Changes) -> Result<Written, SparkError> {
