@@ -164,9 +164,4 @@ constants! {
         "spark.databricks.delta.changeDataFeed.unsafeBatchReadOnIncompatibleSchemaChanges.enabled";
     DELTA_STREAM_UNSAFE_MAPPING_CHANGES: bool =
         "spark.databricks.delta.streaming.unsafeReadOnIncompatibleColumnMappingSchemaChanges.enabled";
-
-    ICEBERG_CHECK_NULLABILITY: bool = "spark.sql.iceberg.check-nullability";
-    ICEBERG_CHECK_ORDERING: bool = "spark.sql.iceberg.check-ordering";
-    ICEBERG_CODEC: Option<String> = "spark.sql.iceberg.compression-codec";
-    ICEBERG_MERGE_SCHEMA: bool = "spark.sql.iceberg.merge-schema";
 }
