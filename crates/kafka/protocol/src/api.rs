@@ -42,6 +42,10 @@ impl SupportedApi {
         }
     }
 
+    const fn up_to(self, max: i16) -> SupportedApi {
+        SupportedApi { max, ..self }
+    }
+
     /// The oldest version in an ApiVersions response. librdkafka takes a broker for very old unless Produce starts at
     /// 0, so this broker advertises 0 as Kafka does, though neither decodes a Produce below 3.
     pub const fn advertised_min(&self) -> i16 {
@@ -58,10 +62,10 @@ impl SupportedApi {
 pub const BROKER: &[SupportedApi] = &[
     SupportedApi::of::<ProduceRequest>(ApiKey::Produce),
     SupportedApi::of::<FetchRequest>(ApiKey::Fetch),
-    SupportedApi::of::<ListOffsetsRequest>(ApiKey::ListOffsets),
+    SupportedApi::of::<ListOffsetsRequest>(ApiKey::ListOffsets).up_to(10),
     SupportedApi::of::<MetadataRequest>(ApiKey::Metadata),
-    SupportedApi::of::<OffsetCommitRequest>(ApiKey::OffsetCommit),
-    SupportedApi::of::<OffsetFetchRequest>(ApiKey::OffsetFetch),
+    SupportedApi::of::<OffsetCommitRequest>(ApiKey::OffsetCommit).up_to(9),
+    SupportedApi::of::<OffsetFetchRequest>(ApiKey::OffsetFetch).up_to(9),
     SupportedApi::of::<FindCoordinatorRequest>(ApiKey::FindCoordinator),
     SupportedApi::of::<JoinGroupRequest>(ApiKey::JoinGroup),
     SupportedApi::of::<HeartbeatRequest>(ApiKey::Heartbeat),
@@ -70,7 +74,7 @@ pub const BROKER: &[SupportedApi] = &[
     SupportedApi::of::<DescribeGroupsRequest>(ApiKey::DescribeGroups),
     SupportedApi::of::<ListGroupsRequest>(ApiKey::ListGroups),
     SupportedApi::of::<SaslHandshakeRequest>(ApiKey::SaslHandshake),
-    SupportedApi::of::<ApiVersionsRequest>(ApiKey::ApiVersions),
+    SupportedApi::of::<ApiVersionsRequest>(ApiKey::ApiVersions).up_to(4),
     SupportedApi::of::<CreateTopicsRequest>(ApiKey::CreateTopics),
     SupportedApi::of::<DeleteTopicsRequest>(ApiKey::DeleteTopics),
     SupportedApi::of::<DeleteRecordsRequest>(ApiKey::DeleteRecords),
@@ -79,18 +83,18 @@ pub const BROKER: &[SupportedApi] = &[
     SupportedApi::of::<AddPartitionsToTxnRequest>(ApiKey::AddPartitionsToTxn),
     SupportedApi::of::<AddOffsetsToTxnRequest>(ApiKey::AddOffsetsToTxn),
     SupportedApi::of::<EndTxnRequest>(ApiKey::EndTxn),
-    SupportedApi::of::<WriteTxnMarkersRequest>(ApiKey::WriteTxnMarkers),
-    SupportedApi::of::<TxnOffsetCommitRequest>(ApiKey::TxnOffsetCommit),
+    SupportedApi::of::<WriteTxnMarkersRequest>(ApiKey::WriteTxnMarkers).up_to(1),
+    SupportedApi::of::<TxnOffsetCommitRequest>(ApiKey::TxnOffsetCommit).up_to(5),
     SupportedApi::of::<DescribeAclsRequest>(ApiKey::DescribeAcls),
     SupportedApi::of::<CreateAclsRequest>(ApiKey::CreateAcls),
     SupportedApi::of::<DeleteAclsRequest>(ApiKey::DeleteAcls),
     SupportedApi::of::<DescribeConfigsRequest>(ApiKey::DescribeConfigs),
     SupportedApi::of::<AlterConfigsRequest>(ApiKey::AlterConfigs),
     SupportedApi::of::<AlterReplicaLogDirsRequest>(ApiKey::AlterReplicaLogDirs),
-    SupportedApi::of::<DescribeLogDirsRequest>(ApiKey::DescribeLogDirs),
+    SupportedApi::of::<DescribeLogDirsRequest>(ApiKey::DescribeLogDirs).up_to(4),
     SupportedApi::of::<SaslAuthenticateRequest>(ApiKey::SaslAuthenticate),
     SupportedApi::of::<CreatePartitionsRequest>(ApiKey::CreatePartitions),
-    SupportedApi::of::<DeleteGroupsRequest>(ApiKey::DeleteGroups),
+    SupportedApi::of::<DeleteGroupsRequest>(ApiKey::DeleteGroups).up_to(2),
     SupportedApi::of::<ElectLeadersRequest>(ApiKey::ElectLeaders),
     SupportedApi::of::<IncrementalAlterConfigsRequest>(ApiKey::IncrementalAlterConfigs),
     SupportedApi::of::<AlterPartitionReassignmentsRequest>(ApiKey::AlterPartitionReassignments),
@@ -111,7 +115,7 @@ pub const BROKER: &[SupportedApi] = &[
     SupportedApi::of::<ConsumerGroupDescribeRequest>(ApiKey::ConsumerGroupDescribe),
     SupportedApi::of::<ListConfigResourcesRequest>(ApiKey::ListConfigResources),
     SupportedApi::of::<DescribeTopicPartitionsRequest>(ApiKey::DescribeTopicPartitions),
-    SupportedApi::of::<AddRaftVoterRequest>(ApiKey::AddRaftVoter),
+    SupportedApi::of::<AddRaftVoterRequest>(ApiKey::AddRaftVoter).up_to(0),
     SupportedApi::of::<RemoveRaftVoterRequest>(ApiKey::RemoveRaftVoter),
 ];
 
@@ -119,7 +123,7 @@ pub const BROKER: &[SupportedApi] = &[
 pub const CONTROLLER: &[SupportedApi] = &[
     SupportedApi::of::<FetchRequest>(ApiKey::Fetch),
     SupportedApi::of::<SaslHandshakeRequest>(ApiKey::SaslHandshake),
-    SupportedApi::of::<ApiVersionsRequest>(ApiKey::ApiVersions),
+    SupportedApi::of::<ApiVersionsRequest>(ApiKey::ApiVersions).up_to(4),
     SupportedApi::of::<CreateTopicsRequest>(ApiKey::CreateTopics),
     SupportedApi::of::<DeleteTopicsRequest>(ApiKey::DeleteTopics),
     SupportedApi::of::<DescribeAclsRequest>(ApiKey::DescribeAcls),
@@ -152,7 +156,7 @@ pub const CONTROLLER: &[SupportedApi] = &[
     SupportedApi::of::<AllocateProducerIdsRequest>(ApiKey::AllocateProducerIds),
     SupportedApi::of::<ControllerRegistrationRequest>(ApiKey::ControllerRegistration),
     SupportedApi::of::<AssignReplicasToDirsRequest>(ApiKey::AssignReplicasToDirs),
-    SupportedApi::of::<AddRaftVoterRequest>(ApiKey::AddRaftVoter),
+    SupportedApi::of::<AddRaftVoterRequest>(ApiKey::AddRaftVoter).up_to(0),
     SupportedApi::of::<RemoveRaftVoterRequest>(ApiKey::RemoveRaftVoter),
     SupportedApi::of::<UpdateRaftVoterRequest>(ApiKey::UpdateRaftVoter),
 ];

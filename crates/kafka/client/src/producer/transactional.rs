@@ -244,7 +244,7 @@ impl Transactions {
                 .with_topics(topics);
 
             if version >= OFFSETS_MEMBER_VERSION {
-                request.generation_id = group.generation_id;
+                request.generation_id_or_member_epoch = group.generation_id;
                 request.member_id = text(&group.member_id);
                 request.group_instance_id = group.group_instance_id.as_deref().map(text);
             }

@@ -57,7 +57,7 @@ impl GroupCoordinator {
 
     /// A producer need not say for which member it commits; if it does, that member must be of this generation or epoch.
     fn check_commit_in_transaction(&self, version: i16, request: &TxnOffsetCommitRequest) -> Result<(), CommitError> {
-        let generation = request.generation_id;
+        let generation = request.generation_id_or_member_epoch;
         if let Some(group) = self.consumer_groups.get(&**request.group_id) {
             return self.check_commit_of_consumer(group, version, request).map_err(|error| match error {
                 // No version of TxnOffsetCommit knows the code of stale epochs.
@@ -86,7 +86,7 @@ impl GroupCoordinator {
         request: &TxnOffsetCommitRequest,
     ) -> Result<(), CommitError> {
         let instance = request.group_instance_id.as_deref();
-        let check = group.check_commit(&request.member_id, instance, request.generation_id, version, true)?;
+        let check = group.check_commit(&request.member_id, instance, request.generation_id_or_member_epoch, version, true)?;
         request.topics.iter().try_for_each(|topic| {
             let id = self.topics.id(&topic.name).unwrap_or_default();
             topic.partitions.iter().try_for_each(|at| check.partition(id, at.partition_index))
