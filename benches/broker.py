@@ -1,4 +1,4 @@
-"""One broker beside Apache Kafka 4.3, in turns in one run: records of three sizes by Apache Kafka's own perf tools, memory,
+"""One broker beside Apache Kafka, in turns in one run: records of three sizes by Apache Kafka's own perf tools, memory,
 and how long a start takes that must recover a log after kill -9."""
 import argparse
 import os
@@ -13,7 +13,7 @@ from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 from perf import Topic, median_rows, needs_kafka, produce
 
-from peers import ApacheKafka
+from peers import KAFKA, ApacheKafka
 from server import Andiron, free_port
 
 ROUNDS = 5
@@ -57,7 +57,7 @@ def plain(binary, options):
     unsynced = [*overrides, "andiron.fsync=false"]
     servers = {"Andiron": Andiron(binary, folder / "andiron", kafka_port=free_port(), overrides=overrides),
                "andiron.fsync=false": Andiron(binary, folder / "unsynced", kafka_port=free_port(), overrides=unsynced),
-               "Apache Kafka 4.3.1": ApacheKafka(folder / "kafka", overrides=SAME)}
+               KAFKA: ApacheKafka(folder / "kafka", overrides=SAME)}
     if options.no_unsynced:
         del servers["andiron.fsync=false"]
     rows, rounds = [], options.rounds

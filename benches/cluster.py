@@ -1,4 +1,4 @@
-"""Three brokers on this machine with replication factor 3 and acks=all: Andiron and Apache Kafka 4.3 in turns, with default timeouts."""
+"""Three brokers on this machine with replication factor 3 and acks=all: Andiron and Apache Kafka in turns, with default timeouts."""
 import argparse
 import os
 import pathlib
@@ -11,6 +11,7 @@ from collections.abc import Iterator
 import measure
 from confluent_kafka import Producer
 from nodes import Cluster, wait_for
+from peers import KAFKA
 from perf import Topic, latency, needs_kafka, produce
 
 ROUNDS, RECORDS, RECORD_BYTES = 3, 500_000, 1024
@@ -104,7 +105,7 @@ def main(binary: str, parts: list[str], folder: pathlib.Path) -> None:
     needs_kafka("cluster")
     settings = {"log.segment.delete.delay.ms": 1_000}
     clusters = {"Andiron": Cluster(binary, folder / "andiron", settings=settings),
-                "Apache Kafka 4.3.1": Cluster(binary, folder / "kafka", settings=settings, apache=range(1, 5))}
+                KAFKA: Cluster(binary, folder / "kafka", settings=settings, apache=range(1, 5))}
     figures: dict[str, dict[str, list[float]]] = {}
     try:
         for cluster in clusters.values():

@@ -1,4 +1,4 @@
-"""Latency from sending a record to reading it and to its acknowledgement at two steady rates, in turns with Apache Kafka 4.3.
+"""Latency from sending a record to reading it and to its acknowledgement at two steady rates, in turns with Apache Kafka.
 
 It is apart from the throughput benchmark, whose deleted gigabytes would keep the disk busy."""
 import argparse
@@ -10,7 +10,7 @@ import tempfile
 import time
 
 import measure
-from peers import ApacheKafka
+from peers import KAFKA, ApacheKafka
 from perf import Topic, latency, needs_kafka
 from server import Andiron
 
@@ -47,7 +47,7 @@ def main(options: argparse.Namespace, folder: pathlib.Path, cleanup: contextlib.
     needs_kafka("latency")
     servers = {"Andiron": Andiron(options.binary, folder / "andiron"),
                "andiron.fsync=false": Andiron(options.binary, folder / "unsynced", overrides=["andiron.fsync=false"]),
-               "Apache Kafka 4.3.1": ApacheKafka(folder / "kafka")}
+               KAFKA: ApacheKafka(folder / "kafka")}
     if options.no_unsynced:
         del servers["andiron.fsync=false"]
     for server in servers.values():
@@ -59,7 +59,7 @@ def main(options: argparse.Namespace, folder: pathlib.Path, cleanup: contextlib.
         os.sync()
         return latency(servers[name], topic, rate, options.seconds)
 
-    for name in [*servers, "Apache Kafka 4.3.1"]:
+    for name in [*servers, KAFKA]:
         turn(name, max(RATES))
     rows = []
     for rate in options.rates:

@@ -1,5 +1,5 @@
 """Apache Kafka's own producer-perf-test and consumer-perf-test, 1 KiB random payload, acks=all, against Andiron and
-Apache Kafka 4.3 in turns in one run."""
+Apache Kafka in turns in one run."""
 import pathlib
 import re
 import statistics
@@ -10,7 +10,7 @@ import tempfile
 import measure
 from perf import Topic, consume, needs_kafka, produce
 
-from peers import ApacheKafka
+from peers import KAFKA, ApacheKafka
 from server import Andiron
 
 ROUNDS, RECORDS, SIZE = 3, 1_000_000, 1024
@@ -27,7 +27,7 @@ def one_round(server, topic):
 def main():
     binary, folder = sys.argv[1], pathlib.Path(tempfile.mkdtemp(prefix="andiron-bench-"))
     needs_kafka("produce")
-    servers = {"Andiron": Andiron(binary, folder / "andiron", overrides=SAME).start(), "Apache Kafka 4.3.1": ApacheKafka(folder / "kafka").start()}
+    servers = {"Andiron": Andiron(binary, folder / "andiron", overrides=SAME).start(), KAFKA: ApacheKafka(folder / "kafka").start()}
     rounds = {name: [] for name in servers}
     try:
         for n in range(ROUNDS + 1):

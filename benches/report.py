@@ -21,8 +21,9 @@ from typing import Any, NamedTuple
 import chart
 import measure
 from fetch import CACHE
+from peers import KAFKA
 
-KAFKA, SPARK = "Apache Kafka 4.3.1", "Apache Spark 3.5"
+SPARK = "Apache Spark 3.5"
 
 
 class Figure(NamedTuple):

@@ -11,6 +11,7 @@ from unittest import mock
 import measure
 from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, ResourcePatternType, ResourceType
 from nodes import write_properties
+from peers import KAFKA
 from perf import median_rows
 from secured import AUTHORIZER, Broker, sasl_settings, scram_login
 
@@ -18,7 +19,7 @@ ACLS, RECORD_BYTES = 10_000, 1024
 # Name -> (title, protocol)
 VARIANTS = {"tls": ("TLS", "SSL"), "acls": (f"SCRAM-SHA-512 and {ACLS:,} ACLs", "SASL_PLAINTEXT")}
 # Name -> (whether it is Apache Kafka, settings)
-SERVERS = {"Andiron": (False, {}), "andiron.fsync=false": (False, {"andiron.fsync": "false"}), "Apache Kafka 4.3.1": (True, {})}
+SERVERS = {"Andiron": (False, {}), "andiron.fsync=false": (False, {"andiron.fsync": "false"}), KAFKA: (True, {})}
 
 
 def create_acls(broker: Any) -> None:

@@ -13,7 +13,7 @@ import grpc
 import pyspark.sql.connect.proto as proto
 from pyspark.sql.connect.proto import base_pb2_grpc
 
-from peers import ApacheKafka, ApacheSpark, Missing
+from peers import KAFKA, ApacheKafka, ApacheSpark, Missing
 from server import Andiron, free_port
 
 ROUNDS = 7
@@ -94,7 +94,7 @@ def main():
     try:
         kafka = ApacheKafka(folder / "kafka").start()
         kafka.stop()  # formatted now; what is measured is the start
-        columns, figures = columns + ["Apache Kafka 4.3.1"], figures + [peer(kafka, kafka.port, measure.ask_api_versions)]
+        columns, figures = columns + [KAFKA], figures + [peer(kafka, kafka.port, measure.ask_api_versions)]
         spark = ApacheSpark(folder / "spark").start()
         spark.stop()  # its jars are in the page cache now
         columns, figures = columns + ["Apache Spark 3.5"], figures + [peer(spark, spark.port, ask_config, spark.remote)]

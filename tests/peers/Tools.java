@@ -9,6 +9,7 @@ import java.util.Base64;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import org.apache.kafka.common.utils.internals.Exit;
 
 /**
  * Runs Kafka's shell tools one after the other in one JVM, since starting a JVM takes longer than what most of them do. A
@@ -44,7 +45,7 @@ public class Tools {
     /** What main ends with: the first exit code that it asks for, 0 if it returns, 1 if it throws; 124 after a minute. */
     static int run(String tool, String[] words) throws Exception {
         CompletableFuture<Integer> ended = new CompletableFuture<>();
-        org.apache.kafka.common.utils.Exit.Procedure exit = (code, message) -> {
+        Exit.Procedure exit = (code, message) -> {
             ended.complete(code);
             // A real exit never returns, so that nothing after it may run.
             while (true) {
@@ -55,8 +56,8 @@ public class Tools {
                 }
             }
         };
-        org.apache.kafka.common.utils.Exit.setExitProcedure(exit);
-        org.apache.kafka.common.utils.Exit.setHaltProcedure(exit);
+        Exit.setExitProcedure(exit);
+        Exit.setHaltProcedure(exit);
         Thread thread = new Thread(() -> {
             try {
                 Class.forName(tool).getMethod("main", String[].class).invoke(null, (Object) words);

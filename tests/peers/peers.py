@@ -1,4 +1,4 @@
-"""The originals to be judged by and measured beside: Apache Kafka 4.3.1 with its tools, and Apache Spark 3.5 and 4.3.
+"""The originals to be judged by and measured beside: Apache Kafka with its tools, and Apache Spark 3.5 and 4.3.
 
 Fetched from Maven once, kept under $ANDIRON_CACHE/peers (else ~/.cache/andiron/peers).
 """
@@ -18,6 +18,9 @@ from fetch import CACHE, Missing, fetched, needs
 from server import free_port
 
 HERE = pathlib.Path(__file__).resolve().parent
+# Of the peers `kafka` and `streams`, and of the recorded responses.
+KAFKA_VERSION = "4.4.0"
+KAFKA = f"Apache Kafka {KAFKA_VERSION}"
 LOGGING = """status=error
 appender.c.type=Console
 appender.c.name=C
@@ -32,14 +35,15 @@ rootLogger.appenderRef.c.ref=C
 def jars(name):
     """The folder with a peer's jars, fetched if need be."""
     needs(f"Apache {name.title()}", "java", "mvn")
-    pom = HERE / f"{name}.pom.xml"
+    pom = (HERE / f"{name}.pom.xml").read_text().replace("${peer.kafka}", KAFKA_VERSION)
 
     def commands(folder):
-        yield ["mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={folder / 'jars'}"]
+        (folder / "pom.xml").write_text(pom)
+        yield ["mvn", "-q", "-B", "dependency:copy-dependencies", f"-DoutputDirectory={folder / 'jars'}"]
         (folder / "log4j2.properties").write_text(LOGGING)
         (folder / "tools.properties").write_text(LOGGING.replace("=info", "=warn"))
 
-    return fetched(f"{name}-{hashlib.sha256(pom.read_bytes()).hexdigest()[:12]}", commands)
+    return fetched(f"{name}-{hashlib.sha256(pom.encode()).hexdigest()[:12]}", commands)
 
 
 def tool_command(java_class, *arguments, release="kafka"):

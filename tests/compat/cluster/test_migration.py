@@ -10,6 +10,7 @@ from test_cluster_security import Users
 
 pytestmark = [pytest.mark.kafka, pytest.mark.wide, pytest.mark.usefixtures("java")]
 
+RELEASES = {"kafka-4.0": "4.0-IV3", "kafka-4.1": "4.1-IV1", "kafka-4.3": "4.3-IV0", "kafka": "4.4-IV2"}
 PROTOCOLS = "classic", "consumer"
 # So that each program starts from a snapshot that the other wrote.
 SNAPSHOTS = {"metadata.log.max.record.bytes.between.snapshots": 1024}
@@ -51,7 +52,7 @@ def snapshots(cluster):
     return [set(node.log_dir.glob("__cluster_metadata-0/*.checkpoint")) for node in cluster.nodes.values()]
 
 
-@pytest.mark.parametrize(("release", "metadata_version"), [("kafka-4.0", "4.0-IV3"), ("kafka-4.1", "4.1-IV1"), ("kafka", "4.3-IV0")])
+@pytest.mark.parametrize(("release", "metadata_version"), RELEASES.items())
 def test_a_cluster_moves_to_andiron_and_back(new_cluster, release, metadata_version):
     cluster = new_cluster(apache=(1, 2, 3), settings=SNAPSHOTS)
     for node in cluster.nodes.values():
