@@ -2,6 +2,8 @@
 
 use andiron_metadata::image::{Image, Resource, ResourceKind};
 
+use crate::modern::GroupKind;
+
 /// A server-side assignor (`group.consumer.assignors`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Assignor {
@@ -38,11 +40,30 @@ pub struct BoundedSetting {
 }
 
 impl BoundedSetting {
-    fn of(self, image: &Image, group: &str, name: &str) -> i32 {
+    /// The value for a group, whose setting has this name.
+    pub(crate) fn of(self, image: &Image, group: &str, name: &str) -> i32 {
         let said =
             image.config(&Resource::new(ResourceKind::GROUP, group), name).and_then(|said| said.trim().parse().ok());
         // Bounds that cross are the broker's own mistake; then the lower one counts.
         said.map_or(self.default, |said: i32| said.min(self.max).max(self.min))
+    }
+}
+
+/// The times of one kind of group: `group.KIND.session.timeout.ms` and so on, with their bounds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timing {
+    pub session_timeout: BoundedSetting,
+    pub heartbeat_interval: BoundedSetting,
+    pub assignment_interval: BoundedSetting,
+}
+
+impl Default for Timing {
+    fn default() -> Self {
+        Self {
+            session_timeout: BoundedSetting { default: 45_000, min: 45_000, max: 60_000 },
+            heartbeat_interval: BoundedSetting { default: 5_000, min: 5_000, max: 15_000 },
+            assignment_interval: BoundedSetting { default: 1_000, min: 0, max: 15_000 },
+        }
     }
 }
 
@@ -92,12 +113,9 @@ pub struct GroupConfig {
     pub offsets_retention_check_interval_ms: i64,
     /// `group.consumer.max.size`: members of one consumer group.
     pub consumer_max_size: i32,
-    /// `group.consumer.session.timeout.ms`, and its bounds.
-    pub consumer_session_timeout: BoundedSetting,
-    /// `group.consumer.heartbeat.interval.ms`, and its bounds.
-    pub consumer_heartbeat_interval: BoundedSetting,
-    /// `group.consumer.assignment.interval.ms`, and its bounds.
-    pub consumer_assignment_interval: BoundedSetting,
+    pub consumer_timing: Timing,
+    pub share_timing: Timing,
+    pub streams_timing: Timing,
     /// `group.consumer.assignors`, the default first.
     pub consumer_assignors: Vec<Assignor>,
     /// `group.consumer.regex.refresh.interval.ms`.
@@ -107,25 +125,34 @@ pub struct GroupConfig {
 }
 
 impl GroupConfig {
-    /// How long a member of this consumer group may be silent.
-    pub(crate) fn consumer_session_timeout_ms(&self, image: &Image, group: &str) -> i32 {
-        self.consumer_session_timeout.of(image, group, "consumer.session.timeout.ms")
+    fn timing(&self, kind: GroupKind) -> &Timing {
+        match kind {
+            GroupKind::Classic | GroupKind::Consumer => &self.consumer_timing,
+            GroupKind::Share => &self.share_timing,
+            GroupKind::Streams => &self.streams_timing,
+        }
     }
 
-    /// How often the members of this consumer group are to be heard of.
-    pub(crate) fn consumer_heartbeat_interval_ms(&self, image: &Image, group: &str) -> i32 {
-        self.consumer_heartbeat_interval.of(image, group, "consumer.heartbeat.interval.ms")
+    /// How long a member of this group may be silent.
+    pub(crate) fn session_timeout_ms(&self, kind: GroupKind, image: &Image, group: &str) -> i32 {
+        self.timing(kind).session_timeout.of(image, group, &format!("{}.session.timeout.ms", kind.name()))
     }
 
-    /// The least time between two target assignments of this consumer group.
-    pub(crate) fn consumer_assignment_interval_ms(&self, image: &Image, group: &str) -> i32 {
+    /// How often the members of this group are to be heard of.
+    pub(crate) fn heartbeat_interval_ms(&self, kind: GroupKind, image: &Image, group: &str) -> i32 {
+        self.timing(kind).heartbeat_interval.of(image, group, &format!("{}.heartbeat.interval.ms", kind.name()))
+    }
+
+    /// The least time between two target assignments of this group.
+    pub(crate) fn assignment_interval_ms(&self, kind: GroupKind, image: &Image, group: &str) -> i32 {
+        let name = format!("{}.assignment.interval.ms", kind.name());
         let dynamic = |broker: &str| {
             let broker = Resource::new(ResourceKind::BROKER, broker);
-            image.config(&broker, "group.consumer.assignment.interval.ms")?.trim().parse().ok()
+            image.config(&broker, &format!("group.{name}"))?.trim().parse().ok()
         };
-        let setting = self.consumer_assignment_interval;
+        let setting = self.timing(kind).assignment_interval;
         let default = dynamic(&self.node_id.to_string()).or_else(|| dynamic("")).unwrap_or(setting.default);
-        BoundedSetting { default, ..setting }.of(image, group, "consumer.assignment.interval.ms")
+        BoundedSetting { default, ..setting }.of(image, group, &name)
     }
 
     /// The assignor of groups whose members ask for none.
@@ -146,9 +173,9 @@ impl Default for GroupConfig {
             offsets_retention_ms: 10_080 * 60_000,
             offsets_retention_check_interval_ms: 600_000,
             consumer_max_size: i32::MAX,
-            consumer_session_timeout: BoundedSetting { default: 45_000, min: 45_000, max: 60_000 },
-            consumer_heartbeat_interval: BoundedSetting { default: 5_000, min: 5_000, max: 15_000 },
-            consumer_assignment_interval: BoundedSetting { default: 1_000, min: 0, max: 15_000 },
+            consumer_timing: Timing::default(),
+            share_timing: Timing::default(),
+            streams_timing: Timing::default(),
             consumer_assignors: vec![Assignor::Uniform, Assignor::Range],
             consumer_regex_refresh_interval_ms: 600_000,
             consumer_migration: Migration { upgrade: true, downgrade: true },
@@ -172,7 +199,7 @@ mod tests {
         ] {
             let (resource_name, name, value) = (resource.into(), name.into(), Some(ms.to_string()));
             assert!(image.apply(0, &ConfigRecord { resource_type: kind.0, resource_name, name, value }.into()).is_ok());
-            assert_eq!(config.consumer_assignment_interval_ms(&image, "g"), ms);
+            assert_eq!(config.assignment_interval_ms(GroupKind::Consumer, &image, "g"), ms);
         }
     }
 }

@@ -18,7 +18,6 @@ mod answers;
 mod assign;
 mod classic_members;
 mod heartbeat;
-mod java_order;
 mod leave;
 mod member;
 mod migration;
@@ -28,12 +27,10 @@ mod patterns;
 mod reconcile;
 mod replay;
 mod target;
-mod topics;
 
 pub(crate) use classic_members::ClassicJoinResult;
 pub(crate) use heartbeat::check;
 pub(crate) use migration::check_upgrade;
-pub(crate) use topics::Topics;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -41,13 +38,13 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use crate::config::GroupConfig;
-use crate::effects::Effects;
-use crate::events::GroupEvent;
+use crate::error::CommitError;
+use crate::modern::{Commit, GroupContext, GroupKind, ModernGroup};
 use crate::record::Record;
 use crate::record::consumer::ConsumerGroupMetadataValue;
 use crate::record::membership::Change;
 use crate::timers::{Timer, Timers};
-use crate::topic_filter::TopicFilter;
+use crate::topics::Topics;
 use member::{Assignment, EpochAssignment, Member, change};
 
 /// Where a group stands.
@@ -109,38 +106,6 @@ impl Subscriptions {
                 *count == self.members && self.topics.values().all(|asked| asked.by_pattern == 1 && asked.by_name == 0)
             }
         }
-    }
-}
-
-/// The coordinator's state that a consumer group needs, and the group's tentative changes.
-pub(crate) struct ConsumerContext<'a> {
-    pub now: i64,
-    pub config: &'a GroupConfig,
-    pub topics: &'a Topics,
-    /// The topics that the client of a joining or heartbeating member may describe.
-    pub visible_topics: TopicFilter,
-    pub timers: &'a mut Timers,
-    pub records: Vec<Record>,
-    pub events: Vec<GroupEvent>,
-}
-
-impl<'a> ConsumerContext<'a> {
-    pub fn new(now: i64, config: &'a GroupConfig, topics: &'a Topics, timers: &'a mut Timers) -> Self {
-        Self {
-            now,
-            config,
-            topics,
-            visible_topics: TopicFilter::default(),
-            timers,
-            records: Vec::new(),
-            events: Vec::new(),
-        }
-    }
-
-    /// Adds the records and events to the decision. A refused request drops the context instead.
-    pub fn finish(self, out: &mut Effects) {
-        out.records.extend(self.records);
-        out.events.extend(self.events);
     }
 }
 
@@ -210,10 +175,6 @@ impl Group {
         self.members.is_empty()
     }
 
-    pub fn member_count(&self) -> usize {
-        self.members.len()
-    }
-
     fn static_member(&self, instance: &str) -> Option<&Arc<Member>> {
         self.members.get(self.static_members.get(instance)?)
     }
@@ -227,24 +188,10 @@ impl Group {
         id.and_then(|id| self.target.get(id)).cloned().unwrap_or_default()
     }
 
-    /// Whether a member reads the topic.
-    pub fn is_subscribed_to(&self, topic: &str) -> bool {
-        self.members.values().any(|member| member.topics.contains(topic))
-            || self.patterns.values().any(|resolved| resolved.topics.contains(topic))
-    }
-
     /// The topics with at least one subscriber.
     fn subscribed_topics(&self) -> BTreeSet<&str> {
         let named = self.members.values().flat_map(|member| member.topics.iter());
         named.chain(self.patterns.values().flat_map(|resolved| &resolved.topics)).map(String::as_str).collect()
-    }
-
-    /// Whether a member reads one of these topics. Their number or partitions have changed: the group looks again.
-    pub fn topics_changed(&mut self, changed: &BTreeSet<&str>) {
-        if self.subscribed_topics().iter().any(|topic| changed.contains(topic)) {
-            self.checked_until = 0;
-            self.checked_epoch = 0;
-        }
     }
 
     /// What is subscribed to if these members were gone and that one were in.
@@ -352,17 +299,6 @@ impl Group {
         tombstone(&mut [Change::Topics(None), Change::Epoch(None)].into_iter());
     }
 
-    /// Starts the session timers after loading; members that must revoke partitions get a full rebalance timeout.
-    pub fn start_sessions(&self, now: i64, config: &GroupConfig, topics: &Topics, timers: &mut Timers) {
-        let session_ms = config.consumer_session_timeout_ms(topics.image(), &self.id);
-        for member in self.members.values() {
-            timers.set(Timer::MemberSession(self.id.clone(), member.id.clone()), now.saturating_add(session_ms.into()));
-            if member.state == member::MemberState::Unrevoked && member.classic.is_none() {
-                self.start_rebalance(member, now, timers);
-            }
-        }
-    }
-
     /// The group goes from this node: no deadline of it may come due.
     pub fn cancel_timers(&self, timers: &mut Timers) {
         timers.cancel(&Timer::Patterns(self.id.clone()));
@@ -380,6 +316,65 @@ impl Group {
     fn start_rebalance(&self, member: &Member, now: i64, timers: &mut Timers) {
         let at = now.saturating_add(member.rebalance_timeout_ms.into());
         timers.set(Timer::MemberRebalance(self.id.clone(), member.id.clone()), at);
+    }
+}
+
+impl ModernGroup for Group {
+    fn kind(&self) -> GroupKind {
+        GroupKind::Consumer
+    }
+
+    fn id(&self) -> &Arc<str> {
+        &self.id
+    }
+
+    fn state_name(&self) -> &'static str {
+        self.state().name()
+    }
+
+    fn member_count(&self) -> usize {
+        self.members.len()
+    }
+
+    fn is_subscribed_to(&self, topic: &str) -> bool {
+        self.members.values().any(|member| member.topics.contains(topic))
+            || self.patterns.values().any(|resolved| resolved.topics.contains(topic))
+    }
+
+    fn check_commit(
+        &self,
+        commit: &Commit<'_>,
+        partitions: &mut dyn Iterator<Item = (Uuid, i32)>,
+        _: &Topics,
+    ) -> Result<(), CommitError> {
+        self.check_committer(commit, partitions)
+    }
+
+    fn check_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), CommitError> {
+        self.check_fetcher(member, epoch)
+    }
+
+    fn delete(&self, records: &mut Vec<Record>) {
+        self.tombstones(None, records);
+    }
+
+    /// If a member reads one of them, the group looks at its topics again.
+    fn topics_changed(&mut self, changed: &BTreeSet<&str>) {
+        if self.subscribed_topics().iter().any(|topic| changed.contains(topic)) {
+            self.checked_until = 0;
+            self.checked_epoch = 0;
+        }
+    }
+
+    /// Members that must revoke partitions get a full rebalance timeout.
+    fn start_sessions(&self, now: i64, config: &GroupConfig, topics: &Topics, timers: &mut Timers) {
+        let session_ms = config.session_timeout_ms(GroupKind::Consumer, topics.image(), &self.id);
+        for member in self.members.values() {
+            timers.set(Timer::MemberSession(self.id.clone(), member.id.clone()), now.saturating_add(session_ms.into()));
+            if member.state == member::MemberState::Unrevoked && member.classic.is_none() {
+                self.start_rebalance(member, now, timers);
+            }
+        }
     }
 }
 

@@ -20,14 +20,18 @@ pub mod transactions;
 
 mod classic;
 mod consumer;
+mod java_order;
 mod machine;
+mod modern;
 mod offsets;
 mod timers;
 mod topic_filter;
+mod topics;
 
 pub use andiron_replication::machine::{Decision, StateMachine, Ticket};
 pub use config::{Assignor, GroupConfig};
 pub use effects::{Call, Effects, GroupOffsets, Reply, Request, RequestContext, Response};
 pub use machine::GroupCoordinator;
+pub use modern::GroupKind;
 pub use record::{EndOfTransaction, Record};
 pub use topic_filter::TopicFilter;

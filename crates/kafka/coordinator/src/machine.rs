@@ -3,6 +3,7 @@
 mod commit;
 mod consumer_groups;
 mod groups;
+mod kinds;
 mod member;
 mod transactional;
 
@@ -15,7 +16,7 @@ use andiron_replication::machine::{StateMachine, Ticket};
 
 use crate::classic::{ClassicContext, Group};
 use crate::config::GroupConfig;
-use crate::consumer::{self, Topics};
+use crate::consumer;
 use crate::effects::{Call, Effects, Reply, Request, Response};
 use crate::error::{JoinError, SyncError, of_failed_append};
 use crate::events::{GroupEvent, RebalanceReason};
@@ -23,6 +24,7 @@ use crate::limits::{DEADLINES_PER_CALL_MAX, EXPIRED_OFFSETS_PER_CALL_MAX};
 use crate::offsets::Offsets;
 use crate::record::Record;
 use crate::timers::{Timer, Timers};
+use crate::topics::Topics;
 
 /// All groups of one partition of `__consumer_offsets`. Make one when the partition's leadership is won, `replay` the
 /// partition, call `loaded`, wrap it in a `ReplicatedMachine`, then feed it requests; `unload` it when leadership goes.
@@ -73,7 +75,7 @@ impl GroupCoordinator {
     /// whether any came. Groups that read them see it with the next heartbeat.
     pub fn set_image(&mut self, image: Image, changed: &BTreeSet<&str>, grown: bool) {
         self.topics.update(image, grown);
-        for group in self.consumer_groups.values_mut().filter(|_| !changed.is_empty()) {
+        for group in self.modern_groups_mut().filter(|_| !changed.is_empty()) {
             group.topics_changed(changed);
         }
     }
@@ -84,12 +86,12 @@ impl GroupCoordinator {
         let mut out = Effects::default();
         self.loading = false;
         self.timers.set(Timer::Cleanup, now.saturating_add(self.config.offsets_retention_check_interval_ms));
-        let Self { groups, consumer_groups, config, topics, timers, .. } = self;
+        let Self { groups, config, timers, .. } = self;
         for group in groups.values_mut() {
             group.start_sessions(&mut ClassicContext { now, config, timers, out: &mut out });
         }
-        for group in consumer_groups.values() {
-            group.start_sessions(now, config, topics, timers);
+        for id in self.modern_groups().map(|group| group.id().clone()).collect::<Vec<_>>() {
+            self.start_modern_sessions(&id, now);
         }
         out
     }
@@ -103,7 +105,7 @@ impl GroupCoordinator {
 
     /// Offsets of a group are kept: it is there, and if nothing else is known of it, it is a classic one.
     fn keeps_offsets(&mut self, group: &str) {
-        if !self.groups.contains_key(group) && !self.consumer_groups.contains_key(group) {
+        if self.kind_of(group).is_none() {
             let id: Arc<str> = group.into();
             self.groups.insert(id.clone(), Group::new(id, NO_TIMESTAMP));
         }
@@ -130,7 +132,7 @@ impl GroupCoordinator {
         for group in std::mem::take(&mut self.groups).into_values() {
             replies.extend(group.outstanding(JoinError::NotCoordinator.code(), SyncError::NotCoordinator.code()));
         }
-        self.consumer_groups.clear();
+        self.clear_modern_groups();
         self.converted.clear();
         self.offsets.clear();
         self.timers.clear();
@@ -189,14 +191,6 @@ impl GroupCoordinator {
         if let Some(group) = groups.get_mut(id) {
             act(group, &mut ClassicContext { now, config, timers, out });
         }
-    }
-}
-
-/// The group of a record of a consumer group.
-fn of_consumer_group(record: &Record) -> Option<&str> {
-    match record {
-        Record::ConsumerGroup(change) => Some(&change.group),
-        _ => None,
     }
 }
 
@@ -272,13 +266,16 @@ impl StateMachine for GroupCoordinator {
         // Who wrote a marker is told by the error itself.
         let asked = effects.parked.into_iter().filter(|(_, response)| *response != Response::EndOfTransaction);
         out.replies.extend(asked.map(|(ticket, response)| (ticket, response.failed(code))));
-        let restored: BTreeSet<&str> = effects.records.iter().filter_map(of_consumer_group).collect();
+        let restored: BTreeSet<&str> = effects.records.iter().filter_map(Record::modern_group).collect();
         for id in restored {
-            self.restore_consumer_group(id, now);
+            // What was prepared for the group is dropped, and its members have their time again.
+            self.converted.remove(id);
+            self.start_modern_sessions(id, now);
         }
-        let Self { groups, consumer_groups, config, timers, offsets, .. } = self;
         for record in &effects.records {
             let Record::GroupMetadata { group: id, value } = record else { continue };
+            let is_modern = self.modern(id).is_some();
+            let Self { groups, config, timers, offsets, .. } = self;
             let Some(value) = value else {
                 // It was about to become a consumer group or to be deleted: it is as it was.
                 if let Some(group) = groups.get_mut(id.as_str()) {
@@ -295,7 +292,7 @@ impl StateMachine for GroupCoordinator {
                     );
                 }
             } else if value.generation == 0
-                && (offsets.of_group(id).next().is_none() || consumer_groups.contains_key(id.as_str()))
+                && (offsets.of_group(id).next().is_none() || is_modern)
                 && let Some(group) = groups.remove(id.as_str())
             {
                 // A group that has no place in the log is not there.

@@ -4,6 +4,7 @@
 //! Groups of both protocols and committed offsets are understood. The records of other kinds of groups (share, streams)
 //! are told apart and otherwise left alone: they stay in the log for the program that wrote them.
 
+mod changes;
 pub mod classic;
 pub mod consumer;
 pub mod json;
@@ -129,6 +130,14 @@ impl Record {
         Self::GroupMetadata { group: group.into(), value: None }
     }
 
+    /// The id of the group that the record belongs to, unless it is an offset or of a classic group.
+    pub(crate) fn modern_group(&self) -> Option<&str> {
+        match self {
+            Self::ConsumerGroup(change) => Some(&change.group),
+            _ => None,
+        }
+    }
+
     /// The bytes of key and value, as Apache Kafka 4.3 writes them.
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), SchemaError> {
         Ok(match self {
@@ -190,9 +199,7 @@ impl Record {
                 let value = value.map(GroupMetadataValue::from_slice_with_version).transpose().map_err(bad_value)?;
                 Ok(Self::GroupMetadata { group: key.group, value: value.map(|(_, value)| value) })
             }
-            _ if GroupChange::has_type(key_type) => {
-                Ok(Self::ConsumerGroup(GroupChange::decode(key_type, &mut rest, value)?))
-            }
+            _ if let Some(change) = GroupChange::decode(key_type, rest, value) => change.map(Self::ConsumerGroup),
             _ => Ok(Self::Other {
                 key_type,
                 key: Bytes::copy_from_slice(whole_key),

@@ -7,7 +7,7 @@ pub mod quorum;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use andiron_coordinator::config::{BoundedSetting, Migration};
+use andiron_coordinator::config::{BoundedSetting, Migration, Timing};
 use andiron_coordinator::transactions::TransactionConfig;
 use andiron_coordinator::{Assignor, GroupConfig};
 use andiron_metadata::config::{self, Effective, properties};
@@ -363,7 +363,15 @@ impl BrokerConfig {
     /// The settings of group coordinators.
     pub fn group_config(&self) -> GroupConfig {
         let int = |key: &str| self.settings.int(key);
-        let bounded = |default, min, max| BoundedSetting { default: int(default), min: int(min), max: int(max) };
+        let bounded = |kind: &str, name: &str| {
+            let [default, min, max] = ["", "min.", "max."].map(|bound| int(&format!("group.{kind}.{bound}{name}")));
+            BoundedSetting { default, min, max }
+        };
+        let timing = |kind| Timing {
+            session_timeout: bounded(kind, "session.timeout.ms"),
+            heartbeat_interval: bounded(kind, "heartbeat.interval.ms"),
+            assignment_interval: bounded(kind, "assignment.interval.ms"),
+        };
         GroupConfig {
             node_id: self.node_id,
             initial_rebalance_delay_ms: int("group.initial.rebalance.delay.ms"),
@@ -374,21 +382,9 @@ impl BrokerConfig {
             offsets_retention_ms: self.settings.long("offsets.retention.minutes").saturating_mul(60_000),
             offsets_retention_check_interval_ms: self.settings.long("offsets.retention.check.interval.ms"),
             consumer_max_size: int("group.consumer.max.size"),
-            consumer_session_timeout: bounded(
-                "group.consumer.session.timeout.ms",
-                "group.consumer.min.session.timeout.ms",
-                "group.consumer.max.session.timeout.ms",
-            ),
-            consumer_heartbeat_interval: bounded(
-                "group.consumer.heartbeat.interval.ms",
-                "group.consumer.min.heartbeat.interval.ms",
-                "group.consumer.max.heartbeat.interval.ms",
-            ),
-            consumer_assignment_interval: bounded(
-                "group.consumer.assignment.interval.ms",
-                "group.consumer.min.assignment.interval.ms",
-                "group.consumer.max.assignment.interval.ms",
-            ),
+            consumer_timing: timing("consumer"),
+            share_timing: timing("share"),
+            streams_timing: timing("streams"),
             consumer_assignors: self
                 .settings
                 .list("group.consumer.assignors")

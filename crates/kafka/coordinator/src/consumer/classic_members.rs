@@ -15,7 +15,7 @@ use super::heartbeat::fresh_member_id;
 use super::member::{Member, MemberState};
 use super::patterns::Patterns;
 use super::reconcile::{Goal, OwnedPartitions};
-use super::{ConsumerContext, Group, Topics};
+use super::{Group, GroupContext, Topics};
 use crate::classic::{self, Joiner};
 use crate::error::{HeartbeatError, JoinError, MemberError, SyncError};
 use crate::record::consumer::{
@@ -47,7 +47,7 @@ impl Group {
         &mut self,
         joiner: &Joiner,
         random: Uuid,
-        cx: &mut ConsumerContext<'_>,
+        cx: &mut GroupContext<'_>,
     ) -> Result<ClassicJoinResult, JoinError> {
         if cx.config.consumer_migration.is_disabled() {
             return Err(JoinError::InconsistentProtocol);
@@ -93,7 +93,7 @@ impl Group {
         member: &Member,
         updated: Member,
         owned: &OwnedPartitions,
-        cx: &mut ConsumerContext<'_>,
+        cx: &mut GroupContext<'_>,
     ) -> Result<(Member, classic::Group), JoinError> {
         let renamed = self.note_subscription(member, &updated, cx);
         let resubscribed = self.note_pattern(member, &updated, cx)?.changed() || renamed;
@@ -142,7 +142,7 @@ impl Group {
     pub(crate) fn sync_classic(
         &self,
         request: &SyncGroupRequest,
-        cx: &mut ConsumerContext<'_>,
+        cx: &mut GroupContext<'_>,
     ) -> Result<Bytes, SyncError> {
         let instance = request.group_instance_id.as_deref();
         let member = self.classic_member(&request.member_id, instance, request.generation_id)?;
@@ -166,7 +166,7 @@ impl Group {
     pub(crate) fn classic_heartbeat(
         &self,
         request: &HeartbeatRequest,
-        cx: &mut ConsumerContext<'_>,
+        cx: &mut GroupContext<'_>,
     ) -> Result<(), HeartbeatError> {
         let instance = request.group_instance_id.as_deref();
         let member = self.classic_member(&request.member_id, instance, request.generation_id)?;
@@ -195,12 +195,12 @@ impl Group {
         }
     }
 
-    fn expect_to_join(&self, member: &Member, cx: &mut ConsumerContext<'_>) {
+    fn expect_to_join(&self, member: &Member, cx: &mut GroupContext<'_>) {
         let at = cx.now.saturating_add(member.rebalance_timeout_ms.into());
         cx.timers.set_if_absent(Timer::MemberJoin(self.id.clone(), member.id.clone()), at);
     }
 
-    pub(super) fn start_classic_session(&self, member: &Member, cx: &mut ConsumerContext<'_>) {
+    pub(super) fn start_classic_session(&self, member: &Member, cx: &mut GroupContext<'_>) {
         let Some(classic) = &member.classic else { return };
         let at = cx.now.saturating_add(classic.session_timeout_ms.into());
         cx.timers.set(Timer::MemberSession(self.id.clone(), member.id.clone()), at);

@@ -11,11 +11,12 @@ use uuid::Uuid;
 use super::member::{EpochAssignment, JOINING, LEAVING, LEAVING_FOR_A_WHILE, Member};
 use super::patterns::Patterns;
 use super::reconcile::{Goal, OwnedPartitions};
-use super::{ConsumerContext, Group, UNCHANGED_TOPICS_MS};
+use super::{Group, GroupContext, UNCHANGED_TOPICS_MS};
 use crate::config::{Assignor, GroupConfig};
 use crate::effects::{RequestContext, text};
 use crate::error::ConsumerGroupError;
 use crate::events::{GroupEventKind, RebalanceReason, RemovalReason};
+use crate::modern::GroupKind;
 use crate::timers::Timer;
 
 /// From this version on a member makes its own id.
@@ -83,7 +84,7 @@ impl Group {
         &mut self,
         context: &RequestContext,
         request: &ConsumerGroupHeartbeatRequest,
-        cx: &mut ConsumerContext<'_>,
+        cx: &mut GroupContext<'_>,
     ) -> Result<ConsumerGroupHeartbeatResponse, ConsumerGroupError> {
         self.check_size(&request.member_id, cx.config)?;
         let id: Arc<str> = if request.member_id.is_empty() {
@@ -101,7 +102,7 @@ impl Group {
         let updated = updated(&member, context, request);
         let goal = self.advance(&member, &updated, Patterns::MayLag, cx)?;
         let updated = self.reconcile(updated, &goal, &owned, cx)?;
-        let session_ms = cx.config.consumer_session_timeout_ms(cx.topics.image(), &self.id);
+        let session_ms = cx.config.session_timeout_ms(GroupKind::Consumer, cx.topics.image(), &self.id);
         let at = cx.now.saturating_add(session_ms.into());
         cx.timers.set(Timer::MemberSession(self.id.clone(), updated.id.clone()), at);
         let full = request.rebalance_timeout_ms != UNCHANGED
@@ -111,7 +112,11 @@ impl Group {
         Ok(ConsumerGroupHeartbeatResponse::default()
             .with_member_id(Some(text(&updated.id)))
             .with_member_epoch(updated.epoch)
-            .with_heartbeat_interval_ms(cx.config.consumer_heartbeat_interval_ms(cx.topics.image(), &self.id))
+            .with_heartbeat_interval_ms(cx.config.heartbeat_interval_ms(
+                GroupKind::Consumer,
+                cx.topics.image(),
+                &self.id,
+            ))
             .with_assignment(tells.then(|| wire_assignment(&updated.assigned))))
     }
 
@@ -141,7 +146,7 @@ impl Group {
         instance: &str,
         joins: bool,
         classic: bool,
-        cx: &mut ConsumerContext<'_>,
+        cx: &mut GroupContext<'_>,
     ) -> Result<Member, ConsumerGroupError> {
         let known = self.static_member(instance);
         if !joins {
@@ -176,7 +181,7 @@ impl Group {
         member: &Member,
         updated: &Member,
         patterns: Patterns,
-        cx: &mut ConsumerContext<'_>,
+        cx: &mut GroupContext<'_>,
     ) -> Result<Goal, ConsumerGroupError> {
         let renamed = self.note_subscription(member, updated, cx);
         let pattern = self.note_pattern(member, updated, cx)?;
@@ -191,7 +196,7 @@ impl Group {
     }
 
     /// Writes down what the member wants, if that is new. Whether it names other topics.
-    pub(super) fn note_subscription(&self, member: &Member, updated: &Member, cx: &mut ConsumerContext<'_>) -> bool {
+    pub(super) fn note_subscription(&self, member: &Member, updated: &Member, cx: &mut GroupContext<'_>) -> bool {
         if !self.members.contains_key(&updated.id) {
             let joined = GroupEventKind::MemberJoined {
                 member: updated.id.clone(),
@@ -208,7 +213,7 @@ impl Group {
     }
 
     /// Starts a rebalance by recording the next group epoch, which is returned.
-    pub(super) fn bump_epoch(&self, metadata_hash: i64, reason: RebalanceReason, cx: &mut ConsumerContext<'_>) -> i32 {
+    pub(super) fn bump_epoch(&self, metadata_hash: i64, reason: RebalanceReason, cx: &mut GroupContext<'_>) -> i32 {
         let epoch = self.epoch.saturating_add(1);
         cx.records.push(self.epoch_record(epoch, metadata_hash));
         cx.events.push(GroupEventKind::RebalanceStarted { generation: epoch, reason }.of(&self.id));
@@ -221,7 +226,7 @@ impl Group {
         moves_on: bool,
         member: &Member,
         updated: &Member,
-        cx: &mut ConsumerContext<'_>,
+        cx: &mut GroupContext<'_>,
     ) -> (i32, Option<bool>) {
         if !moves_on && cx.now < self.checked_until && self.epoch >= self.checked_epoch {
             return (self.epoch, None);

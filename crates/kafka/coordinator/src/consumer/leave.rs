@@ -7,7 +7,7 @@ use andiron_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHea
 
 use super::heartbeat::check_instance;
 use super::member::{EpochAssignment, LEAVING_FOR_A_WHILE, Member, MemberState, change};
-use super::{ConsumerContext, Group};
+use super::{Group, GroupContext};
 use crate::effects::text;
 use crate::error::ConsumerGroupError;
 use crate::events::{GroupEventKind, RebalanceReason, RemovalReason};
@@ -35,7 +35,7 @@ impl Group {
     }
 
     /// A static member goes and will be back: its place is kept until its session ends.
-    pub(crate) fn leave_for_a_while(&self, member: &Member, cx: &mut ConsumerContext<'_>) {
+    pub(crate) fn leave_for_a_while(&self, member: &Member, cx: &mut GroupContext<'_>) {
         let reset = |(topic, partitions): (&uuid::Uuid, &BTreeMap<i32, i32>)| {
             (*topic, partitions.keys().map(|partition| (*partition, 0)).collect())
         };
@@ -47,7 +47,7 @@ impl Group {
     }
 
     /// Takes members out; the group moves on.
-    pub(super) fn fence(&self, members: &[Arc<Member>], reason: RemovalReason, cx: &mut ConsumerContext<'_>) {
+    pub(super) fn fence(&self, members: &[Arc<Member>], reason: RemovalReason, cx: &mut GroupContext<'_>) {
         let gone: Vec<&Member> = members.iter().map(|member| &**member).collect();
         for member in &gone {
             member.tombstones(&self.id, &mut cx.records);

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::classic_members::{classic_metadata, said};
 use super::member::{Assignment, Member, MemberState};
 use super::target::{target_epoch_record, target_record};
-use super::{ConsumerContext, Group, Topics};
+use super::{Group, GroupContext, Topics};
 use crate::classic::{self, ClassicContext};
 use crate::config::GroupConfig;
 use crate::effects::Effects;
@@ -87,7 +87,7 @@ impl Group {
     }
 
     /// The records that make the group as it stands, and the sessions of its members, who all speak the classic protocol.
-    pub(crate) fn establish(&self, cx: &mut ConsumerContext<'_>) {
+    pub(crate) fn establish(&self, cx: &mut GroupContext<'_>) {
         let id = &*self.id;
         cx.events.push(GroupEventKind::Migrated { protocol: "consumer" }.of(id));
         let members = || self.members.values();
@@ -107,7 +107,7 @@ impl Group {
     }
 
     /// Whether the static member that a classic one replaces is the only one that speaks the new protocol.
-    pub(super) fn is_last_of_its_kind(&self, instance: Option<&str>, cx: &ConsumerContext<'_>) -> bool {
+    pub(super) fn is_last_of_its_kind(&self, instance: Option<&str>, cx: &GroupContext<'_>) -> bool {
         let Some(replaced) = instance.and_then(|instance| self.static_member(instance)) else { return false };
         let new_kind = self.members.values().filter(|member| member.classic.is_none()).count();
         replaced.classic.is_none() && new_kind == 1 && self.may_downgrade(self.members.len(), cx.config)
@@ -118,7 +118,7 @@ impl Group {
         &self,
         members: &[Arc<Member>],
         reason: RemovalReason,
-        cx: &mut ConsumerContext<'_>,
+        cx: &mut GroupContext<'_>,
     ) -> Option<classic::Group> {
         if members.is_empty() {
             return None;
@@ -141,7 +141,7 @@ impl Group {
         gone: &[Arc<Member>],
         joining: Option<&Member>,
         rebalance: bool,
-        cx: &mut ConsumerContext<'_>,
+        cx: &mut GroupContext<'_>,
     ) -> classic::Group {
         let replaced = joining.and_then(|joining| self.static_members.get(joining.instance_id.as_deref()?));
         let pair = replaced.zip(joining).map(|(before, after)| (&**before, &*after.id));

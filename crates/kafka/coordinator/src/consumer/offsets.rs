@@ -1,37 +1,14 @@
 //! Validates the member of an OffsetCommit or OffsetFetch for a consumer group.
 
-use std::sync::Arc;
-
 use uuid::Uuid;
 
 use super::Group;
 use super::member::Member;
 use crate::error::{CommitError, MemberError};
+use crate::modern::Commit;
 
 /// From this version on a commit can be told that its epoch is stale.
 const COMMIT_KNOWS_STALE_EPOCH_VERSION: i16 = 9;
-
-/// What a commit of a member may do.
-#[derive(Clone, Debug)]
-pub(crate) enum CommitCheck {
-    /// All.
-    Passed,
-    /// The member has moved on: only what it has had since the epoch that it names.
-    Since(Arc<Member>, i32),
-}
-
-impl CommitCheck {
-    /// Whether the offset of this partition may be committed.
-    pub fn partition(&self, topic: Uuid, partition: i32) -> Result<(), CommitError> {
-        match self {
-            Self::Passed => Ok(()),
-            Self::Since(member, epoch) => match member.epoch_of(topic, partition) {
-                Some(since) if *epoch >= since => Ok(()),
-                _ => Err(stale(member)),
-            },
-        }
-    }
-}
 
 fn stale(member: &Member) -> CommitError {
     if member.classic.is_some() { MemberError::IllegalGeneration.into() } else { CommitError::StaleEpoch }
@@ -39,33 +16,33 @@ fn stale(member: &Member) -> CommitError {
 
 impl Group {
     /// Checks who commits. Of a transaction (`transactional`) nothing need be known but its producer.
-    pub fn check_commit(
+    pub(super) fn check_committer(
         &self,
-        id: &str,
-        instance: Option<&str>,
-        epoch: i32,
-        version: i16,
-        transactional: bool,
-    ) -> Result<CommitCheck, CommitError> {
+        commit: &Commit<'_>,
+        mut partitions: impl Iterator<Item = (Uuid, i32)>,
+    ) -> Result<(), CommitError> {
+        let Commit { member: id, instance, epoch, version, transactional } = *commit;
         if epoch < 0 && self.members.is_empty() {
-            return Ok(CommitCheck::Passed);
+            return Ok(());
         }
         if transactional && epoch == -1 && id.is_empty() && instance.is_none() {
-            return Ok(CommitCheck::Passed);
+            return Ok(());
         }
         let member = self.members.get(id).ok_or(MemberError::UnknownMember)?;
         if !transactional && member.classic.is_none() && version < COMMIT_KNOWS_STALE_EPOCH_VERSION {
             return Err(CommitError::UnsupportedVersion);
         }
-        match epoch.cmp(&member.epoch) {
-            std::cmp::Ordering::Equal => Ok(CommitCheck::Passed),
-            std::cmp::Ordering::Greater => Err(stale(member)),
-            std::cmp::Ordering::Less => Ok(CommitCheck::Since(member.clone(), epoch)),
+        // A member that has moved on may commit only what it has had since the epoch that it names.
+        let has_had = |(topic, partition)| member.epoch_of(topic, partition).is_some_and(|since| epoch >= since);
+        if epoch == member.epoch || (epoch < member.epoch && partitions.all(has_had)) {
+            Ok(())
+        } else {
+            Err(stale(member))
         }
     }
 
     /// Validates the member of an OffsetFetch. Requests without member id and epoch are always allowed.
-    pub fn check_fetch(&self, id: Option<&str>, epoch: i32) -> Result<(), CommitError> {
+    pub(super) fn check_fetcher(&self, id: Option<&str>, epoch: i32) -> Result<(), CommitError> {
         if id.is_none() && epoch < 0 {
             return Ok(());
         }

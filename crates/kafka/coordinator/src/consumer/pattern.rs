@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use regex::{Regex, RegexBuilder};
 
-use super::topics::Topics;
 use crate::limits::PATTERN_PROGRAM_BYTES_MAX;
+use crate::topics::Topics;
 
 /// Why a pattern cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::member::{Member, change};
-use super::{ConsumerContext, Group, ResolvedPattern, UNCHANGED_TOPICS_MS, pattern};
+use super::{Group, GroupContext, ResolvedPattern, UNCHANGED_TOPICS_MS, pattern};
 use crate::error::ConsumerGroupError;
 use crate::events::RebalanceReason;
 use crate::limits::PATTERN_REST_MS;
@@ -48,7 +48,7 @@ impl Group {
         &self,
         member: &Member,
         updated: &Member,
-        cx: &mut ConsumerContext<'_>,
+        cx: &mut GroupContext<'_>,
     ) -> Result<PatternChange, ConsumerGroupError> {
         let (before, after) = (member.pattern(), updated.pattern());
         let count = |pattern: &Arc<str>| self.pattern_members.get(pattern).copied().unwrap_or(0);
@@ -93,7 +93,7 @@ impl Group {
     }
 
     /// Looks up the topics of all patterns. If they are others than before, the group moves on.
-    pub(crate) fn resolve_patterns(&mut self, cx: &mut ConsumerContext<'_>) {
+    pub(crate) fn resolve_patterns(&mut self, cx: &mut GroupContext<'_>) {
         let mut found = self.subscriptions(&[], None);
         let mut moves_on = false;
         for pattern in self.pattern_members.keys() {

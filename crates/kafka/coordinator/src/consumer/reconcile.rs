@@ -7,7 +7,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::member::{Assignment, EpochAssignment, Member, MemberState};
-use super::{ConsumerContext, Group, places};
+use super::{Group, GroupContext, places};
 use crate::error::ConsumerGroupError;
 use crate::timers::Timer;
 
@@ -29,7 +29,7 @@ impl Group {
         member: Member,
         goal: &Goal,
         owned: &OwnedPartitions,
-        cx: &mut ConsumerContext<'_>,
+        cx: &mut GroupContext<'_>,
     ) -> Result<Member, ConsumerGroupError> {
         if !goal.resubscribed && member.is_reconciled_to(goal.epoch) {
             return Ok(member);
@@ -66,7 +66,7 @@ struct Reconciliation<'a, 'b> {
     member: &'a Member,
     goal: &'a Goal,
     owned: &'a OwnedPartitions,
-    cx: &'a ConsumerContext<'b>,
+    cx: &'a GroupContext<'b>,
 }
 
 impl Reconciliation<'_, '_> {

@@ -59,18 +59,3 @@ impl Group {
         self.members.get(id).cloned().unwrap_or_else(|| Arc::new(Member::new(id.into())))
     }
 }
-
-impl Change {
-    /// Whether the record begins or goes on with a group, rather than taking something away.
-    pub(crate) fn has_value(&self) -> bool {
-        match self {
-            Self::Epoch(value) => value.is_some(),
-            Self::Topics(value) => value.is_some(),
-            Self::Member(_, value) => value.is_some(),
-            Self::TargetEpoch(value) => value.is_some(),
-            Self::Target(_, value) => value.is_some(),
-            Self::Current(_, value) => value.is_some(),
-            Self::Pattern(_, value) => value.is_some(),
-        }
-    }
-}

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::assign::{MemberSpec, Task};
-use super::java_order::{self, JavaHash};
 use super::member::{Assignment, Member, change};
-use super::{ConsumerContext, Group};
+use super::{Group, GroupContext};
 use crate::config::Assignor;
 use crate::error::ConsumerGroupError;
 use crate::events::GroupEventKind;
+use crate::java_order::{self, JavaHash};
+use crate::modern::GroupKind;
 use crate::record::Record;
 use crate::record::consumer::{
     ConsumerGroupTargetAssignmentMemberTopicPartition, ConsumerGroupTargetAssignmentMemberValue,
@@ -28,13 +29,9 @@ impl Group {
         before: &Member,
         member: &Member,
         uniform: Option<bool>,
-        cx: &mut ConsumerContext<'_>,
+        cx: &mut GroupContext<'_>,
     ) -> Result<(i32, Arc<Assignment>), ConsumerGroupError> {
-        let interval_ms = cx.config.consumer_assignment_interval_ms(cx.topics.image(), &self.id);
-        let rested = self.target_made_at == 0
-            || interval_ms == 0
-            || cx.timers.since(self.target_made_at, cx.now) >= interval_ms.into();
-        if self.target_epoch >= epoch || !rested {
+        if self.target_epoch >= epoch || !cx.may_assign(GroupKind::Consumer, &self.id, self.target_made_at) {
             return Ok((self.target_epoch, self.target_of(member)));
         }
         let assignor = self.preferred_assignor(Some((before, member))).unwrap_or(cx.config.default_assignor());
@@ -57,7 +54,7 @@ impl Group {
     }
 
     /// The members as they will be, in the order in which Apache Kafka's assignors see them.
-    fn task(&self, member: &Member, uniform: bool, cx: &ConsumerContext<'_>) -> Task {
+    fn task(&self, member: &Member, uniform: bool, cx: &GroupContext<'_>) -> Task {
         let replaced = member.instance_id.as_ref().and_then(|instance| self.static_members.get(instance));
         let replaced = replaced.filter(|id| **id != member.id);
         let asking = |member: &Member, target: Arc<Assignment>| {

@@ -17,6 +17,7 @@ use crate::effects::{Effects, GroupOffsets, RequestContext, Response};
 use crate::error::{CommitError, GroupError, MemberError};
 use crate::events::GroupEventKind;
 use crate::limits::EXPIRED_OFFSETS_PER_CALL_MAX;
+use crate::modern::Commit;
 use crate::offsets::CommittedOffset;
 use crate::record::Record;
 use crate::record::classic::{OffsetCommitKey, OffsetCommitValue};
@@ -91,15 +92,17 @@ impl GroupCoordinator {
         request: &OffsetCommitRequest,
         out: &mut Effects,
     ) -> Result<(), CommitError> {
-        let Self { groups, consumer_groups, config, timers, .. } = self;
         let generation = request.generation_id_or_member_epoch;
-        if let Some(group) = consumer_groups.get(&**request.group_id) {
-            let instance = request.group_instance_id.as_deref();
-            let check = group.check_commit(&request.member_id, instance, generation, context.api_version, false)?;
-            // One partition that is not the member's is enough to refuse them all.
-            let places = request.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |at| (topic, at)));
-            return places.into_iter().try_for_each(|(topic, at)| check.partition(topic.topic_id, at.partition_index));
+        let (member, instance) = (&*request.member_id, request.group_instance_id.as_deref());
+        if let Some(group) = self.modern(&request.group_id) {
+            let commit =
+                Commit { member, instance, epoch: generation, version: context.api_version, transactional: false };
+            let topics = request.topics.iter();
+            let mut partitions =
+                topics.flat_map(|topic| topic.partitions.iter().map(|at| (topic.topic_id, at.partition_index)));
+            return group.check_commit(&commit, &mut partitions, &self.topics);
         }
+        let Self { groups, config, timers, .. } = self;
         let Some(group) = groups.get_mut(&**request.group_id) else {
             return if generation < 0 {
                 Ok(())
@@ -109,8 +112,6 @@ impl GroupCoordinator {
                 Err(MemberError::IllegalGeneration.into())
             };
         };
-        let member = &*request.member_id;
-        let instance = request.group_instance_id.as_deref();
         if generation < 0 && group.state == State::Empty {
             return Ok(());
         }
@@ -129,8 +130,7 @@ impl GroupCoordinator {
     pub(super) fn fetch_offsets(&self, asked: &GroupOffsets) -> OffsetFetchResponseGroup {
         let group = &asked.group;
         let checked = self
-            .consumer_groups
-            .get(&**group.group_id)
+            .modern(&group.group_id)
             .map_or(Ok(()), |known| known.check_fetch(group.member_id.as_deref(), group.member_epoch));
         match checked {
             Ok(()) => self.offsets.fetch(asked),
@@ -173,7 +173,7 @@ impl GroupCoordinator {
     }
 
     fn is_subscribed_to(&self, group: &str, topic: &str) -> bool {
-        match self.consumer_groups.get(group) {
+        match self.modern(group) {
             Some(group) => group.is_subscribed_to(topic),
             None => self.groups.get(group).is_some_and(|group| group.is_subscribed_to(topic)),
         }
@@ -184,8 +184,8 @@ impl GroupCoordinator {
         if request.group_id.is_empty() {
             return Err(GroupError::InvalidGroupId);
         }
-        if self.consumer_groups.contains_key(&**request.group_id) {
-            return Ok(());
+        if let Some(group) = self.modern(&request.group_id) {
+            return if group.kind().has_offsets() { Ok(()) } else { Err(GroupError::NotFound) };
         }
         let group = self.groups.get(&**request.group_id).ok_or(GroupError::NotFound)?;
         if group.state != State::Empty && !group.uses_consumer_protocol() {
@@ -197,7 +197,7 @@ impl GroupCoordinator {
     /// Writes off what has expired. An empty group without offsets goes with its last one.
     pub(super) fn clean_up(&mut self, now: i64, out: &mut Effects) {
         let mut again_at = now.saturating_add(self.config.offsets_retention_check_interval_ms);
-        let all = self.groups.keys().chain(self.consumer_groups.keys());
+        let all = self.groups.keys().chain(self.modern_groups().map(|group| group.id()));
         for id in all {
             if out.records.len() >= EXPIRED_OFFSETS_PER_CALL_MAX {
                 again_at = now;
@@ -229,7 +229,7 @@ impl GroupCoordinator {
 
     fn tombstone_if_empty(&self, id: &str, out: &mut Effects) {
         let before = out.records.len();
-        out.records.append(&mut self.tombstone_empty_consumer_group(id));
+        out.records.append(&mut self.tombstones_if_empty(id));
         if self.groups.get(id).is_some_and(|group| group.state == State::Empty && group.pending.is_empty()) {
             out.records.push(Record::group_tombstone(id));
         }

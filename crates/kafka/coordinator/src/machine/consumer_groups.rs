@@ -14,10 +14,11 @@ use bytes::Bytes;
 
 use super::{GroupCoordinator, NO_OPERATIONS};
 use crate::classic::{self, Joiner, PendingRequest, State};
-use crate::consumer::{self, ClassicJoinResult, ConsumerContext, Group};
+use crate::consumer::{self, ClassicJoinResult, Group};
 use crate::effects::{Effects, RequestContext, Response, text};
 use crate::error::{ConsumerGroupError, HeartbeatError, JoinError, SyncError};
 use crate::events::RemovalReason;
+use crate::modern::{GroupContext, GroupKind};
 use crate::record::Record;
 use crate::record::membership::GroupChange;
 use crate::timers::Timer;
@@ -58,10 +59,11 @@ impl GroupCoordinator {
         request: &ConsumerGroupHeartbeatRequest,
         out: &mut Effects,
     ) -> Result<ConsumerGroupHeartbeatResponse, ConsumerGroupError> {
-        let Self { groups, consumer_groups, config, topics, timers, .. } = self;
-        let mut cx = ConsumerContext::new(now, config, topics, timers);
-        cx.visible_topics = context.visible_topics.clone();
         let id = request.group_id.as_str();
+        let kind = self.kind_of(id);
+        let Self { groups, consumer_groups, config, topics, timers, .. } = self;
+        let mut cx = GroupContext::new(now, config, topics, timers);
+        cx.visible_topics = context.visible_topics.clone();
         let joins = request.member_epoch == JOINING;
         if let Some(group) = consumer_groups.get_mut(id) {
             let answer = group.heartbeat(context, request, &mut cx)?;
@@ -70,8 +72,9 @@ impl GroupCoordinator {
         }
         let classic = groups.get_mut(id);
         let mut made = match &classic {
-            None if !joins => return Err(not_found(format!("Consumer group {id} not found."))),
-            Some(_) if !joins => return Err(not_found(format!("Group {id} is not a consumer group."))),
+            None if kind.is_some() => return Err(missing(id, kind)),
+            None if !joins => return Err(ConsumerGroupError::NotFound(format!("Consumer group {id} not found."))),
+            Some(_) if !joins => return Err(missing(id, kind)),
             None => Group::new(id.into()),
             // Offsets stay; only the group's own record goes.
             Some(classic) if classic.state == State::Empty => {
@@ -100,10 +103,11 @@ impl GroupCoordinator {
         request: &ConsumerGroupHeartbeatRequest,
         out: &mut Effects,
     ) -> Result<ConsumerGroupHeartbeatResponse, ConsumerGroupError> {
-        let Self { consumer_groups, config, topics, timers, converted, groups, .. } = self;
         let id = request.group_id.as_str();
-        let group = consumer_groups.get(id).ok_or_else(|| missing(id, groups.contains_key(id)))?;
-        let mut cx = ConsumerContext::new(now, config, topics, timers);
+        let kind = self.kind_of(id);
+        let Self { consumer_groups, config, topics, timers, converted, .. } = self;
+        let group = consumer_groups.get(id).ok_or_else(|| missing(id, kind))?;
+        let mut cx = GroupContext::new(now, config, topics, timers);
         let (member, answer) = group.leaver(request)?;
         let [_, for_a_while] = LEAVING;
         if request.member_epoch == for_a_while {
@@ -126,7 +130,7 @@ impl GroupCoordinator {
     ) -> Option<Result<(), JoinError>> {
         let Self { consumer_groups, config, topics, timers, converted, .. } = self;
         let group = consumer_groups.get_mut(group).filter(|group| !group.is_empty())?;
-        let mut cx = ConsumerContext::new(now, config, topics, timers);
+        let mut cx = GroupContext::new(now, config, topics, timers);
         cx.visible_topics = context.visible_topics.clone();
         let joined = match group.join_classic(joiner, context.random, &mut cx) {
             Ok(joined) => joined,
@@ -151,15 +155,6 @@ impl GroupCoordinator {
             }
         }
         Some(Ok(()))
-    }
-
-    /// Returns the tombstones of an empty consumer group that a classic group replaces.
-    pub(super) fn tombstone_empty_consumer_group(&self, group: &str) -> Vec<Record> {
-        let mut records = Vec::new();
-        if let Some(group) = self.consumer_groups.get(group).filter(|group| group.is_empty()) {
-            group.tombstones(None, &mut records);
-        }
-        records
     }
 
     /// A SyncGroup of a classic member of a consumer group. None if there is no such group.
@@ -199,7 +194,7 @@ impl GroupCoordinator {
     ) -> Option<Vec<MemberResponse>> {
         let Self { consumer_groups, config, topics, timers, converted, .. } = self;
         let group = consumer_groups.get(&**request.group_id)?;
-        let mut cx = ConsumerContext::new(now, config, topics, timers);
+        let mut cx = GroupContext::new(now, config, topics, timers);
         let mut leaving: Vec<Arc<_>> = Vec::new();
         let mut answers = Vec::with_capacity(request.members.len());
         for one in &request.members {
@@ -223,10 +218,10 @@ impl GroupCoordinator {
         Some(answers)
     }
 
-    fn consumer_context(&mut self, now: i64, group: &str) -> Option<(&Group, ConsumerContext<'_>)> {
+    fn consumer_context(&mut self, now: i64, group: &str) -> Option<(&Group, GroupContext<'_>)> {
         let Self { consumer_groups, config, topics, timers, .. } = self;
         let group = consumer_groups.get(group)?;
-        Some((group, ConsumerContext::new(now, config, topics, timers)))
+        Some((group, GroupContext::new(now, config, topics, timers)))
     }
 
     /// A deadline of a member of a consumer group has come.
@@ -246,7 +241,7 @@ impl GroupCoordinator {
             _ => (group.member(id), RemovalReason::RebalanceTimeout),
         };
         let Some(member) = member.cloned() else { return };
-        let mut cx = ConsumerContext::new(now, config, topics, timers);
+        let mut cx = GroupContext::new(now, config, topics, timers);
         if let Some(classic) = group.remove(&[member], reason, &mut cx) {
             converted.insert(group.id.clone(), classic);
         }
@@ -258,7 +253,7 @@ impl GroupCoordinator {
         let Self { consumer_groups, config, topics, timers, .. } = self;
         let Some(visible_topics) = timers.topic_filters.remove(&Timer::Patterns(group.into())) else { return };
         let Some(group) = consumer_groups.get_mut(group) else { return };
-        let mut cx = ConsumerContext { visible_topics, ..ConsumerContext::new(now, config, topics, timers) };
+        let mut cx = GroupContext { visible_topics, ..GroupContext::new(now, config, topics, timers) };
         group.resolve_patterns(&mut cx);
         cx.finish(out);
     }
@@ -274,7 +269,7 @@ impl GroupCoordinator {
             let described = match self.consumer_groups.get(&***id) {
                 Some(group) => group.describe(context.api_version, &self.config, &self.topics),
                 None => {
-                    let error = missing(id, self.groups.contains_key(&***id));
+                    let error = missing(id, self.kind_of(id));
                     DescribedGroup::default()
                         .with_group_id(id.clone())
                         .with_error_code(error.code().code())
@@ -294,11 +289,7 @@ impl GroupCoordinator {
             if !said.change.has_value() {
                 return;
             }
-            // Offsets alone made a classic group of it.
-            if let Some(classic) = self.groups.remove(id) {
-                classic.cancel_timers(&mut self.timers);
-            }
-            let id: Arc<str> = id.into();
+            let id = self.displace_classic(id);
             self.consumer_groups.insert(id.clone(), Group::new(id));
         }
         let stays = self.consumer_groups.get_mut(id).is_some_and(|group| group.replay(&said.change));
@@ -306,23 +297,9 @@ impl GroupCoordinator {
             group.cancel_timers(&mut self.timers);
         }
     }
-
-    /// Records of this consumer group could not be written: what was prepared for it is dropped, and its members have their
-    /// time again.
-    pub(super) fn restore_consumer_group(&mut self, id: &str, now: i64) {
-        self.converted.remove(id);
-        if let Some(group) = self.consumer_groups.get(id) {
-            group.start_sessions(now, &self.config, &self.topics, &mut self.timers);
-        }
-    }
-}
-
-fn not_found(reason: String) -> ConsumerGroupError {
-    ConsumerGroupError::NotFound(reason)
 }
 
 /// Why there is no such consumer group.
-fn missing(id: &str, other_kind: bool) -> ConsumerGroupError {
-    let reason = if other_kind { "is not a consumer group" } else { "not found" };
-    not_found(format!("Group {id} {reason}."))
+fn missing(id: &str, found: Option<GroupKind>) -> ConsumerGroupError {
+    ConsumerGroupError::NotFound(GroupKind::Consumer.missing(id, found))
 }

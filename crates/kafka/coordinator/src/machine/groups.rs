@@ -16,6 +16,7 @@ use crate::classic::{Group, State};
 use crate::effects::{Effects, RequestContext, Response, text};
 use crate::error::GroupError;
 use crate::events::GroupEventKind;
+use crate::modern::GroupKind;
 use crate::record::Record;
 
 /// From this version on a group that does not exist is an error; before, it is described as dead.
@@ -28,19 +29,12 @@ const DESCRIBE_INSTANCE_VERSION: i16 = 4;
 const LIST_STATE_VERSION: i16 = 4;
 const LIST_TYPE_VERSION: i16 = 5;
 
-/// How Kafka names the kinds of groups.
-const CLASSIC: &str = "classic";
-const CONSUMER: &str = "consumer";
-
-/// The protocol type of every consumer group.
-const PROTOCOL_TYPE: &str = crate::classic::CONSUMER;
-
 impl GroupCoordinator {
     /// The id of each group and its number of members.
     pub fn member_counts(&self) -> impl Iterator<Item = (&Arc<str>, usize)> {
-        let classic = self.groups.iter().filter(|(id, _)| !self.consumer_groups.contains_key(*id));
+        let classic = self.groups.iter().filter(|(id, _)| self.modern(id).is_none());
         let classic = classic.map(|(id, group)| (id, group.members.len()));
-        classic.chain(self.consumer_groups.iter().map(|(id, group)| (id, group.member_count())))
+        classic.chain(self.modern_groups().map(|group| (group.id(), group.member_count())))
     }
 
     /// The topic, partition and offset of each commit of a group, sorted.
@@ -58,13 +52,9 @@ impl GroupCoordinator {
         let describe = |id: &andiron_protocol::messages::GroupId| {
             let described = match self.groups.get(&***id) {
                 Some(group) => group.describe(context.api_version),
-                None if context.api_version >= DESCRIBE_NOT_FOUND_VERSION => {
-                    let other_kind = self.consumer_groups.contains_key(&***id);
-                    let reason = if other_kind { "is not a classic group" } else { "not found" };
-                    dead()
-                        .with_error_code(GroupError::NotFound.code().code())
-                        .with_error_message(Some(text(&format!("Group {} {reason}.", &***id))))
-                }
+                None if context.api_version >= DESCRIBE_NOT_FOUND_VERSION => dead()
+                    .with_error_code(GroupError::NotFound.code().code())
+                    .with_error_message(Some(text(&GroupKind::Classic.missing(id, self.kind_of(id))))),
                 None => dead(),
             };
             described.with_group_id(id.clone()).with_authorized_operations(NO_OPERATIONS)
@@ -99,11 +89,17 @@ impl GroupCoordinator {
             Some(listed)
         };
         let classic = self.groups.values().filter_map(|group| {
-            list(&group.id, group.protocol_type.as_deref().unwrap_or_default(), group.state.name(), CLASSIC)
+            list(
+                &group.id,
+                group.protocol_type.as_deref().unwrap_or_default(),
+                group.state.name(),
+                GroupKind::Classic.name(),
+            )
         });
-        let consumers = self.consumer_groups.values();
-        let consumers = consumers.filter_map(|group| list(&group.id, PROTOCOL_TYPE, group.state().name(), CONSUMER));
-        let mut groups: Vec<ListedGroup> = classic.chain(consumers).collect();
+        let modern = self.modern_groups();
+        let modern =
+            modern.filter_map(|group| list(group.id(), group.kind().name(), group.state_name(), group.kind().name()));
+        let mut groups: Vec<ListedGroup> = classic.chain(modern).collect();
         groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
         out.parked.push((ticket, Response::ListGroups(ListGroupsResponse::default().with_groups(groups))));
     }
@@ -111,13 +107,13 @@ impl GroupCoordinator {
     pub(super) fn delete_groups(&mut self, ticket: Ticket, request: &DeleteGroupsRequest, out: &mut Effects) {
         let mut results = Vec::with_capacity(request.groups_names.len());
         for id in &request.groups_names {
-            let outcome = match (self.groups.get(&***id), self.consumer_groups.get(&***id)) {
+            let outcome = match (self.groups.get(&***id), self.modern(id)) {
                 (None, None) => Err(GroupError::NotFound),
                 (Some(group), _) if group.state != State::Empty => Err(GroupError::NotEmpty),
-                (_, Some(group)) if !group.is_empty() => Err(GroupError::NotEmpty),
-                (classic, _) => {
+                (_, Some(group)) if group.member_count() > 0 => Err(GroupError::NotEmpty),
+                (classic, modern) => {
                     self.offsets.tombstones_of_group(id, &mut out.records);
-                    out.records.append(&mut self.tombstone_empty_consumer_group(id));
+                    modern.inspect(|group| group.delete(&mut out.records));
                     out.records.extend(classic.map(|group| Record::group_tombstone(&group.id)));
                     out.events.push(GroupEventKind::Deleted.of(id));
                     Ok(())

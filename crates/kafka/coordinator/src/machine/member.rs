@@ -53,8 +53,12 @@ impl GroupCoordinator {
             out.replies.extend(outcome.err().map(|error| join_error(joiner.to, "", error.code().code())));
             return Ok(());
         }
-        out.records.append(&mut self.tombstone_empty_consumer_group(&request.group_id));
+        out.records.append(&mut self.tombstones_if_empty(&request.group_id));
         let deletions = out.records.len();
+        if deletions == 0 && self.modern(&request.group_id).is_some() {
+            out.replies.push(join_error(joiner.to, "", JoinError::InconsistentProtocol.code().code()));
+            return Ok(());
+        }
         let Self { groups, config, timers, .. } = self;
         let id: std::sync::Arc<str> = (&**request.group_id).into();
         let is_new = !groups.contains_key(&id);

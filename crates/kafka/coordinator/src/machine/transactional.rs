@@ -8,9 +8,9 @@ use andiron_replication::machine::Ticket;
 
 use super::GroupCoordinator;
 use crate::classic::State;
-use crate::consumer;
 use crate::effects::{Effects, Response};
 use crate::error::{CommitError, MemberError};
+use crate::modern::{Commit, ModernGroup};
 use crate::record::classic::{OffsetCommitKey, OffsetCommitValue};
 use crate::record::{EndOfTransaction, Record};
 
@@ -58,8 +58,8 @@ impl GroupCoordinator {
     /// A producer need not say for which member it commits; if it does, that member must be of this generation or epoch.
     fn check_commit_in_transaction(&self, version: i16, request: &TxnOffsetCommitRequest) -> Result<(), CommitError> {
         let generation = request.generation_id_or_member_epoch;
-        if let Some(group) = self.consumer_groups.get(&**request.group_id) {
-            return self.check_commit_of_consumer(group, version, request).map_err(|error| match error {
+        if let Some(group) = self.modern(&request.group_id) {
+            return self.check_commit_of_member(group, version, request).map_err(|error| match error {
                 // No version of TxnOffsetCommit knows the code of stale epochs.
                 CommitError::StaleEpoch => MemberError::IllegalGeneration.into(),
                 error => error,
@@ -78,19 +78,20 @@ impl GroupCoordinator {
         Ok(())
     }
 
-    /// As with OffsetCommit, one partition that is not the member's is enough to refuse them all.
-    fn check_commit_of_consumer(
+    fn check_commit_of_member(
         &self,
-        group: &consumer::Group,
+        group: &dyn ModernGroup,
         version: i16,
         request: &TxnOffsetCommitRequest,
     ) -> Result<(), CommitError> {
-        let instance = request.group_instance_id.as_deref();
-        let check = group.check_commit(&request.member_id, instance, request.generation_id_or_member_epoch, version, true)?;
-        request.topics.iter().try_for_each(|topic| {
+        let (member, instance) = (&*request.member_id, request.group_instance_id.as_deref());
+        let commit =
+            Commit { member, instance, epoch: request.generation_id_or_member_epoch, version, transactional: true };
+        let mut partitions = request.topics.iter().flat_map(|topic| {
             let id = self.topics.id(&topic.name).unwrap_or_default();
-            topic.partitions.iter().try_for_each(|at| check.partition(id, at.partition_index))
-        })
+            topic.partitions.iter().map(move |at| (id, at.partition_index))
+        });
+        group.check_commit(&commit, &mut partitions, &self.topics)
     }
 
     /// A marker is to be written into the log of this coordinator.

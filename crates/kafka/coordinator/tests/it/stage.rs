@@ -153,7 +153,7 @@ pub fn append<R: Clone>(
 impl Stage {
     pub fn new() -> Self {
         let mut config = GroupConfig { initial_rebalance_delay_ms: 0, ..GroupConfig::default() };
-        config.consumer_assignment_interval.default = 0;
+        config.consumer_timing.assignment_interval.default = 0;
         let mut stage = Self {
             replicated: ReplicatedMachine::new(GroupCoordinator::new(config.clone()), 0),
             log: Vec::new(),
@@ -332,7 +332,7 @@ impl Stage {
         config.offsets_retention_ms =
             words.number("offsets.retention.minutes", config.offsets_retention_ms / 60_000) * 60_000;
         config.consumer_max_size = words.number("group.consumer.max.size", config.consumer_max_size);
-        let interval_ms = &mut config.consumer_assignment_interval.default;
+        let interval_ms = &mut config.consumer_timing.assignment_interval.default;
         *interval_ms = words.number("group.consumer.assignment.interval.ms", *interval_ms);
         if let Some(policy) = words.named.get("group.consumer.migration.policy") {
             config.consumer_migration = Migration::from_name(policy);

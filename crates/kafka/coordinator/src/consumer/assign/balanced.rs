@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 use super::Task;
-use crate::consumer::java_order::{self, JavaHash};
 use crate::consumer::member::Assignment;
+use crate::java_order::{self, JavaHash};
 
 /// Shares out.
 pub(super) fn assign(task: &Task) -> Result<Vec<Assignment>, String> {

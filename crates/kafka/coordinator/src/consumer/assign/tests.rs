@@ -7,8 +7,8 @@ use andiron_protocol::KafkaUuid;
 use uuid::Uuid;
 
 use super::{Assignor, MemberSpec, Task};
-use crate::consumer::java_order::{self, JavaHash};
 use crate::consumer::member::Assignment;
+use crate::java_order::{self, JavaHash};
 
 fn numbers(text: &str) -> impl Iterator<Item = i32> {
     text.split('.').filter(|number| !number.is_empty()).map(|number| number.parse().unwrap())

@@ -1,4 +1,4 @@
-//! Topic metadata for consumer groups, and the hash by which they detect changes.
+//! Topic metadata for the groups that the broker assigns, and the hash by which they detect changes.
 
 use std::hash::Hasher;
 use std::sync::Arc;
