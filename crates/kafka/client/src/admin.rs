@@ -12,6 +12,8 @@ mod quotas;
 mod records;
 mod routing;
 mod scram;
+mod share_groups;
+mod streams_groups;
 mod topics;
 mod transactions;
 
@@ -28,6 +30,8 @@ pub use partitions::Election;
 pub use quorum::{NodeListener, Quorum, QuorumReplica};
 pub use quotas::{QuotaEntity, QuotaMatch};
 pub use scram::{ScramChange, ScramCredentials};
+pub use share_groups::{ShareOffset, ShareOffsets};
+pub use streams_groups::{StreamsGroupDescription, StreamsMember, Subtopology, Tasks, TopologyDescription, TopologyNode, TopologyNodeKind};
 pub use topics::{NewPartitions, NewTopic, PartitionDescription, TopicDescription, TopicListing};
 pub use transactions::{ActiveProducer, TransactionDescription, TransactionFilter, TransactionListing};
 

@@ -78,6 +78,9 @@ calls! {
     ListConfigResourcesRequest ListGroupsRequest ListOffsetsRequest ListPartitionReassignmentsRequest
     ListTransactionsRequest MetadataRequest OffsetCommitRequest OffsetDeleteRequest OffsetFetchRequest
     OffsetForLeaderEpochRequest ProduceRequest RemoveRaftVoterRequest SyncGroupRequest TxnOffsetCommitRequest
-    UnregisterBrokerRequest UpdateFeaturesRequest;
+    UnregisterBrokerRequest UpdateFeaturesRequest
+    AlterShareGroupOffsetsRequest DeleteShareGroupOffsetsRequest DescribeShareGroupOffsetsRequest
+    ShareAcknowledgeRequest ShareFetchRequest ShareGroupDescribeRequest ShareGroupHeartbeatRequest
+    StreamsGroupDescribeRequest;
     without throttle time: DescribeQuorumRequest SaslAuthenticateRequest SaslHandshakeRequest WriteTxnMarkersRequest
 }

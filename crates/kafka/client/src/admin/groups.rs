@@ -14,7 +14,7 @@ use andiron_protocol::messages::{
     OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, TopicName,
 };
 
-use super::routing::{call_node, call_node_up_to, error_message, refuse, require_version, text};
+use super::routing::{call_node, call_node_up_to, error_message, only_group, refuse, require_version, text};
 use super::{Admin, Refusal};
 use crate::cluster::{BrokerInfo, TopicPartition};
 use crate::coordinator::CoordinatorType;
@@ -155,7 +155,6 @@ impl Admin {
         group: &str,
         node: BrokerInfo,
     ) -> Result<Result<GroupDescription, Refusal>, AdminError> {
-        let missing = || AdminError::Protocol(format!("a DescribeGroups answer without {group}"));
         let call = "describeConsumerGroups";
         let sent = call_node(&self.client, call, &node.address, |_| {
             ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(group))])
@@ -163,7 +162,7 @@ impl Admin {
 
         match sent.await {
             Ok(response) => {
-                let found = response.groups.into_iter().next().ok_or_else(missing)?;
+                let found = only_group(response.groups, group)?;
                 match error_code(found.error_code) {
                     ErrorCode::None => return Ok(Ok(of_consumer_group(found, node))),
                     // The group is classic or does not exist.
@@ -177,7 +176,7 @@ impl Admin {
 
         let request = |_| DescribeGroupsRequest::default().with_groups(vec![GroupId(text(group))]);
         let response = call_node(&self.client, call, &node.address, request).await?;
-        let found = response.groups.into_iter().next().ok_or_else(missing)?;
+        let found = only_group(response.groups, group)?;
         match error_code(found.error_code) {
             ErrorCode::None => Ok(Ok(of_classic_group(found, node))),
             code => Ok(Err((code, error_message(found.error_message)))),
@@ -334,7 +333,7 @@ impl Admin {
 
 type ByTopic<T> = Vec<(String, Vec<(i32, T)>)>;
 
-fn by_topic<'a, T>(partitions: impl Iterator<Item = (&'a TopicPartition, T)>) -> ByTopic<T> {
+pub(super) fn by_topic<'a, T>(partitions: impl Iterator<Item = (&'a TopicPartition, T)>) -> ByTopic<T> {
     let mut topics: ByTopic<T> = Vec::new();
     for (partition, value) in partitions {
         match topics.iter_mut().find(|(topic, _)| **topic == *partition.topic) {

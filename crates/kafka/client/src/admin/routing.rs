@@ -31,6 +31,19 @@ pub(super) fn error_message(message: Option<StrBytes>) -> String {
     message.map(|message| message.to_string()).unwrap_or_default()
 }
 
+/// The result for one resource of a response.
+pub(super) fn result_of(code: i16, message: Option<StrBytes>) -> Result<(), Refusal> {
+    match error_code(code) {
+        ErrorCode::None => Ok(()),
+        code => Err((code, error_message(message))),
+    }
+}
+
+/// The response's entry for the one group that the request named.
+pub(super) fn only_group<T>(groups: Vec<T>, group: &str) -> Result<T, AdminError> {
+    groups.into_iter().next().ok_or_else(|| AdminError::Protocol(format!("an answer without the group {group}")))
+}
+
 /// When a request is sent again after its connection has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Retry {
