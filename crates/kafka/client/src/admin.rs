@@ -31,7 +31,9 @@ pub use quorum::{NodeListener, Quorum, QuorumReplica};
 pub use quotas::{QuotaEntity, QuotaMatch};
 pub use scram::{ScramChange, ScramCredentials};
 pub use share_groups::{ShareOffset, ShareOffsets};
-pub use streams_groups::{StreamsGroupDescription, StreamsMember, Subtopology, Tasks, TopologyDescription, TopologyNode, TopologyNodeKind};
+pub use streams_groups::{
+    StreamsGroupDescription, StreamsMember, Subtopology, Tasks, TopologyDescription, TopologyNode, TopologyNodeKind,
+};
 pub use topics::{NewPartitions, NewTopic, PartitionDescription, TopicDescription, TopicListing};
 pub use transactions::{ActiveProducer, TransactionDescription, TransactionFilter, TransactionListing};
 

@@ -5,6 +5,7 @@
 
 mod consumer;
 mod parse;
+mod share;
 #[cfg(test)]
 mod tests;
 
@@ -20,6 +21,7 @@ use crate::security::Security;
 use crate::transport::{Address, TcpOptions};
 pub use consumer::{Assignor, ConsumerConfig, GroupProtocol, OffsetReset};
 use parse::Properties;
+pub(crate) use share::ShareConfig;
 
 /// Why properties are invalid; the text is that of Java's `ConfigException`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -1,4 +1,4 @@
-//! The Kafka client: connections, metadata, offsets, fetches, a producer, a consumer and a small admin.
+//! The Kafka client: connections, metadata, offsets, fetches, a producer, two consumers and a small admin.
 //!
 //! The engine's Kafka source and sink and the shell tools share it. Record batches reach Arrow as the bytes read from
 //! the socket; only the group consumer decodes them into records.
@@ -30,6 +30,7 @@ mod requests;
 mod sasl;
 mod security;
 mod session;
+mod share;
 mod time_bound;
 pub mod transport;
 mod visible;
@@ -59,4 +60,5 @@ pub use producer::{Delivery, Header, Producer, ProducerRecord, RecordMetadata};
 pub use record_reader::RecordReader;
 pub use secret::Secret;
 pub use security::Security;
+pub use share::{AcknowledgeType, ShareConsumer, ShareRecord, Unacknowledged};
 pub use transport::{Address, Connection, Transport, TransportError};

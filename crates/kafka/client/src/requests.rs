@@ -81,6 +81,6 @@ calls! {
     UnregisterBrokerRequest UpdateFeaturesRequest
     AlterShareGroupOffsetsRequest DeleteShareGroupOffsetsRequest DescribeShareGroupOffsetsRequest
     ShareAcknowledgeRequest ShareFetchRequest ShareGroupDescribeRequest ShareGroupHeartbeatRequest
-    StreamsGroupDescribeRequest;
+    StreamsGroupDescribeRequest UnregisterControllerRequest;
     without throttle time: DescribeQuorumRequest SaslAuthenticateRequest SaslHandshakeRequest WriteTxnMarkersRequest
 }

@@ -4,10 +4,10 @@ use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::update_features_request::FeatureUpdateKey;
 use andiron_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, BrokerId, DescribeLogDirsRequest, UnregisterBrokerRequest,
-    UpdateFeaturesRequest,
+    UnregisterControllerRequest, UpdateFeaturesRequest,
 };
 
-use super::routing::{Retry, call_any_broker, call_controller, call_node, error_message, refuse, text};
+use super::routing::{Retry, call_any_broker, call_controller, call_node, error_message, refuse, result_of, text};
 use super::{Admin, Outcome, Refusal};
 use crate::cluster::{BrokerInfo, TopicPartition};
 use crate::error::AdminError;
@@ -204,7 +204,13 @@ impl Admin {
     pub async fn unregister_broker(&self, broker: i32) -> Result<Result<(), Refusal>, AdminError> {
         let request = |_| UnregisterBrokerRequest::default().with_broker_id(BrokerId(broker));
         let response = call_any_broker(&self.client, "unregisterBroker", Retry::IfUnsent, request).await?;
-        let code = error_code(response.error_code);
-        Ok(if code.is_none() { Ok(()) } else { Err((code, error_message(response.error_message))) })
+        Ok(result_of(response.error_code, response.error_message))
+    }
+
+    /// Removes the registration of a controller that is no voter and will not come back.
+    pub async fn unregister_controller(&self, controller: i32) -> Result<Result<(), Refusal>, AdminError> {
+        let request = |_| UnregisterControllerRequest::default().with_controller_id(controller);
+        let response = call_any_broker(&self.client, "unregisterController", Retry::IfUnsent, request).await?;
+        Ok(result_of(response.error_code, response.error_message))
     }
 }

@@ -8,7 +8,7 @@ use super::{ConfigError, Partitioner};
 use crate::security::Security;
 use crate::transport::Address;
 
-/// Properties of Java's producer, consumer or admin that this client accepts and ignores.
+/// Properties of Java's producer, consumer or admin that this client accepts and ignores, or reads later.
 const KNOWN_AND_UNUSED: &[&str] = &[
     "auto.include.jmx.reporter",
     "bootstrap.controllers",
