@@ -35,7 +35,7 @@ def test_a_cluster_works_at_the_oldest_level_and_registers_again_after_an_upgrad
 
 @pytest.mark.parametrize(("release", "directories", "reason"), [
     ("3.6", 2, "Multiple log directories (aka JBOD) are not supported in the current MetadataVersion 3.6-IV2"),
-    ("4.4-IV0", 1, "the cluster has metadata.version=31, but this version of Andiron only supports versions 7-30"),
+    ("4.5-IV0", 1, "the cluster has metadata.version=34, but this version of Andiron only supports versions 7-33"),
 ])
 def test_a_node_exits_at_a_level_that_it_cannot_work_at(new_cluster, release, directories, reason):
     node = new_cluster(roles=["broker,controller"], settings={"unstable.feature.versions.enable": "true"}).nodes[1]

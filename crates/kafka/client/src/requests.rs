@@ -16,7 +16,20 @@ pub(crate) struct Api {
 impl Api {
     pub(crate) fn of<R: Request>() -> Api {
         let (request, response) = (R::VERSIONS, <R::Response as Message>::VERSIONS);
-        Api { key: R::KEY, min: request.min.max(response.min), max: request.max.min(response.max) }
+        let max = request.max.min(response.max).min(newest_sent(R::KEY));
+        Api { key: R::KEY, min: request.min.max(response.min), max }
+    }
+}
+
+/// The newest version that is sent of the APIs whose later versions need more than this client gives.
+fn newest_sent(key: i16) -> i16 {
+    match ApiKey::try_from(key) {
+        // These name topics by id from the next version on, and the client keeps offsets by name.
+        Ok(ApiKey::OffsetCommit | ApiKey::OffsetFetch) => 9,
+        Ok(ApiKey::TxnOffsetCommit) => 5,
+        // The next version only adds the ids of the expected cluster and node.
+        Ok(ApiKey::ApiVersions) => 4,
+        _ => i16::MAX,
     }
 }
 

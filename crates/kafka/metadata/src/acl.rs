@@ -2,6 +2,7 @@
 
 mod filter;
 mod index;
+mod subnet;
 
 use std::fmt;
 use std::net::IpAddr;
@@ -11,6 +12,7 @@ use andiron_protocol::ErrorCode;
 pub use crate::records::AccessControlEntryRecord as Acl;
 pub use filter::AclFilter;
 pub use index::{AclIndex, Rule};
+pub(crate) use subnet::Subnet;
 
 /// The name of the cluster in ACLs.
 pub const CLUSTER_NAME: &str = "kafka-cluster";

@@ -8,6 +8,7 @@ mod configs;
 mod directories;
 mod elections;
 mod features;
+mod group_configs;
 mod partition_change;
 mod partitions;
 mod placement;

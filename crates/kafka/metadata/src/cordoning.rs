@@ -4,7 +4,7 @@
 use andiron_protocol::Uuid;
 use andiron_protocol::messages::BrokerHeartbeatRequest;
 
-use crate::features::METADATA_VERSION_4_3;
+use crate::features::CORDONING_SINCE;
 use crate::image::{Broker, Image};
 
 const TAG: i32 = 1;
@@ -12,7 +12,7 @@ const TAG: i32 = 1;
 /// Whether the metadata has room for a broker's cordoned directories, and lacks exactly these.
 pub fn is_unrecorded(image: &Image, broker: &Broker, cordoned: &[Uuid]) -> bool {
     let recorded = broker.cordoned_log_dirs.as_deref().unwrap_or_default();
-    image.metadata_version() >= METADATA_VERSION_4_3
+    image.metadata_version() >= CORDONING_SINCE
         && (recorded.len() != cordoned.len() || cordoned.iter().any(|id| !recorded.contains(id)))
 }
 

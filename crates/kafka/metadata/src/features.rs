@@ -12,12 +12,15 @@ pub const GROUP_VERSION: &str = "group.version";
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// The feature that says whether eligible leader replicas are kept.
 pub const ELR_VERSION: &str = "eligible.leader.replicas.version";
-
+/// The feature that enables share groups.
+pub const SHARE_VERSION: &str = "share.version";
+/// The feature that enables streams groups.
+pub const STREAMS_VERSION: &str = "streams.version";
 /// The feature that says whether the quorum's voters may come and go.
 pub const KRAFT_VERSION: &str = "kraft.version";
 
-/// The metadata.version of Kafka 4.3: 4.3-IV0.
-pub const METADATA_VERSION_4_3: i16 = 30;
+/// The newest metadata.version, that of Kafka 4.4: 4.4-IV2.
+pub const METADATA_VERSION_LATEST: i16 = 33;
 
 /// The first metadata.version with SCRAM credentials: 3.5-IV2.
 pub const SCRAM_SINCE: i16 = 11;
@@ -31,6 +34,15 @@ pub const CONTROLLER_REGISTRATION_SINCE: i16 = 15;
 pub const DIRECTORIES_SINCE: i16 = 17;
 /// The first metadata.version with eligible leader replicas: 4.0-IV1.
 pub const ELR_SINCE: i16 = 23;
+/// The first metadata.version with cordoned log directories: 4.3-IV0.
+pub const CORDONING_SINCE: i16 = 30;
+/// The first metadata.version in which the host of an ACL may be a subnet: 4.4-IV1.
+pub const ACL_SUBNETS_SINCE: i16 = 32;
+/// The first metadata.version in which controllers can be unregistered: 4.4-IV2.
+pub const CONTROLLER_UNREGISTRATION_SINCE: i16 = 33;
+
+/// The share.version with dead letters (KIP-1191).
+pub const SHARE_VERSION_DEAD_LETTERS: i16 = 2;
 
 /// The transaction.version with which a producer's epoch is bumped with every transaction (KIP-890).
 pub const TRANSACTION_VERSION_LATEST: i16 = 2;
@@ -46,15 +58,14 @@ pub struct Feature {
     pub max: i16,
 }
 
-/// The features of Kafka 4.3. Levels up to Kafka's own are accepted, so that a folder which a Kafka broker left can be opened
-/// and keeps its levels; a new folder gets `fresh()`.
+/// The features of Kafka 4.4. A folder keeps its levels until they are upgraded; a new folder gets `fresh()`.
 pub const SUPPORTED: &[Feature] = &[
     Feature { name: ELR_VERSION, min: 0, max: 1 },
     Feature { name: GROUP_VERSION, min: 0, max: 1 },
     Feature { name: KRAFT_VERSION, min: 0, max: 1 },
-    Feature { name: METADATA_VERSION, min: 7, max: METADATA_VERSION_4_3 },
-    Feature { name: "share.version", min: 0, max: 1 },
-    Feature { name: "streams.version", min: 0, max: 1 },
+    Feature { name: METADATA_VERSION, min: 7, max: METADATA_VERSION_LATEST },
+    Feature { name: SHARE_VERSION, min: 0, max: SHARE_VERSION_DEAD_LETTERS },
+    Feature { name: STREAMS_VERSION, min: 0, max: 1 },
     Feature { name: TRANSACTION_VERSION, min: 0, max: TRANSACTION_VERSION_LATEST },
 ];
 
@@ -77,12 +88,14 @@ pub fn to_register() -> Vec<SupportedFeature> {
     features.collect()
 }
 
-/// The levels with which a new folder begins: those that Kafka 4.3 formats one with, and 0 for what does not work here yet.
+/// The levels with which a new folder begins: those that Kafka 4.4 formats one with, without eligible leader replicas.
 pub fn fresh() -> Vec<Record> {
     let level = |name: &str, feature_level| FeatureLevelRecord { name: name.into(), feature_level }.into();
     vec![
-        level(METADATA_VERSION, METADATA_VERSION_4_3),
+        level(METADATA_VERSION, METADATA_VERSION_LATEST),
         level(GROUP_VERSION, 1),
+        level(SHARE_VERSION, SHARE_VERSION_DEAD_LETTERS),
+        level(STREAMS_VERSION, 1),
         level(TRANSACTION_VERSION, TRANSACTION_VERSION_LATEST),
     ]
 }

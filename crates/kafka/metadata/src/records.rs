@@ -1,4 +1,4 @@
-//! The records of the metadata log, all of those that Apache Kafka 4.3 knows, so that a log it wrote can be read and a
+//! The records of the metadata log, all of those that Apache Kafka 4.4 knows, so that a log it wrote can be read and a
 //! log of ours by it. A value in the log is a frame: frame version 1, the record's number and its version as varints,
 //! then the record itself.
 
@@ -21,7 +21,7 @@ pub enum RecordError {
     /// A frame that this program does not know.
     #[error("a metadata record with frame version {0}")]
     Frame(u32),
-    /// A type of record that Kafka 4.3 does not have.
+    /// A type of record that Kafka 4.4 does not have.
     #[error("a metadata record of the unknown type {0}")]
     Unknown(u32),
     /// Bytes that do not follow the type's schema.
@@ -139,4 +139,5 @@ records! {
     26 RemoveDelegationToken(RemoveDelegationTokenRecord),
     27 RegisterController(RegisterControllerRecord),
     28 ClearElr(ClearElrRecord),
+    29 UnregisterController(UnregisterControllerRecord),
 }

@@ -181,6 +181,9 @@ error_codes! {
     131 StreamsInvalidTopologyEpoch "STREAMS_INVALID_TOPOLOGY_EPOCH" false;
     132 StreamsTopologyFenced "STREAMS_TOPOLOGY_FENCED" false;
     133 ShareSessionLimitReached "SHARE_SESSION_LIMIT_REACHED" true;
+    134 GroupDeletionFailed "GROUP_DELETION_FAILED" false;
+    135 StreamsTopologyDescriptionUpdateFailed "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED" false;
+    136 ControllerIdNotRegistered "CONTROLLER_ID_NOT_REGISTERED" false;
 }
 
 impl ErrorCode {

@@ -10,7 +10,7 @@ use andiron_protocol::Uuid;
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
 
 use super::code::{ALL_OPERATIONS, ALLOW, LITERAL, PREFIXED};
-use super::{Acl, Operation, Resource, ResourceType, USER_PREFIX, WILDCARD, host_text};
+use super::{Acl, Operation, Resource, ResourceType, Subnet, USER_PREFIX, WILDCARD, host_text};
 
 /// The ACLs of one resource pattern, by `user_key`.
 type ByUser = RedBlackTreeMapSync<String, Vec<Arc<Acl>>>;
@@ -61,7 +61,8 @@ fn concerns(address: IpAddr, operation: Operation) -> impl Fn(&Acl) -> bool {
         let implied_by = if acl.permission_type == ALLOW { operation.implied_by() } else { &[] };
         let covers = [ALL_OPERATIONS, operation as i8].contains(&acl.operation)
             || implied_by.iter().any(|other| *other as i8 == acl.operation);
-        covers && (acl.host == WILDCARD || acl.host == *host)
+        let is_in_subnet = || acl.host.contains('/') && Subnet::parse(&acl.host).is_ok_and(|net| net.contains(address));
+        covers && (acl.host == WILDCARD || acl.host == *host || is_in_subnet())
     }
 }
 

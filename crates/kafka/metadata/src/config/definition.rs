@@ -278,7 +278,7 @@ fn definition(line: &'static str) -> Option<Definition> {
         "refused" => Support::Refused,
         _ => return None,
     };
-    let synonyms = if more.contains('.') { more.split(',').map(synonym).collect() } else { Vec::new() };
+    let synonyms = more.split(',').filter(|part| part.contains('.')).map(synonym).collect();
     Some(Definition {
         name,
         kind: Kind::from_name(kind)?,
@@ -286,7 +286,7 @@ fn definition(line: &'static str) -> Option<Definition> {
         required: default == "!",
         importance,
         update,
-        internal: more.ends_with('i') && more.len() == 2,
+        internal: matches!(more.split(',').next(), Some("-i" | "ci")),
         synonyms,
         support,
         doc,

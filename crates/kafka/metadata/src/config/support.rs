@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::broker::{BrokerConfig, known};
 use super::definition::{self, Definition, Support, elements};
 use super::security::{AUTHORIZER_KEYS, STORE_KEYS, SecurityProtocol};
-use crate::features::METADATA_VERSION_4_3;
+use crate::features::CORDONING_SINCE;
 use crate::image::{Image, Resource, ResourceKind, WORKER_ENDPOINT};
 
 const LISTENER_PREFIX: &str = "listener.name.";
@@ -137,7 +137,7 @@ impl BrokerConfig {
         if key == PROVIDERS && !value.trim().is_empty() {
             return Some(refuse(key, value, "providers change only with the properties file and a restart"));
         }
-        if key == "cordoned.log.dirs" && image.metadata_version() < METADATA_VERSION_4_3 {
+        if key == "cordoned.log.dirs" && image.metadata_version() < CORDONING_SINCE {
             return Some(format!(
                 "The {key} configuration value cannot be set because it requires metadata.version >= 4.3-IV0"
             ));

@@ -11,7 +11,8 @@ use andiron_protocol::{ErrorCode, Uuid};
 
 use super::words;
 use crate::acl::code::{ANY, MATCH, OPERATIONS, PATTERN_TYPES, PERMISSIONS, RESOURCE_TYPES};
-use crate::acl::{Acl, AclFilter, AclIndex, CLUSTER_NAME, ResourceType};
+use crate::acl::{Acl, AclFilter, AclIndex, CLUSTER_NAME, ResourceType, Subnet};
+use crate::features::ACL_SUBNETS_SINCE;
 use crate::image::Image;
 use crate::limits::ACLS_PER_REQUEST_MAX;
 use crate::records::{Record, RemoveAccessControlEntryRecord};
@@ -28,8 +29,9 @@ pub(super) fn create(image: &Image, request: &CreateAclsRequest, ids: &[Uuid]) -
 
     let (mut known, mut records, mut results) = (AclIndex::clone(image.acl_index()), Vec::new(), Vec::new());
     for (creation, id) in request.creations.iter().zip(ids) {
-        if let Some(defect) = defect(creation) {
-            results.push(failed(ErrorCode::InvalidRequest, Some(defect)));
+        let defect = defect(creation).map(|defect| (ErrorCode::InvalidRequest, defect));
+        if let Some((error, message)) = defect.or_else(|| defect_of_host(image, &creation.host)) {
+            results.push(failed(error, Some(message)));
             continue;
         }
 
@@ -73,6 +75,20 @@ fn defect(acl: &AclCreation) -> Option<String> {
         Some(format!("Could not parse principal from `{}` ({reason})", acl.principal))
     } else {
         None
+    }
+}
+
+fn defect_of_host(image: &Image, host: &str) -> Option<(ErrorCode, String)> {
+    if host.is_empty() {
+        Some((ErrorCode::InvalidRequest, "Host pattern cannot be null or empty".to_owned()))
+    } else if !host.contains('/') {
+        None
+    } else if image.metadata_version() < ACL_SUBNETS_SINCE {
+        let message = "CIDR-based ACL host patterns require metadata version 4.4-IV1 or higher.";
+        Some((ErrorCode::UnsupportedVersion, message.to_owned()))
+    } else {
+        let why = Subnet::parse(host).err()?;
+        Some((ErrorCode::InvalidRequest, format!("Invalid CIDR notation '{host}': {why}")))
     }
 }
 
@@ -164,6 +180,7 @@ mod tests {
     fn created(creations: Vec<AclCreation>) -> (Image, CreateAclsResponse) {
         let ids: Vec<_> = (1..).map(Uuid::from_u128).take(creations.len()).collect();
         let mut image = Image::new("");
+        crate::features::fresh().iter().for_each(|record| image.apply(0, record).unwrap());
         let (records, response) = create(&image, &CreateAclsRequest::default().with_creations(creations), &ids);
         (0..).zip(&records).for_each(|(offset, record)| image.apply(offset, record).unwrap());
         (image, response)
@@ -175,6 +192,18 @@ mod tests {
             created((0..=ACLS_PER_REQUEST_MAX).map(|n| read(&n.to_string(), "User:a", "*")).collect());
         assert_eq!(image.acls().count(), 0);
         assert_eq!(response.results[0].error_code, ErrorCode::PolicyViolation.code());
+    }
+
+    #[test]
+    fn a_subnet_needs_its_metadata_version_and_then_matches_its_addresses() {
+        let request = CreateAclsRequest::default().with_creations(vec![read("t", "User:a", "10.1.0.0/16")]);
+        let (_, response) = create(&Image::new(""), &request, &[Uuid::from_u128(1)]);
+        assert_eq!(response.results[0].error_code, ErrorCode::UnsupportedVersion.code());
+
+        let (image, response) = created(["10.1.0.0/16", "10.2/16", ""].map(|host| read("t", "User:a", host)).to_vec());
+        assert_eq!(response.results.iter().map(|result| result.error_code).collect::<Vec<_>>(), [0, 42, 42]);
+        let rule = |at: &str| image.acl_index().rule("a", at.parse().unwrap(), Operation::Read, Resource::Topic("t"));
+        assert_eq!([rule("10.1.2.3"), rule("10.2.0.0")], [Rule::Allow, Rule::NoMatch]);
     }
 
     #[test]

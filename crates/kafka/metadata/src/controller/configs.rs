@@ -241,7 +241,7 @@ fn write(
                 return Err((ErrorCode::InvalidRequest, Some("Default group resources are not allowed.".into())));
             }
             check_values(config::group(), "group", &after)?;
-            check_group(&Effective::new(broker, image), &after)?;
+            super::group_configs::check(&Effective::new(broker, image), &after)?;
         }
         ResourceKind::BROKER => {
             check_broker(&Effective::new(broker, image), resource, &wanted)?;
@@ -320,35 +320,6 @@ fn check_lags(values: &Configs) -> Result<(), Refusal> {
     let message =
         format!("conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})");
     Err((ErrorCode::InvalidConfig, Some(message)))
-}
-
-/// A group's settings must lie within what the broker allows.
-fn check_group(effective: &Effective<'_>, values: &Configs) -> Result<(), Refusal> {
-    for (name, value) in values {
-        let Some((kind, rest)) = name.split_once('.') else { continue };
-        let Ok(value) = value.trim().parse::<i64>() else { continue };
-        let bound = |which: &str| {
-            let bound = format!("group.{kind}.{which}.{}", rest.trim_start_matches("num."));
-            let limit = effective.broker(&bound)?.parse::<i64>().ok()?;
-            Some((bound, limit))
-        };
-        let complaint = match (bound("min"), bound("max")) {
-            (Some((bound, min)), _) if value < min => format!("{name} must be greater than or equal to {bound}"),
-            (_, Some((bound, max))) if value > max => format!("{name} must be less than or equal to {bound}"),
-            _ => continue,
-        };
-        return Err((ErrorCode::InvalidConfig, Some(complaint)));
-    }
-    for kind in ["consumer", "share", "streams"] {
-        let [session, heartbeat] = ["session.timeout.ms", "heartbeat.interval.ms"].map(|key| format!("{kind}.{key}"));
-        let millis = |name: &String| {
-            values.get(name).cloned().or_else(|| effective.broker(&format!("group.{name}")))?.trim().parse::<i64>().ok()
-        };
-        if millis(&session).zip(millis(&heartbeat)).is_some_and(|(session, heartbeat)| session <= heartbeat) {
-            return Err((ErrorCode::InvalidConfig, Some(format!("{session} must be greater than {heartbeat}"))));
-        }
-    }
-    Ok(())
 }
 
 /// The configs with which a topic is to be created.

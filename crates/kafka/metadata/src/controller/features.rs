@@ -181,7 +181,7 @@ fn unsupported(image: &Image, invalid: &dyn Fn(String) -> Refusal, min: i16, max
 }
 
 /// Every registered broker and every voter must support a level before it is finalised. A controller that was removed from the
-/// quorum stays registered, because no record unregisters it.
+/// quorum stays registered until it is unregistered, and does not count.
 fn check_nodes(image: &Image, voters: &[i32], name: &str, level: i16) -> Result<(), String> {
     let brokers = image.brokers().map(|broker| ("Broker", broker.id, &broker.features));
     let controllers = image.controllers().filter(|known| voters.contains(&known.controller_id));

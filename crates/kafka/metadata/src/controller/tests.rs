@@ -124,7 +124,7 @@ impl Cluster {
 /// Goes through the bytes, as a real log does.
 fn append(log: &mut Vec<Record>, records: &[Record]) -> Result<i64, ErrorCode> {
     log.extend(
-        records.iter().map(|record| Record::decode(&record.encode(features::METADATA_VERSION_4_3).unwrap()).unwrap()),
+        records.iter().map(|record| Record::decode(&record.encode(features::METADATA_VERSION_LATEST).unwrap()).unwrap()),
     );
     Ok((log.len() - records.len()) as i64)
 }
@@ -478,7 +478,7 @@ fn configs_are_set_appended_subtracted_and_removed() {
     let group = |cluster: &mut Cluster, key: &str, value: &str| {
         cluster.alter(ResourceKind::GROUP, "g", &[(key, 0, Some(value))])
     };
-    let low = "consumer.session.timeout.ms must be greater than or equal to group.consumer.min.session.timeout.ms";
+    let low = "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive.";
     assert_eq!(group(&mut cluster, "consumer.session.timeout.ms", "1"), (40, low.to_string()));
     assert_eq!(group(&mut cluster, "foo", "1"), (40, "Unknown group config name: foo".to_string()));
     assert_eq!(group(&mut cluster, "consumer.session.timeout.ms", "50000"), (0, String::new()));

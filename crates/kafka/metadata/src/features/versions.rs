@@ -1,7 +1,7 @@
 //! The levels of each feature, their default metadata.version and their dependencies, for `kafka-storage` and
 //! `kafka-features` (KIP-1022; Kafka's enums `Feature` and `MetadataVersion`).
 
-use super::{ELR_SINCE, ELR_VERSION, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION, TRANSACTION_VERSION};
+use super::{ELR_SINCE, ELR_VERSION, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_LATEST, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION};
 
 /// A level of metadata.version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub struct MetadataVersion {
 
 macro_rules! metadata_versions {
     ($($level:literal $name:literal)*) => {
-        /// All of them that Kafka 4.3 knows, in order.
+        /// All of them that Kafka 4.4 knows, in order.
         pub const METADATA_VERSIONS: &[MetadataVersion] = &[$(MetadataVersion { level: $level, name: $name }),*];
     };
 }
@@ -22,14 +22,15 @@ macro_rules! metadata_versions {
 metadata_versions! {
     7 "3.3-IV3" 8 "3.4-IV0" 9 "3.5-IV0" 10 "3.5-IV1" 11 "3.5-IV2" 12 "3.6-IV0" 13 "3.6-IV1" 14 "3.6-IV2" 15 "3.7-IV0"
     16 "3.7-IV1" 17 "3.7-IV2" 18 "3.7-IV3" 19 "3.7-IV4" 20 "3.8-IV0" 21 "3.9-IV0" 22 "4.0-IV0" 23 "4.0-IV1" 24 "4.0-IV2"
-    25 "4.0-IV3" 26 "4.1-IV0" 27 "4.1-IV1" 28 "4.2-IV0" 29 "4.2-IV1" 30 "4.3-IV0" 31 "4.4-IV0"
+    25 "4.0-IV3" 26 "4.1-IV0" 27 "4.1-IV1" 28 "4.2-IV0" 29 "4.2-IV1" 30 "4.3-IV0" 31 "4.4-IV0" 32 "4.4-IV1" 33 "4.4-IV2"
+    34 "4.5-IV0"
 }
 
 /// The levels that added records or fields. No downgrade can undo one of them.
-pub const METADATA_CHANGES: &[i16] = &[8, 11, 13, 14, 15, 17, 23, 30];
+pub const METADATA_CHANGES: &[i16] = &[8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 
 /// The newest that is not under development.
-pub const LATEST_PRODUCTION: MetadataVersion = MetadataVersion { level: 30, name: "4.3-IV0" };
+pub const LATEST_PRODUCTION: MetadataVersion = MetadataVersion { level: METADATA_VERSION_LATEST, name: "4.4-IV2" };
 
 impl MetadataVersion {
     /// That of a level.
@@ -89,8 +90,8 @@ pub const FEATURES: &[Levels] = &[
         name: ELR_VERSION,
         levels: &[level(0, 7), Level { level: 1, since: 26, needs: &[(METADATA_VERSION, ELR_SINCE)] }],
     },
-    Levels { name: "share.version", levels: &[level(0, 7), level(1, 28)] },
-    Levels { name: "streams.version", levels: &[level(0, 7), level(1, 29)] },
+    Levels { name: SHARE_VERSION, levels: &[level(0, 7), level(1, 28), level(2, 31)] },
+    Levels { name: STREAMS_VERSION, levels: &[level(0, 7), level(1, 29)] },
 ];
 
 impl Levels {
@@ -131,5 +132,6 @@ mod tests {
         assert_eq!(at(7), Some(vec![0, 0, 0, 0, 0, 0]));
         assert_eq!(at(24), Some(vec![1, 2, 1, 0, 0, 0]));
         assert_eq!(at(30), Some(vec![1, 2, 1, 1, 1, 1]));
+        assert_eq!(at(31), Some(vec![1, 2, 1, 1, 2, 1]));
     }
 }

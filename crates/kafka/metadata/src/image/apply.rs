@@ -37,6 +37,9 @@ impl Image {
             Record::RegisterController(record) => {
                 self.controllers.insert_mut(record.controller_id, Arc::new(record.clone()));
             }
+            Record::UnregisterController(record) => {
+                self.controllers.remove_mut(&record.controller_id);
+            }
             Record::Topic(record) => {
                 let name: Arc<str> = record.name.as_str().into();
                 let topic = Topic { name: name.clone(), id: record.topic_id, partitions: Vec::new() };

@@ -303,4 +303,9 @@ message! {
         /// The topic; empty: all.
         topic_name: String [0..],
     }
+    /// A controller's registration is removed.
+    pub struct UnregisterControllerRecord(versions 0..=0, flexible 0..) {
+        /// The controller.
+        controller_id: i32 [0..],
+    }
 }

@@ -38,6 +38,7 @@ fn every_type_goes_there_and_back() {
         AbortTransactionRecord { reason: Some("why".into()) }.into(),
         BeginTransactionRecord { name: None }.into(),
         RemoveDelegationTokenRecord { token_id: "t".into() }.into(),
+        UnregisterControllerRecord { controller_id: 3 }.into(),
         ClearElrRecord { topic_name: String::new() }.into(),
         BrokerRegistrationChangeRecord { log_dirs: vec![id], ..Default::default() }.into(),
     ];

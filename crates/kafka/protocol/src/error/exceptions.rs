@@ -148,11 +148,17 @@ exceptions! {
     InvalidRecordState "InvalidRecordStateException" "The record state is invalid. The acknowledgement of delivery could not be completed.";
     ShareSessionNotFound "ShareSessionNotFoundException" "The share session was not found.";
     InvalidShareSessionEpoch "InvalidShareSessionEpochException" "The share session epoch is invalid.";
-    FencedStateEpoch "FencedStateEpochException" "The share coordinator rejected the request because the share-group state epoch did not match.";
+    FencedStateEpoch "FencedStateEpochException" "The coordinator rejected the request because the state epoch did not match.";
     InvalidVoterKey "InvalidVoterKeyException" "The voter key doesn't match the receiving replica's key.";
     DuplicateVoter "DuplicateVoterException" "The voter is already part of the set of voters.";
     VoterNotFound "VoterNotFoundException" "The voter is not part of the set of voters.";
     InvalidRegularExpression "InvalidRegularExpression" "The regular expression is not valid.";
     RebootstrapRequired "RebootstrapRequiredException" "Client metadata is stale. The client should rebootstrap to obtain new metadata.";
+    StreamsInvalidTopology "StreamsInvalidTopologyException" "The supplied topology is invalid.";
+    StreamsInvalidTopologyEpoch "StreamsInvalidTopologyEpochException" "The supplied topology epoch is invalid.";
+    StreamsTopologyFenced "StreamsTopologyFencedException" "The supplied topology epoch is outdated.";
     ShareSessionLimitReached "ShareSessionLimitReachedException" "The limit of share sessions has been reached.";
+    GroupDeletionFailed "GroupDeletionFailedException" "DeleteGroups could not complete; see the error message on the per-group result for details.";
+    StreamsTopologyDescriptionUpdateFailed "StreamsTopologyDescriptionUpdateFailedException" "The broker could not process the topology description update; see the error message for details.";
+    ControllerIdNotRegistered "ControllerIdNotRegisteredException" "The given controller ID was not registered.";
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use andiron_client::Admin;
 use andiron_client::admin::FeatureUpdate;
+use andiron_metadata::features::METADATA_VERSION as METADATA;
+use andiron_metadata::features::versions::{FEATURES, LATEST_PRODUCTION, Levels, METADATA_VERSIONS, MetadataVersion};
 use serde_json::json;
 
 use crate::args::arguments::{Arg, Arguments, Arity, Command, Kind, ParseExit, Parser, arg, switch};
@@ -11,27 +13,6 @@ use crate::clients::session::{admin, block_on, bootstrap_of, load_optional};
 use crate::failure::{JavaException, ToolExit};
 use crate::print::{Rows, pad, print_error, print_line};
 
-const METADATA: &str = "metadata.version";
-/// The metadata versions by their levels, beginning with 7 (`MetadataVersion`).
-const METADATA_VERSIONS: &[&str] = &[
-    "3.3-IV3", "3.4-IV0", "3.5-IV0", "3.5-IV1", "3.5-IV2", "3.6-IV0", "3.6-IV1", "3.6-IV2", "3.7-IV0", "3.7-IV1",
-    "3.7-IV2", "3.7-IV3", "3.7-IV4", "3.8-IV0", "3.9-IV0", "4.0-IV0", "4.0-IV1", "4.0-IV2", "4.0-IV3", "4.1-IV0",
-    "4.1-IV1", "4.2-IV0", "4.2-IV1", "4.3-IV0", "4.4-IV0",
-];
-const LEVEL_MIN: i16 = 7;
-/// The latest production level. A release without `-IV` means its last level up to this one.
-const PRODUCTION_LEVEL: i16 = 30;
-/// Pairs of a metadata level and the feature's default level from then on.
-type DefaultLevels = &'static [(i16, i16)];
-/// The other features, each with its maximum level and its default levels.
-const FEATURES: &[(&str, i16, DefaultLevels)] = &[
-    ("kraft.version", 1, &[(21, 1)]),
-    ("transaction.version", 2, &[(24, 2)]),
-    ("group.version", 1, &[(22, 1)]),
-    ("eligible.leader.replicas.version", 1, &[(26, 1)]),
-    ("share.version", 1, &[(28, 1)]),
-    ("streams.version", 1, &[(29, 1)]),
-];
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
@@ -124,27 +105,22 @@ fn act(arguments: &Arguments) -> Result<(), ToolExit> {
 }
 
 fn level_name(level: i16) -> Option<&'static str> {
-    METADATA_VERSIONS.get(usize::try_from(level.checked_sub(LEVEL_MIN)?).ok()?).copied()
+    MetadataVersion::of_level(level).map(|version| version.name)
 }
 
-/// `MetadataVersion.fromVersionString`.
-fn metadata_level(text: &str) -> Result<i16, JavaException> {
-    let levels = || (LEVEL_MIN..).zip(METADATA_VERSIONS.iter().copied());
-    let is_of_release = |(level, name): &(i16, &str)| {
-        *level <= PRODUCTION_LEVEL && name.split_once('-').is_some_and(|(release, _)| release == text)
+/// `MetadataVersion.fromVersionString`. A release without `-IV` means its last level, unless that is under development.
+fn metadata_version(text: &str) -> Result<MetadataVersion, JavaException> {
+    let is_named = |version: &MetadataVersion| {
+        version.name == text
+            || (version.is_production() && version.name.split_once('-').is_some_and(|(release, _)| release == text))
     };
-    let found = levels().find(|(_, name)| *name == text).or_else(|| levels().filter(is_of_release).last());
-    found.map(|(level, _)| level).ok_or_else(|| {
+    METADATA_VERSIONS.iter().copied().rfind(is_named).ok_or_else(|| {
+        let names: Vec<&str> = METADATA_VERSIONS.iter().map(|version| version.name).collect();
         JavaException::illegal_argument(format!(
             "Unknown metadata.version '{text}'. Supported metadata.version are: {}",
-            METADATA_VERSIONS.join(", ")
+            names.join(", ")
         ))
     })
-}
-
-/// A feature's default level at a metadata level.
-fn level_at(defaults: DefaultLevels, metadata: i16) -> i16 {
-    defaults.iter().filter(|(from, _)| *from <= metadata).map(|(_, level)| *level).next_back().unwrap_or(0)
 }
 
 fn name_and_level(text: &str) -> Result<(String, i16), JavaException> {
@@ -176,19 +152,19 @@ fn levels(arguments: &Arguments, upgrade_type: i8) -> Result<Updates, JavaExcept
         if arguments.has("--metadata") || arguments.has("--feature") {
             return Err(JavaException::terse("Can not specify `release-version` with other feature flags."));
         }
-        let metadata = metadata_level(release)?;
-        add_update(&mut updates, METADATA, metadata, upgrade_type)?;
-        for (feature, _, defaults) in FEATURES {
-            let level = level_at(defaults, metadata);
+        let metadata = metadata_version(release)?;
+        add_update(&mut updates, METADATA, metadata.level, upgrade_type)?;
+        for feature in FEATURES {
+            let level = feature.default_at(metadata);
             if upgrade_type != UPGRADE || level > 0 {
-                add_update(&mut updates, feature, level, upgrade_type)?;
+                add_update(&mut updates, feature.name, level, upgrade_type)?;
             }
         }
     }
 
     if let Some(metadata) = arguments.text("--metadata") {
         print_line(" `metadata` flag is deprecated and may be removed in a future release.");
-        add_update(&mut updates, METADATA, metadata_level(metadata)?, upgrade_type)?;
+        add_update(&mut updates, METADATA, metadata_version(metadata)?.level, upgrade_type)?;
     }
     for text in arguments.all("--feature") {
         let (feature, level) = name_and_level(text)?;
@@ -285,22 +261,19 @@ async fn describe(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> 
 }
 
 fn mapping(arguments: &Arguments) -> Result<(), JavaException> {
-    let latest = level_name(PRODUCTION_LEVEL).unwrap_or_default();
-    let release = arguments.text("--release-version").unwrap_or(latest);
-    let metadata = metadata_level(release)?;
+    let release = arguments.text("--release-version").unwrap_or(LATEST_PRODUCTION.name);
+    let metadata = metadata_version(release)?;
+    let levels = FEATURES.iter().map(|feature| (feature.name, feature.default_at(metadata)));
     if arguments.json() {
         let mut rows = Rows::default();
-        rows.row([("feature", json!(METADATA)), ("level", json!(metadata))]);
-        FEATURES.iter().for_each(|(f, _, defaults)| {
-            rows.row([("feature", json!(f)), ("level", json!(level_at(defaults, metadata)))])
-        });
+        for (feature, level) in [(METADATA, metadata.level)].into_iter().chain(levels) {
+            rows.row([("feature", json!(feature)), ("level", json!(level))]);
+        }
         rows.print();
         return Ok(());
     }
-    print_line(format_args!("{METADATA}={metadata} ({release})"));
-    FEATURES
-        .iter()
-        .for_each(|(feature, _, defaults)| print_line(format_args!("{feature}={}", level_at(defaults, metadata))));
+    print_line(format_args!("{METADATA}={} ({release})", metadata.level));
+    levels.for_each(|(feature, level)| print_line(format_args!("{feature}={level}")));
     Ok(())
 }
 
@@ -314,22 +287,14 @@ fn dependencies(arguments: &Arguments) -> Result<(), JavaException> {
             continue;
         }
 
-        let known = FEATURES.iter().find(|(known, ..)| *known == feature);
-        let (_, max, _) = known.ok_or_else(|| JavaException::terse(format!("Unknown feature: {feature}")))?;
-        if !(0..=*max).contains(&level) {
-            return Err(JavaException::illegal_argument(format!("No feature:{feature} with feature level {level}")));
-        }
-
-        // Only this level of this feature has a dependency.
-        const ELR_METADATA_LEVEL: i16 = 23;
-        if feature == "eligible.leader.replicas.version" && level == 1 {
-            print_line(format_args!("{feature}={level} requires:"));
-            print_line(format_args!(
-                "    {METADATA}={ELR_METADATA_LEVEL} ({})",
-                level_name(ELR_METADATA_LEVEL).unwrap_or_default()
-            ));
-        } else {
-            print_line(format_args!("{feature}={level} has no dependencies."));
+        let known = Levels::of(&feature).ok_or_else(|| JavaException::terse(format!("Unknown feature: {feature}")))?;
+        let missing = || JavaException::illegal_argument(format!("No feature:{feature} with feature level {level}"));
+        let needs = known.get(level).ok_or_else(missing)?.needs;
+        let ending = if needs.is_empty() { "has no dependencies." } else { "requires:" };
+        print_line(format_args!("{feature}={level} {ending}"));
+        // Only levels of metadata.version are needed.
+        for (needed, least) in needs {
+            print_line(format_args!("    {needed}={least} ({})", level_name(*least).unwrap_or_default()));
         }
     }
     Ok(())

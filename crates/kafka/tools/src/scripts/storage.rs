@@ -22,7 +22,7 @@ pub use scram::ScramUser;
 const CONFIG_EXCEPTION: &str = "org.apache.kafka.common.config.ConfigException";
 
 const CONFIG: Arg = arg(&["--config", "-c"], "The properties file of the server.").required();
-const RELEASE: Arg = arg(&["--release-version", "-r"], "The release, from 3.3-IV3 on; 4.3-IV0 if not given.");
+const RELEASE: Arg = arg(&["--release-version", "-r"], "The release, from 3.3-IV3 on; 4.4-IV2 if not given.");
 const FEATURE: Arg = arg(&["--feature", "-f"], "A feature and its level, as in kraft.version=1.").takes(Arity::Each);
 
 pub(super) const PARSER: Parser = Parser {

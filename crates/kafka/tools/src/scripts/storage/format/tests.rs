@@ -74,9 +74,9 @@ fn conflicting_options_have_the_errors_of_kafka() {
             "java.lang.IllegalArgumentException: eligible.leader.replicas.version could not be set to 1 because it depends on metadata.version level 23",
         ),
         (
-            Format { features: features("metadata.version=31"), ..standalone_format() },
+            Format { features: features("metadata.version=34"), ..standalone_format() },
             BOOTSTRAP,
-            "metadata.version 4.4-IV0 is not yet stable.",
+            "metadata.version 4.5-IV0 is not yet stable.",
         ),
         (
             Format {
@@ -95,7 +95,7 @@ fn conflicting_options_have_the_errors_of_kafka() {
 
     let no_such = refused(Format { release_version: Some("9.9".into()), ..standalone_format() }, BOOTSTRAP);
     assert!(no_such.starts_with("Unknown metadata.version '9.9'. Supported metadata.version are: 3.3-IV3, 3.4-IV0,"));
-    assert!(no_such.ends_with("4.2-IV1, 4.3-IV0"), "{no_such}");
+    assert!(no_such.ends_with("4.4-IV1, 4.4-IV2"), "{no_such}");
     let kraft = refused(Format { features: features("kraft.version=0"), ..standalone_format() }, BOOTSTRAP);
     assert!(kraft.starts_with("Cannot set kraft.version to 0 if controller.quorum.voters is empty"), "{kraft}");
 }
@@ -108,9 +108,9 @@ fn level_zero_and_kraft_version_have_no_feature_record() {
     assert_eq!(
         shown,
         [
-            ("metadata.version", 30),
+            ("metadata.version", 33),
             ("eligible.leader.replicas.version", 1),
-            ("share.version", 1),
+            ("share.version", 2),
             ("streams.version", 1),
             ("transaction.version", 2),
         ]
