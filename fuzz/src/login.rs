@@ -43,7 +43,7 @@ pub fn login(data: &[u8]) {
 fn mechanisms() -> [Mechanism; 3] {
     let password = if cfg!(feature = "planted") { "guess" } else { "secret" };
     let keys = Arc::new(KeySet::parse(KEYS).unwrap_or_default().into());
-    let trust = Trust::Signed { keys, issuer: None, audiences: vec!["kafka".to_owned()] };
+    let trust = Trust::Signed { keys, issuer: None, audiences: Some(vec!["kafka".to_owned()]) };
     let methods = [
         Method::Plain([("alice".to_owned(), Secret::new(password))].into()),
         Method::Scram(scram::Mechanism::Sha256),

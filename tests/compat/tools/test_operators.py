@@ -390,8 +390,7 @@ def test_kafka_pythons_admin_client_finds_the_same(clusters):
                 told = call(*arguments)
                 told = told if isinstance(told, (dict, list)) else repr(told)
                 told = re.sub(r"\b\d{6,}\b", "0", json.dumps(told, default=repr, sort_keys=True))
-                # It is of version 5, which we do not have yet.
-                said[name] = cluster.alike(told.replace('"is_cordoned": false, ', ""))
+                said[name] = cluster.alike(told)
         admin.close()
         seen.append(said)
     assert seen[0] == seen[1]

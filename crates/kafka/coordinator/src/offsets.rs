@@ -45,6 +45,11 @@ impl CommittedOffset {
             record_offset,
         }
     }
+
+    /// False if it was committed for another topic of the same name. A nil id stands for any.
+    fn is_of(&self, topic_id: Uuid) -> bool {
+        self.topic_id.is_nil() || topic_id.is_nil() || self.topic_id == topic_id
+    }
 }
 
 type Partitions = BTreeMap<i32, CommittedOffset>;
@@ -145,8 +150,7 @@ impl Offsets {
         let all = self.groups.keys().flat_map(|group| self.of_group(group).map(move |offset| (group, offset)));
         all.filter_map(move |(group, (topic, partition, offset))| {
             // A tombstone would also remove what an open transaction has committed for the new topic.
-            let is_kept =
-                |id| offset.topic_id.is_nil() || offset.topic_id == id || self.is_open(group, topic, partition);
+            let is_kept = |id| offset.is_of(id) || self.is_open(group, topic, partition);
             (!topic_id(topic).is_some_and(is_kept)).then(|| Record::offset_tombstone(group, topic, partition))
         })
     }
@@ -195,9 +199,12 @@ impl Offsets {
             Some(topics) => topics
                 .iter()
                 .map(|topic| {
-                    let each = topic.partition_indexes.iter();
-                    let each = each.map(|at| answer(&topic.name, *at, self.get(group, &topic.name, *at)));
-                    OffsetFetchResponseTopics::default().with_name(topic.name.clone()).with_partitions(each.collect())
+                    let offset = |at| self.get(group, &topic.name, at).filter(|offset| offset.is_of(topic.topic_id));
+                    let each = topic.partition_indexes.iter().map(|at| answer(&topic.name, *at, offset(*at)));
+                    OffsetFetchResponseTopics::default()
+                        .with_name(topic.name.clone())
+                        .with_topic_id(topic.topic_id)
+                        .with_partitions(each.collect())
                 })
                 .collect(),
             None => self

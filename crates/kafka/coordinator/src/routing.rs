@@ -57,7 +57,10 @@ pub fn offset_fetch_topic_error(topic: &OffsetFetchRequestTopics, error: ErrorCo
             .with_metadata(Some(text("")))
             .with_error_code(error.code())
     });
-    OffsetFetchResponseTopics::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
+    OffsetFetchResponseTopics::default()
+        .with_name(topic.name.clone())
+        .with_topic_id(topic.topic_id)
+        .with_partitions(partitions.collect())
 }
 
 /// The answers of all groups of an OffsetFetch as one.

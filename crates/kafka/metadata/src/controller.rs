@@ -40,7 +40,7 @@ use andiron_protocol::messages::{
     CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteAclsRequest, DeleteAclsResponse,
     DeleteTopicsRequest, DeleteTopicsResponse, ElectLeadersRequest, ElectLeadersResponse,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
-    UpdateFeaturesRequest, UpdateFeaturesResponse,
+    UnregisterControllerRequest, UnregisterControllerResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 use andiron_replication::machine::{Decision, StateMachine, Ticket};
 
@@ -91,6 +91,7 @@ pub enum Request {
     },
     DeleteAcls(DeleteAclsRequest),
     UnregisterBroker(UnregisterBrokerRequest),
+    UnregisterController(UnregisterControllerRequest),
     AssignReplicasToDirs(AssignReplicasToDirsRequest),
     /// Writes a record that changes nothing (`metadata.max.idle.interval.ms`).
     NoOp,
@@ -120,6 +121,7 @@ pub enum Response {
     CreateAcls(CreateAclsResponse),
     DeleteAcls(DeleteAclsResponse),
     UnregisterBroker(UnregisterBrokerResponse),
+    UnregisterController(UnregisterControllerResponse),
     AssignReplicasToDirs(AssignReplicasToDirsResponse),
     NoOp,
 }
@@ -249,6 +251,9 @@ impl StateMachine for Controller {
             Request::DeleteAcls(request) => wrap(Response::DeleteAcls, acls::delete(image, &request)),
             Request::UnregisterBroker(request) => {
                 wrap(Response::UnregisterBroker, brokers::unregister(image, config, &request))
+            }
+            Request::UnregisterController(request) => {
+                wrap(Response::UnregisterController, brokers::unregister_controller(image, &request))
             }
             Request::AssignReplicasToDirs(request) => {
                 wrap(Response::AssignReplicasToDirs, directories::assign(image, config, &request))

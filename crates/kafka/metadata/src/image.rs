@@ -216,6 +216,13 @@ impl Image {
         self.topics.range::<str, _>(bounds).map(|(_, topic)| topic)
     }
 
+    /// Whether the metadata has room for a broker's cordoned log directories (KIP-1066), and has others than these.
+    pub fn lacks_cordoning(&self, broker: &Broker, cordoned: &[Uuid]) -> bool {
+        let recorded = broker.cordoned_log_dirs.as_deref().unwrap_or_default();
+        self.metadata_version() >= crate::features::CORDONING_SINCE
+            && (recorded.len() != cordoned.len() || cordoned.iter().any(|id| !recorded.contains(id)))
+    }
+
     /// How many topics there are.
     pub fn topic_count(&self) -> usize {
         self.topics.size()

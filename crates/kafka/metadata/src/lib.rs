@@ -4,7 +4,6 @@
 pub mod acl;
 pub mod config;
 pub mod controller;
-pub mod cordoning;
 pub mod features;
 pub mod image;
 pub mod limits;

@@ -18,7 +18,8 @@ use crate::messages::{
     ListOffsetsRequest, ListPartitionReassignmentsRequest, ListTransactionsRequest, MetadataRequest,
     OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest,
     RemoveRaftVoterRequest, SaslAuthenticateRequest, SaslHandshakeRequest, SyncGroupRequest, TxnOffsetCommitRequest,
-    UnregisterBrokerRequest, UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest, WriteTxnMarkersRequest,
+    UnregisterBrokerRequest, UnregisterControllerRequest, UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest,
+    WriteTxnMarkersRequest,
 };
 
 /// An API and the versions of it that are offered.
@@ -42,10 +43,6 @@ impl SupportedApi {
         }
     }
 
-    const fn up_to(self, max: i16) -> SupportedApi {
-        SupportedApi { max, ..self }
-    }
-
     /// The oldest version in an ApiVersions response. librdkafka takes a broker for very old unless Produce starts at
     /// 0, so this broker advertises 0 as Kafka does, though neither decodes a Produce below 3.
     pub const fn advertised_min(&self) -> i16 {
@@ -62,10 +59,10 @@ impl SupportedApi {
 pub const BROKER: &[SupportedApi] = &[
     SupportedApi::of::<ProduceRequest>(ApiKey::Produce),
     SupportedApi::of::<FetchRequest>(ApiKey::Fetch),
-    SupportedApi::of::<ListOffsetsRequest>(ApiKey::ListOffsets).up_to(10),
+    SupportedApi::of::<ListOffsetsRequest>(ApiKey::ListOffsets),
     SupportedApi::of::<MetadataRequest>(ApiKey::Metadata),
-    SupportedApi::of::<OffsetCommitRequest>(ApiKey::OffsetCommit).up_to(9),
-    SupportedApi::of::<OffsetFetchRequest>(ApiKey::OffsetFetch).up_to(9),
+    SupportedApi::of::<OffsetCommitRequest>(ApiKey::OffsetCommit),
+    SupportedApi::of::<OffsetFetchRequest>(ApiKey::OffsetFetch),
     SupportedApi::of::<FindCoordinatorRequest>(ApiKey::FindCoordinator),
     SupportedApi::of::<JoinGroupRequest>(ApiKey::JoinGroup),
     SupportedApi::of::<HeartbeatRequest>(ApiKey::Heartbeat),
@@ -74,7 +71,7 @@ pub const BROKER: &[SupportedApi] = &[
     SupportedApi::of::<DescribeGroupsRequest>(ApiKey::DescribeGroups),
     SupportedApi::of::<ListGroupsRequest>(ApiKey::ListGroups),
     SupportedApi::of::<SaslHandshakeRequest>(ApiKey::SaslHandshake),
-    SupportedApi::of::<ApiVersionsRequest>(ApiKey::ApiVersions).up_to(4),
+    SupportedApi::of::<ApiVersionsRequest>(ApiKey::ApiVersions),
     SupportedApi::of::<CreateTopicsRequest>(ApiKey::CreateTopics),
     SupportedApi::of::<DeleteTopicsRequest>(ApiKey::DeleteTopics),
     SupportedApi::of::<DeleteRecordsRequest>(ApiKey::DeleteRecords),
@@ -83,18 +80,18 @@ pub const BROKER: &[SupportedApi] = &[
     SupportedApi::of::<AddPartitionsToTxnRequest>(ApiKey::AddPartitionsToTxn),
     SupportedApi::of::<AddOffsetsToTxnRequest>(ApiKey::AddOffsetsToTxn),
     SupportedApi::of::<EndTxnRequest>(ApiKey::EndTxn),
-    SupportedApi::of::<WriteTxnMarkersRequest>(ApiKey::WriteTxnMarkers).up_to(1),
-    SupportedApi::of::<TxnOffsetCommitRequest>(ApiKey::TxnOffsetCommit).up_to(5),
+    SupportedApi::of::<WriteTxnMarkersRequest>(ApiKey::WriteTxnMarkers),
+    SupportedApi::of::<TxnOffsetCommitRequest>(ApiKey::TxnOffsetCommit),
     SupportedApi::of::<DescribeAclsRequest>(ApiKey::DescribeAcls),
     SupportedApi::of::<CreateAclsRequest>(ApiKey::CreateAcls),
     SupportedApi::of::<DeleteAclsRequest>(ApiKey::DeleteAcls),
     SupportedApi::of::<DescribeConfigsRequest>(ApiKey::DescribeConfigs),
     SupportedApi::of::<AlterConfigsRequest>(ApiKey::AlterConfigs),
     SupportedApi::of::<AlterReplicaLogDirsRequest>(ApiKey::AlterReplicaLogDirs),
-    SupportedApi::of::<DescribeLogDirsRequest>(ApiKey::DescribeLogDirs).up_to(4),
+    SupportedApi::of::<DescribeLogDirsRequest>(ApiKey::DescribeLogDirs),
     SupportedApi::of::<SaslAuthenticateRequest>(ApiKey::SaslAuthenticate),
     SupportedApi::of::<CreatePartitionsRequest>(ApiKey::CreatePartitions),
-    SupportedApi::of::<DeleteGroupsRequest>(ApiKey::DeleteGroups).up_to(2),
+    SupportedApi::of::<DeleteGroupsRequest>(ApiKey::DeleteGroups),
     SupportedApi::of::<ElectLeadersRequest>(ApiKey::ElectLeaders),
     SupportedApi::of::<IncrementalAlterConfigsRequest>(ApiKey::IncrementalAlterConfigs),
     SupportedApi::of::<AlterPartitionReassignmentsRequest>(ApiKey::AlterPartitionReassignments),
@@ -115,15 +112,16 @@ pub const BROKER: &[SupportedApi] = &[
     SupportedApi::of::<ConsumerGroupDescribeRequest>(ApiKey::ConsumerGroupDescribe),
     SupportedApi::of::<ListConfigResourcesRequest>(ApiKey::ListConfigResources),
     SupportedApi::of::<DescribeTopicPartitionsRequest>(ApiKey::DescribeTopicPartitions),
-    SupportedApi::of::<AddRaftVoterRequest>(ApiKey::AddRaftVoter).up_to(0),
+    SupportedApi::of::<AddRaftVoterRequest>(ApiKey::AddRaftVoter),
     SupportedApi::of::<RemoveRaftVoterRequest>(ApiKey::RemoveRaftVoter),
+    SupportedApi::of::<UnregisterControllerRequest>(ApiKey::UnregisterController),
 ];
 
 /// Every API of the controller's listener, by key.
 pub const CONTROLLER: &[SupportedApi] = &[
     SupportedApi::of::<FetchRequest>(ApiKey::Fetch),
     SupportedApi::of::<SaslHandshakeRequest>(ApiKey::SaslHandshake),
-    SupportedApi::of::<ApiVersionsRequest>(ApiKey::ApiVersions).up_to(4),
+    SupportedApi::of::<ApiVersionsRequest>(ApiKey::ApiVersions),
     SupportedApi::of::<CreateTopicsRequest>(ApiKey::CreateTopics),
     SupportedApi::of::<DeleteTopicsRequest>(ApiKey::DeleteTopics),
     SupportedApi::of::<DescribeAclsRequest>(ApiKey::DescribeAcls),
@@ -150,15 +148,15 @@ pub const CONTROLLER: &[SupportedApi] = &[
     SupportedApi::of::<FetchSnapshotRequest>(ApiKey::FetchSnapshot),
     SupportedApi::of::<DescribeClusterRequest>(ApiKey::DescribeCluster),
     SupportedApi::of::<BrokerRegistrationRequest>(ApiKey::BrokerRegistration),
-    // Version 2, which Kafka 4.3 requires, only adds a tagged field and is handled as version 1.
-    SupportedApi { max: 2, ..SupportedApi::of::<BrokerHeartbeatRequest>(ApiKey::BrokerHeartbeat) },
+    SupportedApi::of::<BrokerHeartbeatRequest>(ApiKey::BrokerHeartbeat),
     SupportedApi::of::<UnregisterBrokerRequest>(ApiKey::UnregisterBroker),
     SupportedApi::of::<AllocateProducerIdsRequest>(ApiKey::AllocateProducerIds),
     SupportedApi::of::<ControllerRegistrationRequest>(ApiKey::ControllerRegistration),
     SupportedApi::of::<AssignReplicasToDirsRequest>(ApiKey::AssignReplicasToDirs),
-    SupportedApi::of::<AddRaftVoterRequest>(ApiKey::AddRaftVoter).up_to(0),
+    SupportedApi::of::<AddRaftVoterRequest>(ApiKey::AddRaftVoter),
     SupportedApi::of::<RemoveRaftVoterRequest>(ApiKey::RemoveRaftVoter),
     SupportedApi::of::<UpdateRaftVoterRequest>(ApiKey::UpdateRaftVoter),
+    SupportedApi::of::<UnregisterControllerRequest>(ApiKey::UnregisterController),
 ];
 
 /// The entry of an API in a listener's table.

@@ -38,8 +38,8 @@ pub struct Validator {
 /// Why a token is believed.
 #[derive(Debug)]
 pub enum Trust {
-    /// It has a signature. Without `audiences` it must name none.
-    Signed { keys: Arc<RwLock<KeySet>>, issuer: Option<String>, audiences: Vec<String> },
+    /// It has a signature. With empty `audiences` it must name none; with `None` it may name any.
+    Signed { keys: Arc<RwLock<KeySet>>, issuer: Option<String>, audiences: Option<Vec<String>> },
     /// Any client can name any user: Kafka's validator for tests.
     Unsecured { scope_claim: String, required_scopes: Vec<String> },
 }
@@ -84,9 +84,12 @@ impl Validator {
                     issuer.as_ref().is_none_or(|issuer| claims["iss"] == **issuer),
                     "has another issuer (sasl.oauthbearer.expected.issuer)",
                 )?;
-                let is_for_us = texts(&claims["aud"]).any(|named| audiences.iter().any(|own| own == named));
+                let is_for = |audiences: &Vec<String>| {
+                    texts(&claims["aud"]).any(|named| audiences.iter().any(|own| own == named))
+                        || (audiences.is_empty() && claims["aud"].is_null())
+                };
                 require(
-                    is_for_us || (audiences.is_empty() && claims["aud"].is_null()),
+                    audiences.as_ref().is_none_or(is_for),
                     "has another audience (sasl.oauthbearer.expected.audience)",
                 )?;
 

@@ -30,6 +30,8 @@ pub struct LogConfig {
     pub index_interval_bytes: u32,
     /// `max.message.bytes`
     pub max_message_bytes: u32,
+    /// `max.decompressed.message.bytes`
+    pub max_decompressed_message_bytes: u32,
     /// `message.timestamp.type`
     pub message_timestamp_type: TimestampType,
     /// `message.timestamp.before.max.ms`
@@ -74,6 +76,7 @@ impl Default for LogConfig {
             segment_index_bytes: 10 << 20,
             index_interval_bytes: 4_096,
             max_message_bytes: 1_048_588,
+            max_decompressed_message_bytes: 2_147_483_639,
             message_timestamp_type: TimestampType::CreateTime,
             message_timestamp_before_max_ms: i64::MAX,
             message_timestamp_after_max_ms: 3_600_000,

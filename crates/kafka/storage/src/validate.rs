@@ -124,27 +124,19 @@ fn check_one<'a>(
     let attributes = header.attributes;
     let codec = attributes.codec().map_err(|e| broken(e.into()))?;
     if origin == AppendOrigin::Client {
-        if attributes.is_control() {
-            return Err(invalid("Clients are not allowed to write control records"));
-        }
-        if header.has_producer_id() && header.base_sequence < 0 {
-            return Err(invalid(format!(
-                "Invalid sequence number {} in record batch with producerId {}",
-                header.base_sequence, header.producer_id
-            )));
-        }
-        if attributes.is_transactional() && !header.has_producer_id() {
-            return Err(invalid("Transactional messages need a producer id"));
-        }
-        if attributes.has_delete_horizon() {
-            return Err(invalid("Clients are not allowed to set a delete horizon"));
-        }
+        check_header_of_client(&header)?;
     }
     let facts = facts.map_or_else(|| walk_records(batch), Ok).map_err(broken)?;
     if facts.count <= 0 {
         return Err(invalid(format!(
             "Record batch for partition {partition} at offset {offset} has invalid base offset or record count {}",
             facts.count
+        )));
+    }
+    let (longest, max) = (facts.decompressed_record_bytes_max, config.max_decompressed_message_bytes);
+    if origin == AppendOrigin::Client && longest > max as usize {
+        return Err(invalid(format!(
+            "Invalid record size: {longest} exceeds the configured maximum record size of {max}."
         )));
     }
     let rules = RecordRules::new(config, partition, origin, attributes, now);
@@ -178,6 +170,26 @@ fn check_one<'a>(
         header.crc = crc_of(&header, batch.body());
     }
     Ok(ValidatedBatch { header, body: Body::AsCame(batch.body()) })
+}
+
+fn check_header_of_client(header: &BatchHeader) -> Result<(), AppendError> {
+    let attributes = header.attributes;
+    if attributes.is_control() {
+        return Err(invalid("Clients are not allowed to write control records"));
+    }
+    if header.has_producer_id() && header.base_sequence < 0 {
+        return Err(invalid(format!(
+            "Invalid sequence number {} in record batch with producerId {}",
+            header.base_sequence, header.producer_id
+        )));
+    }
+    if attributes.is_transactional() && !header.has_producer_id() {
+        return Err(invalid("Transactional messages need a producer id"));
+    }
+    if attributes.has_delete_horizon() {
+        return Err(invalid("Clients are not allowed to set a delete horizon"));
+    }
+    Ok(())
 }
 
 /// A topic's per-record validation rules.

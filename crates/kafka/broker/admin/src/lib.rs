@@ -27,7 +27,7 @@ mod routes;
 mod scram_credentials;
 mod to_controller;
 mod topic_partitions;
-mod unregister_broker;
+mod unregister;
 mod update_features;
 
 pub use routes::route;

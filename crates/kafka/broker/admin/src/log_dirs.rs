@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashSet};
 use andiron_broker_context::authorize::{Operation, Resource};
 use andiron_broker_context::response::Responder;
 use andiron_broker_handlers::call::Call;
+use andiron_metadata::features::CORDONING_SINCE;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::alter_replica_log_dirs_response::{
@@ -28,7 +29,10 @@ pub(crate) fn describe(call: &Call<'_>, request: DescribeLogDirsRequest, respond
         of.collect()
     });
 
-    let results = call.services.replicas.describe_log_dirs().into_iter().map(|dir| {
+    let (replicas, image) = (&call.services.replicas, &call.snapshot().image);
+    let cordoned = if image.metadata_version() >= CORDONING_SINCE { replicas.cordoned_dirs(image) } else { Vec::new() };
+
+    let results = replicas.describe_log_dirs().into_iter().enumerate().map(|(at, dir)| {
         let result = DescribeLogDirsResult::default().with_log_dir(StrBytes::from_string(dir.path));
         if dir.offline {
             return result.with_error_code(ErrorCode::KafkaStorageError.code());
@@ -56,7 +60,7 @@ pub(crate) fn describe(call: &Call<'_>, request: DescribeLogDirsRequest, respond
                 .with_name(TopicName(StrBytes::from_string(name.to_owned())))
                 .with_partitions(partitions)
         });
-        let result = result.with_topics(topics.collect());
+        let result = result.with_topics(topics.collect()).with_is_cordoned(cordoned.contains(&at));
         if call.version >= 4 {
             let bytes = |bytes: Option<u64>| bytes.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
             result

@@ -19,7 +19,7 @@ use crate::{
     acls, alter_configs, client_quotas, cluster, configs, create_partitions, create_topics, delete_records,
     delete_topics, describe_producers, describe_quorum, describe_transactions, elect_leaders, groups,
     list_config_resources, list_transactions, log_dirs, partition_reassignments, quorum, scram_credentials,
-    topic_partitions, unregister_broker, update_features,
+    topic_partitions, unregister, update_features,
 };
 
 /// Passes a request to its handler.
@@ -116,7 +116,8 @@ fn any_listener(key: ApiKey, request: Incoming<'_, '_>) -> Result<(), Refusal> {
         ApiKey::AlterPartitionReassignments => request.on_cluster(Alter, partition_reassignments::alter),
         ApiKey::ListPartitionReassignments => request.on_cluster(Describe, partition_reassignments::list),
         ApiKey::UpdateFeatures => request.on_cluster(Alter, update_features::handle),
-        ApiKey::UnregisterBroker => request.on_cluster(Alter, unregister_broker::handle),
+        ApiKey::UnregisterBroker => request.on_cluster(Alter, unregister::broker),
+        ApiKey::UnregisterController => request.on_cluster(Alter, unregister::controller),
         ApiKey::DescribeQuorum => request.on_cluster(Describe, describe_quorum::handle),
         ApiKey::AddRaftVoter => request.on_cluster(Alter, quorum::add_voter),
         ApiKey::RemoveRaftVoter => request.on_cluster(Alter, quorum::remove_voter),

@@ -313,6 +313,7 @@ impl BrokerConfig {
             segment_index_bytes: bytes("segment.index.bytes"),
             index_interval_bytes: bytes("index.interval.bytes"),
             max_message_bytes: bytes("max.message.bytes"),
+            max_decompressed_message_bytes: bytes("max.decompressed.message.bytes"),
             message_timestamp_type: timestamps,
             message_timestamp_before_max_ms: long("message.timestamp.before.max.ms"),
             message_timestamp_after_max_ms: long("message.timestamp.after.max.ms"),

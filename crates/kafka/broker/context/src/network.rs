@@ -109,15 +109,10 @@ impl Network for NoNetwork {
 /// Every request has this correlation id, because [`Network`] pairs requests and responses.
 const CORRELATION_ID: i32 = 1;
 
-/// A version beyond the newest of `kafka-protocol` is sent only where it adds nothing but tagged fields.
-fn layout_version<R: Request>(version: i16) -> i16 {
-    version.min(R::VERSIONS.max)
-}
-
 /// Encodes a request with its header and without the size prefix.
 pub fn encode_request<R: Request>(client_id: StrBytes, version: i16, request: &R) -> Result<Bytes, NetworkError> {
     let mut frame = encode_header(client_id, R::KEY, version, R::header_version(version))?;
-    request.encode(&mut frame, layout_version::<R>(version)).map_err(invalid)?;
+    request.encode(&mut frame, version).map_err(invalid)?;
     Ok(frame.freeze())
 }
 
@@ -134,7 +129,7 @@ fn encode_header(client_id: StrBytes, key: i16, version: i16, header_version: i1
 
 /// Decodes the response to a request of [`encode_request`].
 pub fn decode_response<R: Request>(version: i16, frame: Bytes) -> Result<R::Response, NetworkError> {
-    let (header_version, version) = (R::Response::header_version(version), layout_version::<R>(version));
+    let header_version = R::Response::header_version(version);
     R::Response::decode(&mut checked_body(frame, R::KEY, version, header_version)?, version).map_err(invalid)
 }
 

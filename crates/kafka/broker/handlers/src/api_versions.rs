@@ -1,6 +1,7 @@
 //! ApiVersions: the supported API versions and the cluster's feature levels.
 
 use andiron_broker_context::response::Responder;
+use andiron_broker_context::session::ListenerType;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::api::SupportedApi;
 use andiron_protocol::kafka::protocol::StrBytes;
@@ -32,13 +33,27 @@ pub(crate) fn unsupported(table: &'static [SupportedApi], responder: Responder) 
     responder.send(&response);
 }
 
+/// From version 5 on a client may say which cluster and broker it means to reach (KIP-1242).
+fn check(call: &Call<'_>, request: &ApiVersionsRequest) -> Result<(), ErrorCode> {
+    let software = [&request.client_software_name, &request.client_software_version];
+    if !software.iter().all(|text| is_valid_software_text(text))
+        || request.cluster_id.is_some() != (request.node_id != -1)
+    {
+        return Err(ErrorCode::InvalidRequest);
+    }
+
+    let is_other = |cluster: &str| cluster != &*call.context().cluster_id || request.node_id != call.config().node_id;
+    let is_misrouted =
+        call.session.listener_type == ListenerType::Broker && request.cluster_id.as_deref().is_some_and(is_other);
+    if is_misrouted { Err(ErrorCode::RebootstrapRequired) } else { Ok(()) }
+}
+
 pub(crate) fn handle(call: &Call<'_>, request: ApiVersionsRequest, responder: Responder) {
     if call.version >= 3 {
-        let (name, version) = (request.client_software_name, request.client_software_version);
-        if !is_valid_software_text(&name) || !is_valid_software_text(&version) {
-            responder.send(&ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code()));
-            return;
+        if let Err(error) = check(call, &request) {
+            return responder.send(&ApiVersionsResponse::default().with_error_code(error.code()));
         }
+        let (name, version) = (request.client_software_name, request.client_software_version);
         call.services.quorum.note_software_version(&version);
         call.session.set_software(name, version);
     }

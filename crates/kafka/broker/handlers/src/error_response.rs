@@ -64,7 +64,13 @@ top_level!(
 );
 
 top_level!(
-    [DescribeAclsRequest, DescribeClusterRequest, UpdateFeaturesRequest, UnregisterBrokerRequest],
+    [
+        DescribeAclsRequest,
+        DescribeClusterRequest,
+        UpdateFeaturesRequest,
+        UnregisterBrokerRequest,
+        UnregisterControllerRequest
+    ],
     |response, _, message| response.with_error_message(message)
 );
 

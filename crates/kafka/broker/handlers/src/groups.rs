@@ -9,6 +9,8 @@ use andiron_coordinator::{Request, Response, routing};
 use andiron_metadata::features;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
+use andiron_protocol::messages::offset_fetch_request::OffsetFetchRequestTopics;
+use andiron_protocol::messages::offset_fetch_response::OffsetFetchResponseTopics;
 use andiron_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupId, HeartbeatRequest, HeartbeatResponse,
     JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest,
@@ -16,12 +18,14 @@ use andiron_protocol::messages::{
 };
 
 use crate::call::Call;
-use crate::partition_results::PartitionResults;
+use crate::partition_results::{PartitionResults, resolve_topic};
 
 /// The first version of JoinGroup in which the name of a protocol may be null.
 const NULLABLE_PROTOCOL_NAME_FROM: i16 = 7;
 /// The first version of SyncGroup that must name the protocol.
 const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
+/// The first version of OffsetCommit and OffsetFetch with topic ids in the place of names.
+const OFFSETS_BY_TOPIC_ID_FROM: i16 = 10;
 
 /// Passes a request to its group's coordinator. `refuse` makes the response for an error.
 fn forward<A>(
@@ -118,11 +122,8 @@ pub(crate) fn leave(call: &Call<'_>, request: LeaveGroupRequest, responder: Resp
 
 pub(crate) fn offset_commit(call: &Call<'_>, mut request: OffsetCommitRequest, responder: Responder) {
     let snapshot = call.snapshot();
-    for topic in &mut request.topics {
-        // The id is stored with the offset, as Apache Kafka 4.3 does, though no version offered here carries it.
-        topic.topic_id = snapshot.topic(&topic.name).map(|known| known.id).unwrap_or_default();
-    }
-    let mut results = PartitionResults::of(&request.topics);
+    request.topics.iter_mut().for_each(|topic| resolve_topic(&snapshot, &mut topic.name, &mut topic.topic_id));
+    let mut results = PartitionResults::of(&request.topics).by_id(call.version >= OFFSETS_BY_TOPIC_ID_FROM);
     let to_response = |topics| OffsetCommitResponse::default().with_topics(topics);
     let group = request.group_id.clone();
     if let Err(error) = call.permissions.check(Operation::Read, Resource::Group(&group)) {
@@ -144,6 +145,7 @@ pub(crate) fn offset_commit(call: &Call<'_>, mut request: OffsetCommitRequest, r
 
 pub(crate) fn offset_fetch(call: &Call<'_>, request: OffsetFetchRequest, responder: Responder) {
     let version = call.version;
+    let is_by_id = version >= OFFSETS_BY_TOPIC_ID_FROM;
     let requests = routing::offset_fetch_groups(version, &request);
     let gather =
         Gather::new(requests.len(), move |groups| responder.send(&routing::offset_fetch_response(version, groups)));
@@ -156,14 +158,9 @@ pub(crate) fn offset_fetch(call: &Call<'_>, request: OffsetFetchRequest, respond
             continue;
         }
 
-        let permissions = call.permissions.clone();
-        let denied = allowed.group.topics.iter_mut().flat_map(|topics| {
-            topics.extract_if(.., |topic| permissions.check(Operation::Describe, Resource::Topic(&topic.name)).is_err())
-        });
-        let denied: Vec<_> = denied
-            .map(|topic| routing::offset_fetch_topic_error(&topic, ErrorCode::TopicAuthorizationFailed))
-            .collect();
-
+        let denied =
+            allowed.group.topics.as_mut().map(|topics| remove_refused_topics(call, topics)).unwrap_or_default();
+        let (permissions, snapshot) = (call.permissions.clone(), call.snapshot());
         let respond = move |result: CoordinatorResult| {
             let response = match result {
                 Ok(Response::OffsetFetch(mut response)) => match ErrorCode::from_code(response.error_code) {
@@ -173,6 +170,12 @@ pub(crate) fn offset_fetch(call: &Call<'_>, request: OffsetFetchRequest, respond
                         response
                             .topics
                             .retain(|topic| permissions.allows(Operation::Describe, Resource::Topic(&topic.name)));
+                        if is_by_id {
+                            for topic in &mut response.topics {
+                                resolve_topic(&snapshot, &mut topic.name, &mut topic.topic_id);
+                            }
+                            response.topics.retain(|topic| !topic.topic_id.is_nil());
+                        }
                         response.topics.extend(denied);
                         response
                     }
@@ -184,6 +187,28 @@ pub(crate) fn offset_fetch(call: &Call<'_>, request: OffsetFetchRequest, respond
         };
         call.submit_to_group(&id, Request::OffsetFetch(allowed), Box::new(respond));
     }
+}
+
+/// Removes the unknown topic ids and the denied topics from what is asked of a group, and returns their answers.
+fn remove_refused_topics(
+    call: &Call<'_>,
+    topics: &mut Vec<OffsetFetchRequestTopics>,
+) -> Vec<OffsetFetchResponseTopics> {
+    let (snapshot, is_by_id) = (call.snapshot(), call.version >= OFFSETS_BY_TOPIC_ID_FROM);
+    let mut refused = Vec::new();
+    topics.retain_mut(|topic| {
+        if is_by_id {
+            resolve_topic(&snapshot, &mut topic.name, &mut topic.topic_id);
+        }
+        let allowed = if is_by_id && topic.name.is_empty() {
+            Err(ErrorCode::UnknownTopicId)
+        } else {
+            call.permissions.check(Operation::Describe, Resource::Topic(&topic.name))
+        };
+        refused.extend(allowed.err().map(|error| routing::offset_fetch_topic_error(topic, error)));
+        allowed.is_ok()
+    });
+    refused
 }
 
 /// Whether the consumer protocol (KIP-848) is enabled, both by `group.version` and by this broker's settings.

@@ -26,6 +26,7 @@ const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// The first version whose clients know OFFSET_NOT_AVAILABLE.
 const OFFSET_NOT_AVAILABLE_FROM: i16 = 5;
@@ -37,6 +38,7 @@ fn supported_from(timestamp: i64) -> i16 {
         MAX_TIMESTAMP => 7,
         EARLIEST_LOCAL => 8,
         LATEST_TIERED => 9,
+        EARLIEST_PENDING_UPLOAD => 11,
         0.. => 0,
         _ => i16::MAX,
     }
@@ -190,7 +192,7 @@ fn list_offset(
         LATEST => (-1, end, bounds.leader_epoch),
         EARLIEST | EARLIEST_LOCAL => return Ok(earliest(partition, &bounds)),
         // Nothing is tiered.
-        LATEST_TIERED => return Ok(UNKNOWN),
+        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => return Ok(UNKNOWN),
         MAX_TIMESTAMP => by_time(partition, None, end, &bounds)?,
         timestamp => by_time(partition, Some(timestamp), end, &bounds)?,
     };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use andiron_broker_context::authorize::{Operation, Resource};
 use andiron_broker_partitions::topics::MetadataCache;
-use andiron_protocol::ErrorCode;
+use andiron_protocol::messages::TopicName;
 use andiron_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use andiron_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use andiron_protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
@@ -14,6 +14,7 @@ use andiron_protocol::messages::txn_offset_commit_request::TxnOffsetCommitReques
 use andiron_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
+use andiron_protocol::{ErrorCode, Uuid};
 
 use crate::call::Call;
 
@@ -33,7 +34,7 @@ pub trait RequestTopic: Clone {
 }
 
 macro_rules! request_topic {
-    ($topic:ident, $response:ident, $partition:ident) => {
+    ($topic:ident, $response:ident, $partition:ident $(, $id:ident)?) => {
         impl RequestTopic for $topic {
             type ResponseTopic = $response;
 
@@ -54,7 +55,9 @@ macro_rules! request_topic {
                     let index = partition.partition_index;
                     $partition::default().with_partition_index(index).with_error_code(code(index))
                 });
-                $response::default().with_name(self.name.clone()).with_partitions(partitions.collect())
+                let response = $response::default().with_name(self.name.clone()).with_partitions(partitions.collect());
+                $(let response = response.with_topic_id(self.$id);)?
+                response
             }
 
             fn read(response: &$response, put: &mut dyn FnMut(&str, i32, i16)) {
@@ -66,14 +69,24 @@ macro_rules! request_topic {
     };
 }
 
-request_topic!(OffsetCommitRequestTopic, OffsetCommitResponseTopic, OffsetCommitResponsePartition);
-request_topic!(TxnOffsetCommitRequestTopic, TxnOffsetCommitResponseTopic, TxnOffsetCommitResponsePartition);
+request_topic!(OffsetCommitRequestTopic, OffsetCommitResponseTopic, OffsetCommitResponsePartition, topic_id);
+request_topic!(TxnOffsetCommitRequestTopic, TxnOffsetCommitResponseTopic, TxnOffsetCommitResponsePartition, topic_id);
 request_topic!(OffsetDeleteRequestTopic, OffsetDeleteResponseTopic, OffsetDeleteResponsePartition);
+
+/// Completes a topic that a request gives by its name or by its id. The name of an unknown id stays empty.
+pub(crate) fn resolve_topic(snapshot: &MetadataCache, name: &mut TopicName, id: &mut Uuid) {
+    if id.is_nil() {
+        *id = snapshot.topic(name).map(|known| known.id).unwrap_or_default();
+    } else if let Some(known) = snapshot.image.topic_by_id(*id) {
+        *name = TopicName(known.name.to_string().into());
+    }
+}
 
 /// The partitions of a request in its order, and the codes that are known so far.
 pub struct PartitionResults<T> {
     topics: Vec<T>,
     codes: BTreeMap<String, BTreeMap<i32, i16>>,
+    is_by_id: bool,
 }
 
 impl<T: RequestTopic> PartitionResults<T> {
@@ -81,17 +94,27 @@ impl<T: RequestTopic> PartitionResults<T> {
         PartitionResults {
             topics: topics.iter().filter(|topic| !topic.is_empty()).cloned().collect(),
             codes: BTreeMap::new(),
+            is_by_id: false,
         }
+    }
+
+    /// Says whether the request has topic ids, so that an empty name stands for an unknown id.
+    pub(crate) fn by_id(self, is_by_id: bool) -> PartitionResults<T> {
+        PartitionResults { is_by_id, ..self }
     }
 
     /// Removes the denied and the unknown partitions from `topics`, and records their errors.
     pub fn remove_refused(&mut self, call: &Call<'_>, snapshot: &MetadataCache, topics: &mut Vec<T>) {
         for topic in &mut *topics {
             let name = topic.name().to_owned();
-            let allowed = call.permissions.check(Operation::Read, Resource::Topic(&name)).is_ok();
+            let allowed = if self.is_by_id && name.is_empty() {
+                Err(ErrorCode::UnknownTopicId)
+            } else {
+                call.permissions.check(Operation::Read, Resource::Topic(&name))
+            };
             topic.retain(&mut |partition| {
-                let error = if !allowed {
-                    ErrorCode::TopicAuthorizationFailed
+                let error = if let Err(error) = allowed {
+                    error
                 } else if snapshot.image.partition(&name, partition).is_some() {
                     return true;
                 } else {

@@ -17,10 +17,15 @@ use andiron_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse
 use andiron_protocol::topic::OFFSETS_TOPIC;
 
 use crate::call::Call;
-use crate::partition_results::PartitionResults;
+use crate::partition_results::{PartitionResults, resolve_topic};
+
+/// The first version with topic ids in the place of names (KIP-1319).
+const BY_TOPIC_ID_FROM: i16 = 6;
 
 pub(crate) fn handle(call: &Call<'_>, mut request: TxnOffsetCommitRequest, responder: Responder) {
-    let mut results = PartitionResults::of(&request.topics);
+    let snapshot = call.snapshot();
+    request.topics.iter_mut().for_each(|topic| resolve_topic(&snapshot, &mut topic.name, &mut topic.topic_id));
+    let mut results = PartitionResults::of(&request.topics).by_id(call.version >= BY_TOPIC_ID_FROM);
     let to_response = |topics| TxnOffsetCommitResponse::default().with_topics(topics);
     let authorized = call.permissions.check(Operation::Write, Resource::TransactionalId(&request.transactional_id));
     if let Err(error) =
@@ -30,7 +35,6 @@ pub(crate) fn handle(call: &Call<'_>, mut request: TxnOffsetCommitRequest, respo
         return;
     }
 
-    let snapshot = call.snapshot();
     results.remove_refused(call, &snapshot, &mut request.topics);
     if request.topics.is_empty() {
         responder.send(&to_response(results.with_error(ErrorCode::None)));

@@ -6,7 +6,7 @@ use std::time::Instant;
 use parking_lot::Mutex;
 
 use andiron_broker_context::metrics::{Counter, Exposition, Labels, RecentSum};
-use andiron_protocol::kafka::protocol::{Encodable, Message};
+use andiron_protocol::kafka::protocol::Encodable;
 
 use crate::status::QuorumStatus;
 
@@ -26,9 +26,9 @@ pub(crate) struct Traffic {
 }
 
 impl Traffic {
-    pub(crate) fn record<M: Encodable + Message>(&self, body: &M, version: i16) {
+    pub(crate) fn record<M: Encodable>(&self, body: &M, version: i16) {
         self.messages.add(1);
-        self.bytes.add(body.compute_size(version.min(M::VERSIONS.max)).unwrap_or(0) as u64);
+        self.bytes.add(body.compute_size(version).unwrap_or(0) as u64);
     }
 }
 

@@ -14,6 +14,9 @@ use crate::modern::{Commit, ModernGroup};
 use crate::record::classic::{OffsetCommitKey, OffsetCommitValue};
 use crate::record::{EndOfTransaction, Record};
 
+/// From this version on a producer knows the codes of stale epochs and missing groups (KIP-1319).
+const KNOWS_GROUP_ERRORS_VERSION: i16 = 6;
+
 impl GroupCoordinator {
     /// Offsets that count when the producer's transaction commits.
     pub(super) fn commit_offsets_in_transaction(
@@ -24,7 +27,12 @@ impl GroupCoordinator {
         request: &TxnOffsetCommitRequest,
         out: &mut Effects,
     ) {
-        let allowed = self.check_commit_in_transaction(version, request);
+        let allowed = self.check_commit_in_transaction(version, request).map_err(|error| match error {
+            CommitError::StaleEpoch | CommitError::GroupNotFound if version < KNOWS_GROUP_ERRORS_VERSION => {
+                MemberError::IllegalGeneration.into()
+            }
+            error => error,
+        });
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -35,6 +43,7 @@ impl GroupCoordinator {
                     leader_epoch: partition.committed_leader_epoch,
                     metadata: partition.committed_metadata.as_deref().unwrap_or_default().to_owned(),
                     commit_timestamp: self.timers.timestamp(now),
+                    topic_id: topic.topic_id,
                     ..OffsetCommitValue::default()
                 };
                 let code = self.code_of_commit(allowed, &value);
@@ -59,14 +68,10 @@ impl GroupCoordinator {
     fn check_commit_in_transaction(&self, version: i16, request: &TxnOffsetCommitRequest) -> Result<(), CommitError> {
         let generation = request.generation_id_or_member_epoch;
         if let Some(group) = self.modern(&request.group_id) {
-            return self.check_commit_of_member(group, version, request).map_err(|error| match error {
-                // No version of TxnOffsetCommit knows the code of stale epochs.
-                CommitError::StaleEpoch => MemberError::IllegalGeneration.into(),
-                error => error,
-            });
+            return self.check_commit_of_member(group, version, request);
         }
         let Some(group) = self.groups.get(&**request.group_id) else {
-            return if generation < 0 { Ok(()) } else { Err(MemberError::IllegalGeneration.into()) };
+            return if generation < 0 { Ok(()) } else { Err(CommitError::GroupNotFound) };
         };
         if generation < 0 && group.state == State::Empty {
             return Ok(());

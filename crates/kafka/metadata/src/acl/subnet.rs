@@ -88,8 +88,13 @@ mod tests {
             ("1:2/8", "Could not parse [1:2]"),
         ];
         for (text, expected) in table {
-            let matches = |subnet: Subnet| hosts.map(|host| if subnet.contains(host.parse().unwrap()) { "1" } else { "0" });
-            assert_eq!(Subnet::parse(text).map_or_else(|why| why, |subnet| matches(subnet).concat()), expected, "{text}");
+            let matches =
+                |subnet: Subnet| hosts.map(|host| if subnet.contains(host.parse().unwrap()) { "1" } else { "0" });
+            assert_eq!(
+                Subnet::parse(text).map_or_else(|why| why, |subnet| matches(subnet).concat()),
+                expected,
+                "{text}"
+            );
         }
     }
 }

@@ -7,19 +7,19 @@ use andiron_protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
     BrokerRegistrationRequest, BrokerRegistrationResponse, ControllerRegistrationRequest,
     ControllerRegistrationResponse, ProducerId, UnregisterBrokerRequest, UnregisterBrokerResponse,
+    UnregisterControllerRequest, UnregisterControllerResponse,
 };
 
 use super::partition_change::{self, BrokerChange};
 use super::sessions::Sessions;
 use super::{directories, features, words};
 use crate::config::BrokerConfig;
-use crate::cordoning;
-use crate::features::{CONTROLLER_REGISTRATION_SINCE, DIRECTORIES_SINCE};
+use crate::features::{CONTROLLER_REGISTRATION_SINCE, CONTROLLER_UNREGISTRATION_SINCE, DIRECTORIES_SINCE};
 use crate::image::{Broker, Image, UNOPENED_DIRECTORY_FLAG};
 use crate::limits::PRODUCER_ID_BLOCK;
 use crate::records::{
     BrokerRegistrationChangeRecord, Endpoint, ProducerIdsRecord, Record, RegisterBrokerRecord,
-    RegisterControllerRecord, SupportedFeature, UnregisterBrokerRecord,
+    RegisterControllerRecord, SupportedFeature, UnregisterBrokerRecord, UnregisterControllerRecord,
 };
 
 pub(super) fn register_controller(
@@ -50,6 +50,24 @@ pub(super) fn register_controller(
         features: features.collect(),
     };
     (vec![record.into()], ControllerRegistrationResponse::default())
+}
+
+pub(super) fn unregister_controller(
+    image: &Image,
+    request: &UnregisterControllerRequest,
+) -> (Vec<Record>, UnregisterControllerResponse) {
+    let (id, response) = (request.controller_id, UnregisterControllerResponse::default());
+    let (error, message) = if image.controller_id() == Some(id) {
+        (ErrorCode::InvalidRequest, "Controller cannot unregister itself while it is active.".to_owned())
+    } else if image.metadata_version() < CONTROLLER_UNREGISTRATION_SINCE {
+        let message = "The current MetadataVersion is too old to support controller unregistration.";
+        (ErrorCode::UnsupportedVersion, message.to_owned())
+    } else if !image.controllers().any(|known| known.controller_id == id) {
+        (ErrorCode::ControllerIdNotRegistered, format!("Controller ID {id} is not currently registered."))
+    } else {
+        return (vec![UnregisterControllerRecord { controller_id: id }.into()], response);
+    };
+    (Vec::new(), response.with_error_code(error.code()).with_error_message(words(Some(message))))
 }
 
 pub(super) fn register(
@@ -200,7 +218,7 @@ pub(super) fn heartbeat(
     } else {
         (Vec::new(), false)
     };
-    if let Some(cordoned) = cordoning::read(request).filter(|ids| cordoning::is_unrecorded(image, broker, ids)) {
+    if let Some(cordoned) = request.cordoned_log_dirs.clone().filter(|ids| image.lacks_cordoning(broker, ids)) {
         records.push(BrokerRegistrationChangeRecord { cordoned_log_dirs: Some(cordoned), ..no_change(broker) }.into());
     }
     let response = BrokerHeartbeatResponse::default()

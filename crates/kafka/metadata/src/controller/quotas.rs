@@ -140,6 +140,9 @@ fn check_value(known: &[(&str, bool)], key: &str, value: f64) -> Result<(), Refu
     let Some((_, whole)) = known.iter().find(|(name, _)| *name == key) else {
         return Err(invalid(format!("Invalid configuration key {key}")));
     };
+    if !value.is_finite() {
+        return Err(invalid(format!("Quota {key} must be a finite number")));
+    }
     if value <= 0.0 {
         return Err(invalid(format!("Quota {key} must be greater than 0")));
     }

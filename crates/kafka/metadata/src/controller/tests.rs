@@ -124,7 +124,9 @@ impl Cluster {
 /// Goes through the bytes, as a real log does.
 fn append(log: &mut Vec<Record>, records: &[Record]) -> Result<i64, ErrorCode> {
     log.extend(
-        records.iter().map(|record| Record::decode(&record.encode(features::METADATA_VERSION_LATEST).unwrap()).unwrap()),
+        records
+            .iter()
+            .map(|record| Record::decode(&record.encode(features::METADATA_VERSION_LATEST).unwrap()).unwrap()),
     );
     Ok((log.len() - records.len()) as i64)
 }

@@ -1,7 +1,10 @@
 //! The levels of each feature, their default metadata.version and their dependencies, for `kafka-storage` and
 //! `kafka-features` (KIP-1022; Kafka's enums `Feature` and `MetadataVersion`).
 
-use super::{ELR_SINCE, ELR_VERSION, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_LATEST, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION};
+use super::{
+    ELR_SINCE, ELR_VERSION, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_LATEST, SHARE_VERSION,
+    STREAMS_VERSION, TRANSACTION_VERSION,
+};
 
 /// A level of metadata.version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

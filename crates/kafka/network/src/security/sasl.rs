@@ -89,13 +89,22 @@ impl SaslListener {
         }
 
         let source = self.keys.insert(KeySource::open(scope, module)?);
+        let issuer = scope.given("sasl.oauthbearer.expected.issuer").filter(|issuer| !issuer.is_empty());
+        if issuer.is_none() && scope.get("sasl.oauthbearer.allow.unverified.issuer") != "true" {
+            tracing::warn!(
+                listener = scope.listener,
+                "OAUTHBEARER accepts tokens of any issuer; set sasl.oauthbearer.expected.issuer"
+            );
+        }
+        let audiences = scope.list("sasl.oauthbearer.expected.audience");
+        let allows_any = audiences.is_empty() && scope.get("sasl.oauthbearer.allow.unverified.audience") == "true";
         Ok(Method::OauthBearer(Validator {
             subject_claim: scope.get("sasl.oauthbearer.sub.claim.name"),
             clock_skew_ms: scope.number("sasl.oauthbearer.clock.skew.seconds") * 1_000,
             trust: Trust::Signed {
                 keys: Arc::clone(&source.keys),
-                issuer: scope.given("sasl.oauthbearer.expected.issuer").filter(|issuer| !issuer.is_empty()),
-                audiences: scope.list("sasl.oauthbearer.expected.audience"),
+                issuer,
+                audiences: (!allows_any).then_some(audiences),
             },
         }))
     }

@@ -7,11 +7,11 @@ fn the_offered_versions_are_those_of_request_and_response() {
     for (key, min, max) in [
         (ApiKey::Produce, 3, 13),
         (ApiKey::Fetch, 4, 18),
-        (ApiKey::ListOffsets, 1, 10),
-        (ApiKey::OffsetCommit, 2, 9),
-        (ApiKey::OffsetFetch, 1, 9),
+        (ApiKey::ListOffsets, 1, 11),
+        (ApiKey::OffsetCommit, 2, 10),
+        (ApiKey::OffsetFetch, 1, 10),
         (ApiKey::InitProducerId, 0, 5),
-        (ApiKey::ApiVersions, 0, 4),
+        (ApiKey::ApiVersions, 0, 5),
         (ApiKey::JoinGroup, 0, 9),
         (ApiKey::ConsumerGroupHeartbeat, 0, 1),
     ] {

@@ -39,6 +39,8 @@ pub struct RecordFacts {
     pub first_without_key: Option<i32>,
     /// Bytes of the decompressed records.
     pub decompressed_bytes: usize,
+    /// The greatest length of a record that had to be decompressed; 0 if the batch is not compressed.
+    pub decompressed_record_bytes_max: usize,
 }
 
 /// Validates the records of `batch` in one pass, as Apache Kafka does before an append: their lengths fill the body
@@ -61,6 +63,7 @@ pub fn walk_records_with(
         min_timestamp: i64::MAX,
         first_without_key: None,
         decompressed_bytes: 0,
+        decompressed_record_bytes_max: 0,
     };
 
     let codec = header.attributes.codec()?;
@@ -105,6 +108,8 @@ struct RecordPrefix {
     at: usize,
     /// Its length; negative when there is none.
     key: i32,
+    /// The length that the record states.
+    length: usize,
     /// Where the record ends.
     end: usize,
 }
@@ -135,7 +140,7 @@ impl RecordFacts {
             self.min_timestamp = self.min_timestamp.min(timestamp);
         }
         self.count = self.count.checked_add(1).ok_or(MALFORMED)?;
-        Ok(RecordPrefix { at, key, end: body.checked_add(length).ok_or(MALFORMED)? })
+        Ok(RecordPrefix { at, key, length, end: body.checked_add(length).ok_or(MALFORMED)? })
     }
 }
 
@@ -189,6 +194,7 @@ fn walk_compressed(
             return Err(BatchError::Records("the batch holds another number of records than its header says"));
         }
         let prefix = facts.add_record(batch.header.base_timestamp, window.unread(), 0)?;
+        facts.decompressed_record_bytes_max = facts.decompressed_record_bytes_max.max(prefix.length);
         if let Some(record) = window.unread().get(..prefix.end) {
             if skip_fields(record, prefix.at, prefix.key, visit).ok_or(MALFORMED)? != prefix.end {
                 return Err(SIZE_MISMATCH);

@@ -220,7 +220,8 @@ const DESCRIBE_GROUPS: Layout = Layout { flexible_from: 5, fields: &[field(0, Ar
 
 const LIST_GROUPS: Layout = Layout { flexible_from: 3, fields: &[field(4, Array(&Text)), field(5, Array(&Text))] };
 
-const API_VERSIONS: Layout = Layout { flexible_from: 3, fields: &[field(3, Text), field(3, Text)] };
+const API_VERSIONS: Layout =
+    Layout { flexible_from: 3, fields: &[field(3, Text), field(3, Text), field(5, Text), field(5, Fixed(4))] };
 
 const CREATE_TOPICS: Layout = Layout {
     flexible_from: 5,
@@ -377,6 +378,7 @@ const WRITE_TXN_MARKERS: Layout = Layout {
             field(0, Fixed(1)),
             field(0, Array(&Struct(&[field(0, Text), field(0, Array(&Fixed(4)))]))),
             field(0, Fixed(4)),
+            field(2, Fixed(1)),
         ])),
     )],
 };
@@ -394,7 +396,8 @@ const TXN_OFFSET_COMMIT: Layout = Layout {
         field(
             0,
             Array(&Struct(&[
-                field(0, Text),
+                until(0, 5, Text),
+                field(6, Fixed(16)),
                 field(0, Array(&Struct(&[field(0, Fixed(4)), field(0, Fixed(8)), field(2, Fixed(4)), field(0, Text)]))),
             ])),
         ),

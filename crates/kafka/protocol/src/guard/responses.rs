@@ -39,7 +39,7 @@ pub(super) fn layout(key: ApiKey) -> Option<&'static Layout> {
         ApiKey::AlterUserScramCredentials => &ALTER_USER_SCRAM_CREDENTIALS,
         ApiKey::CreateAcls => &CREATE_ACLS,
         ApiKey::DeleteAcls => &DELETE_ACLS,
-        ApiKey::UnregisterBroker => &UNREGISTER_BROKER,
+        ApiKey::UnregisterBroker | ApiKey::UnregisterController => &UNREGISTER_NODE,
         _ => return None,
     })
 }
@@ -484,4 +484,4 @@ const DELETE_ACLS: Layout = Layout {
     ],
 };
 
-const UNREGISTER_BROKER: Layout = ADD_RAFT_VOTER;
+const UNREGISTER_NODE: Layout = ADD_RAFT_VOTER;

@@ -19,7 +19,7 @@ fn text(s: &'static str) -> StrBytes {
 #[test]
 fn every_offered_request_has_a_layout_that_ends_where_its_encoding_ends() {
     for offered in api::BROKER.iter().chain(api::CONTROLLER) {
-        for version in offered.min..=offered.max.min(offered.key.valid_versions().max) {
+        for version in offered.min..=offered.max {
             let mut body = BytesMut::new();
             cluster::sample(offered.key, version)
                 .unwrap_or_else(|| RequestKind::default_of(offered.key))
@@ -72,7 +72,6 @@ impl RequestKind {
             ApiKey::AddPartitionsToTxn => K::AddPartitionsToTxn(AddPartitionsToTxnRequest::default()),
             ApiKey::AddOffsetsToTxn => K::AddOffsetsToTxn(AddOffsetsToTxnRequest::default()),
             ApiKey::EndTxn => K::EndTxn(EndTxnRequest::default()),
-            ApiKey::WriteTxnMarkers => K::WriteTxnMarkers(WriteTxnMarkersRequest::default()),
             ApiKey::TxnOffsetCommit => K::TxnOffsetCommit(TxnOffsetCommitRequest::default()),
             ApiKey::DescribeProducers => K::DescribeProducers(DescribeProducersRequest::default()),
             ApiKey::DescribeTransactions => K::DescribeTransactions(DescribeTransactionsRequest::default()),

@@ -103,8 +103,17 @@ pub enum Event {
     Request(Ticket, Request),
     /// The outcome of an [`Effect::Send`]. Each must have one, at the latest after `request_timeout_ms`.
     Response(RequestId, Result<Response, SendError>),
-    /// An operator adds a voter, with a timeout in milliseconds. Answered by [`Effect::VotersChanged`].
-    AddVoter(Ticket, Voter, i64),
+    /// An operator adds a voter. Answered by [`Effect::VotersChanged`].
+    AddVoter {
+        /// Identifies the answer.
+        ticket: Ticket,
+        /// The new voter.
+        voter: Voter,
+        /// How long the change may take.
+        timeout_ms: i64,
+        /// Whether the answer waits until the new set of voters is committed, or only until it is appended.
+        ack_when_committed: bool,
+    },
     /// An operator removes a voter. Answered by [`Effect::VotersChanged`].
     RemoveVoter(Ticket, ReplicaKey),
     /// A connection from this node has closed.
@@ -263,7 +272,9 @@ impl<S: QuorumStorage> Replica<S> {
                     self.fetcher.pause_until(now + self.config.fetch_timeout_ms / 4);
                 }
             }
-            Event::AddVoter(ticket, voter, timeout_ms) => self.add_voter(ticket, voter, timeout_ms),
+            Event::AddVoter { ticket, voter, timeout_ms, ack_when_committed } => {
+                self.add_voter(ticket, voter, timeout_ms, ack_when_committed)
+            }
             Event::RemoveVoter(ticket, voter) => self.remove_voter(ticket, voter),
             Event::Disconnected(node) => self.announce_soon(node),
             Event::SnapshotTaken(id) => self.log.add_snapshot(id),

@@ -61,6 +61,8 @@ fn usable(key: i16, newest: i16) -> RangeInclusive<i16> {
         Ok(ApiKey::ListOffsets) => 4,
         // Older versions are for clients.
         Ok(ApiKey::AddPartitionsToTxn) => 4,
+        // A tagged field repeats what version 2 adds.
+        Ok(ApiKey::WriteTxnMarkers) => 1,
         Ok(ApiKey::AlterPartitionReassignments) => 0,
         _ => newest,
     };

@@ -147,7 +147,7 @@ fn result(topic: &str, index: i32, code: i16) -> (TopicPartition, ErrorCode) {
 impl Entry for WritableTxnMarker {
     type Request = WriteTxnMarkersRequest;
     type Key = i64;
-    const VERSION: i16 = 1;
+    const VERSION: i16 = 2;
 
     fn queues(channels: &Channels) -> &Queues<Self> {
         &channels.markers

@@ -158,6 +158,10 @@ pub(crate) fn try_version(f: &Fixture, key: ApiKey, v: i16) -> bool {
             let answer = f.ask(v, &UnregisterBrokerRequest::default().with_broker_id(BrokerId(7)));
             assert_eq!(answer.error_code, ErrorCode::BrokerIdNotRegistered.code());
         }
+        ApiKey::UnregisterController => {
+            let answer = f.ask(v, &UnregisterControllerRequest::default().with_controller_id(7));
+            assert_eq!(answer.error_code, ErrorCode::ControllerIdNotRegistered.code());
+        }
         ApiKey::ListConfigResources => {
             let answer = f.ask(v, &ListConfigResourcesRequest::default());
             let names: Vec<&str> = answer.config_resources.iter().map(|r| &*r.resource_name).collect();

@@ -22,7 +22,8 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
 /// Files that name keys to validate or describe them, which is no use of their values.
-const NOT_READERS: &[&str] = &["controller/configs.rs", "controller/group_configs.rs", "config/effective.rs", "config/support.rs"];
+const NOT_READERS: &[&str] =
+    &["controller/configs.rs", "controller/group_configs.rs", "config/effective.rs", "config/support.rs"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../..")

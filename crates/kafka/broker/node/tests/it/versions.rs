@@ -231,6 +231,7 @@ fn try_group_version(f: &Fixture, key: ApiKey, v: i16) {
             };
             let topic = offset_commit_request::OffsetCommitRequestTopic::default()
                 .with_name(name_of("orders"))
+                .with_topic_id(f.metadata(&["orders"]).topics[0].topic_id)
                 .with_partitions(vec![partition(7), partition(0)]);
             let request = OffsetCommitRequest::default()
                 .with_group_id(group("committer"))
@@ -337,6 +338,7 @@ fn try_transaction_version(f: &Fixture, key: ApiKey, v: i16) {
             let partition = txn_offset_commit_request::TxnOffsetCommitRequestPartition::default();
             let topic = txn_offset_commit_request::TxnOffsetCommitRequestTopic::default()
                 .with_name(name_of("orders"))
+                .with_topic_id(f.metadata(&["orders"]).topics[0].topic_id)
                 .with_partitions(vec![partition]);
             let request = TxnOffsetCommitRequest::default()
                 .with_transactional_id(id())

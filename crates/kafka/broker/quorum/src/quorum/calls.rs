@@ -230,7 +230,12 @@ impl Driver {
                 let voter = Voter::new(request.voter_id, request.voter_directory_id, endpoints.collect());
                 // The operator is to get the reason before the request itself times out.
                 let timeout_ms = i64::from(request.timeout_ms).min(self.call_timeout_ms) / 2;
-                self.step(Event::AddVoter(ticket, voter, timeout_ms));
+                self.step(Event::AddVoter {
+                    ticket,
+                    voter,
+                    timeout_ms,
+                    ack_when_committed: request.ack_when_committed,
+                });
             }
             LeaderRequest::RemoveVoter(request) => {
                 self.step(Event::RemoveVoter(

@@ -6,7 +6,6 @@ use andiron_broker_context::Component as _;
 use andiron_broker_context::network::{Endpoint, NetworkError, Peers, decode_response, encode_request, error_code};
 use andiron_broker_context::session::Client;
 use andiron_metadata::controller::{Request, Response};
-use andiron_metadata::cordoning;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::{Request as Rpc, StrBytes};
 use andiron_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
@@ -60,7 +59,8 @@ impl Attempt<'_> {
                 );
             }
             LeaderRequest::AddVoter(request) => {
-                self.rpc(0, request, Box::new(move |r| changed(r.error_code, r.error_message)))
+                let version = if request.ack_when_committed { 0 } else { 1 };
+                self.rpc(version, request, Box::new(move |r| changed(r.error_code, r.error_message)))
             }
             LeaderRequest::RemoveVoter(request) => {
                 self.rpc(0, request, Box::new(move |r| changed(r.error_code, r.error_message)))
@@ -77,7 +77,8 @@ impl Attempt<'_> {
                 self.direct(4, request, |r| (r.error_code, Response::RegisterBroker(r)))
             }
             Request::Heartbeat(request) => {
-                self.direct(cordoning::version_of(request), request, |r| (r.error_code, Response::Heartbeat(r)))
+                let version = if request.cordoned_log_dirs.is_some() { 2 } else { 1 };
+                self.direct(version, request, |r| (r.error_code, Response::Heartbeat(r)))
             }
             Request::AlterPartition(request) => {
                 self.direct(3, request, |r| (r.error_code, Response::AlterPartition(r)))
@@ -103,6 +104,7 @@ impl Attempt<'_> {
             Request::CreateAcls { request, .. } => self.admin(3, request, Response::CreateAcls),
             Request::DeleteAcls(request) => self.admin(3, request, Response::DeleteAcls),
             Request::UnregisterBroker(request) => self.admin(0, request, Response::UnregisterBroker),
+            Request::UnregisterController(request) => self.admin(0, request, Response::UnregisterController),
             Request::Activate { .. }
             | Request::BrokerUnreachable { .. }
             | Request::ElectLongestLogs(_)

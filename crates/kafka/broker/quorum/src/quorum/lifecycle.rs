@@ -7,7 +7,6 @@ use andiron_broker_context::network::error_code;
 use andiron_broker_context::session::ListenerType;
 use andiron_metadata::config::SecurityProtocol;
 use andiron_metadata::controller::{Request, Response};
-use andiron_metadata::cordoning;
 use andiron_metadata::features::versions::MetadataVersion;
 use andiron_metadata::features::{self, DIRECTORIES_SINCE};
 use andiron_metadata::image::{Broker, Image, WORKER_ENDPOINT};
@@ -42,6 +41,8 @@ pub(super) struct Lifecycle {
     metadata_version: i16,
     broker_registered: bool,
     controller_registered: bool,
+    /// Whether the last image had a controller with this node's id.
+    controller_listed: bool,
     /// Whether the committed image has had this process's registration. Earlier images describe an earlier process.
     caught_up: bool,
     in_flight: bool,
@@ -73,6 +74,7 @@ impl Lifecycle {
             metadata_version: 0,
             broker_registered: false,
             controller_registered: false,
+            controller_listed: false,
             caught_up: !config.is_broker,
             in_flight: false,
             next_request: now,
@@ -96,7 +98,7 @@ impl Quorum {
     fn cordoning_to_report(&self, image: &Image) -> Option<Vec<Uuid>> {
         let cordoned: Vec<Uuid> =
             self.replicas.cordoned_dirs(image).into_iter().map(|at| self.replicas.dirs[at].id()).collect();
-        cordoning::is_unrecorded(image, self.own_registration(image)?, &cordoned).then_some(cordoned)
+        image.lacks_cordoning(self.own_registration(image)?, &cordoned).then_some(cordoned)
     }
 }
 
@@ -123,6 +125,12 @@ impl Driver {
         if (1..level.min(DIRECTORIES_SINCE)).contains(&before) {
             // The new level may record what the old one left out: the controller, and the broker's directories.
             (self.lifecycle.controller_registered, self.lifecycle.broker_registered) = (false, false);
+            self.heartbeat_soon();
+        }
+        // A controller that runs registers again, because feature levels cannot change while a voter is unknown.
+        let is_listed = self.loader.image().controllers().any(|known| known.controller_id == quorum.config().node_id);
+        if std::mem::replace(&mut self.lifecycle.controller_listed, is_listed) && !is_listed {
+            self.lifecycle.controller_registered = false;
             self.heartbeat_soon();
         }
         if let Some(broker) = quorum.own_registration(self.loader.image()) {
@@ -416,16 +424,13 @@ fn check_log_dirs(quorum: &Quorum, image: &Image) -> Result<(), String> {
 fn heartbeat(quorum: &Quorum) -> BrokerHeartbeatRequest {
     // Lost replicas are found before the first image is published, so the image must be read first.
     let image = &quorum.replicas.snapshot().image;
-    let mut request = BrokerHeartbeatRequest::default()
+    BrokerHeartbeatRequest::default()
         .with_broker_id(BrokerId(quorum.config().node_id))
         .with_broker_epoch(quorum.context().broker_epoch())
         .with_current_metadata_offset(image.offset())
         .with_want_fence(quorum.replicas.has_lost_replicas())
-        .with_offline_log_dirs(quorum.replicas.offline_directories());
-    if let Some(cordoned) = quorum.cordoning_to_report(image) {
-        cordoning::write(&mut request, &cordoned);
-    }
-    request
+        .with_offline_log_dirs(quorum.replicas.offline_directories())
+        .with_cordoned_log_dirs(quorum.cordoning_to_report(image))
 }
 
 pub(super) fn text(text: &str) -> StrBytes {

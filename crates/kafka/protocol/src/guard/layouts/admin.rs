@@ -23,7 +23,7 @@ pub(super) fn layout(key: ApiKey) -> Option<&'static Layout> {
         ApiKey::AlterUserScramCredentials => &ALTER_USER_SCRAM_CREDENTIALS,
         ApiKey::DescribeQuorum => &DESCRIBE_QUORUM,
         ApiKey::UpdateFeatures => &UPDATE_FEATURES,
-        ApiKey::UnregisterBroker => &UNREGISTER_BROKER,
+        ApiKey::UnregisterBroker | ApiKey::UnregisterController => &UNREGISTER_NODE,
         ApiKey::ListConfigResources => &LIST_CONFIG_RESOURCES,
         _ => return None,
     })
@@ -158,6 +158,6 @@ const UPDATE_FEATURES: Layout = Layout {
     ],
 };
 
-const UNREGISTER_BROKER: Layout = Layout { flexible_from: 0, fields: &[field(0, Fixed(4))] };
+const UNREGISTER_NODE: Layout = Layout { flexible_from: 0, fields: &[field(0, Fixed(4))] };
 
 const LIST_CONFIG_RESOURCES: Layout = Layout { flexible_from: 0, fields: &[field(1, Array(&Fixed(1)))] };

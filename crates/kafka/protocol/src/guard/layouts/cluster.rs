@@ -95,8 +95,10 @@ const BROKER_REGISTRATION: Layout = Layout {
     ],
 };
 
-const BROKER_HEARTBEAT: Layout =
-    Layout { flexible_from: 0, fields: &[INT, LONG, LONG, BYTE, BYTE, tagged(1, 0, Array(&Fixed(16)))] };
+const BROKER_HEARTBEAT: Layout = Layout {
+    flexible_from: 0,
+    fields: &[INT, LONG, LONG, BYTE, BYTE, tagged(1, 0, Array(&Fixed(16))), tagged(2, 1, Array(&Fixed(16)))],
+};
 
 const ALLOCATE_PRODUCER_IDS: Layout = Layout { flexible_from: 0, fields: &[INT, LONG] };
 
@@ -107,7 +109,8 @@ const ASSIGN_REPLICAS_TO_DIRS: Layout = Layout {
     fields: &[INT, LONG, array(&Struct(&[UUID, array(&Struct(&[UUID, array(&Struct(&[INT]))]))]))],
 };
 
-const ADD_RAFT_VOTER: Layout = Layout { flexible_from: 0, fields: &[TEXT, INT, INT, UUID, array(&ENDPOINT)] };
+const ADD_RAFT_VOTER: Layout =
+    Layout { flexible_from: 0, fields: &[TEXT, INT, INT, UUID, array(&ENDPOINT), field(1, Fixed(1))] };
 
 const REMOVE_RAFT_VOTER: Layout = Layout { flexible_from: 0, fields: &[TEXT, INT, UUID] };
 

@@ -44,9 +44,14 @@ pub(super) fn sample(key: ApiKey, version: i16) -> Option<RequestKind> {
         ApiKey::BrokerRegistration => K::BrokerRegistration(with(|r: &mut BrokerRegistrationRequest| {
             _ = (add(&mut r.listeners), add(&mut r.features), add(&mut r.log_dirs));
         })),
-        ApiKey::BrokerHeartbeat => {
-            K::BrokerHeartbeat(BrokerHeartbeatRequest::default().with_offline_log_dirs(vec![Uuid::max()]))
+        ApiKey::BrokerHeartbeat => K::BrokerHeartbeat(with(|r: &mut BrokerHeartbeatRequest| {
+            r.offline_log_dirs = vec![Uuid::max()];
+            r.cordoned_log_dirs = (version >= 2).then(|| vec![Uuid::max()]);
+        })),
+        ApiKey::WriteTxnMarkers => {
+            K::WriteTxnMarkers(with(|r: &mut WriteTxnMarkersRequest| _ = add(&mut add(&mut r.markers).topics)))
         }
+        ApiKey::UnregisterController => K::UnregisterController(UnregisterControllerRequest::default()),
         ApiKey::AllocateProducerIds => K::AllocateProducerIds(AllocateProducerIdsRequest::default()),
         ApiKey::ControllerRegistration => K::ControllerRegistration(with(|r: &mut ControllerRegistrationRequest| {
             _ = (add(&mut r.listeners), add(&mut r.features));

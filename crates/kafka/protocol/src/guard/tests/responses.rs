@@ -48,7 +48,7 @@ impl Sample {
 fn the_decoder_reads_each_response_as_its_layout_says() {
     for offered in api::BROKER.iter().chain(api::CONTROLLER) {
         let (key, Some(layout)) = (offered.key, responses::layout(offered.key)) else { continue };
-        for version in offered.min..=offered.max.min(key.valid_versions().max) {
+        for version in offered.min..=offered.max {
             let body = Sample { version, flexible: version >= layout.flexible_from }.fields(layout.fields);
             assert_eq!(check_response(key, version, &body), Ok(body.len()), "{key:?} version {version}");
 

@@ -181,8 +181,10 @@ fn a_fetch_whose_records_are_deleted_before_its_response_gets_the_snapshot() {
 fn voters_change_one_at_a_time_and_a_removed_leader_hands_over() {
     use ErrorCode::{DuplicateVoter, InvalidRequest, RequestTimedOut, UnsupportedVersion, VoterNotFound};
     let mut cluster = Cluster::new(1, 1, 3, false);
-    let (add, remove) =
-        (|voter| Event::AddVoter(TICKET, voter, 1_000), |id| Event::RemoveVoter(TICKET, voter(id).key()));
+    let (add, remove) = (
+        |voter| Event::AddVoter { ticket: TICKET, voter, timeout_ms: 1_000, ack_when_committed: true },
+        |id| Event::RemoveVoter(TICKET, voter(id).key()),
+    );
     cluster.run(1_000).step(1, add(voter(2)));
     assert_eq!(cluster.changes.pop(), Some(Err(UnsupportedVersion)));
     let now = cluster.now;
@@ -258,7 +260,15 @@ fn disturb(cluster: &mut Cluster) {
         7 | 8 => cluster.cut.clear(),
         9 | 10 => cluster.take_snapshot(leader),
         11 => cluster.take_snapshot(node),
-        12 | 13 => cluster.step(leader, Event::AddVoter(TICKET, voter(node), 2_000)),
+        12 | 13 => cluster.step(
+            leader,
+            Event::AddVoter {
+                ticket: TICKET,
+                voter: voter(node),
+                timeout_ms: 2_000,
+                ack_when_committed: node % 2 == 0,
+            },
+        ),
         14 => cluster.step(leader, Event::RemoveVoter(TICKET, voter(node).key())),
         15 => cluster.step(leader, Event::Resign),
         16 => cluster.running.iter_mut().for_each(|(id, replica)| replica.storage.is_full = *id == node * other),

@@ -15,6 +15,7 @@ pub(super) struct VoterChange {
     pub(super) ticket: Ticket,
     pub(super) deadline: i64,
     stage: Stage,
+    ack_when_committed: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -61,9 +62,9 @@ impl<S: QuorumStorage> Replica<S> {
         Ok(())
     }
 
-    pub(super) fn add_voter(&mut self, ticket: Ticket, voter: Voter, timeout_ms: i64) {
+    pub(super) fn add_voter(&mut self, ticket: Ticket, voter: Voter, timeout_ms: i64, ack_when_committed: bool) {
         let stage = self.check_new_voter(voter);
-        self.begin_change(ticket, stage, timeout_ms);
+        self.begin_change(ticket, stage, timeout_ms, ack_when_committed);
     }
 
     fn check_new_voter(&mut self, voter: Voter) -> Result<Stage, Refusal> {
@@ -110,7 +111,7 @@ impl<S: QuorumStorage> Replica<S> {
             }
             self.append_voters(rest).map(|()| Stage::Committing)
         });
-        self.begin_change(ticket, stage, self.config.request_timeout_ms);
+        self.begin_change(ticket, stage, self.config.request_timeout_ms, true);
     }
 
     pub(super) fn on_update_voter(&mut self, epoch: i32, update: Voter) -> Result<Body, ErrorCode> {
@@ -137,8 +138,8 @@ impl<S: QuorumStorage> Replica<S> {
             Stage::CatchingUp(voter) if self.is_caught_up(voter.key()) => {
                 let appended = self.append_voters([self.voters(), &[voter]].concat());
                 match (appended, self.change()) {
-                    (Ok(()), Some(change)) => change.stage = Stage::Committing,
-                    (failed, _) => self.end_change(failed),
+                    (Ok(()), Some(change)) if change.ack_when_committed => change.stage = Stage::Committing,
+                    (outcome, _) => self.end_change(outcome),
                 }
             }
             _ if self.now < deadline => {}
@@ -190,10 +191,17 @@ impl<S: QuorumStorage> Replica<S> {
         leadership.change.as_mut()
     }
 
-    fn begin_change(&mut self, ticket: Ticket, stage: Result<Stage, Refusal>, timeout_ms: i64) {
+    fn begin_change(
+        &mut self,
+        ticket: Ticket,
+        stage: Result<Stage, Refusal>,
+        timeout_ms: i64,
+        ack_when_committed: bool,
+    ) {
         match (stage, &mut self.role) {
             (Ok(stage), Role::Leader(leadership)) => {
-                leadership.change = Some(VoterChange { ticket, deadline: self.now + timeout_ms, stage });
+                leadership.change =
+                    Some(VoterChange { ticket, deadline: self.now + timeout_ms, stage, ack_when_committed });
             }
             (refused, _) => self.effects.push(Effect::VotersChanged(ticket, refused.map(drop))),
         }
