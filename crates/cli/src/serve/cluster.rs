@@ -12,14 +12,20 @@ use crate::data_folder;
 const CONTROLLERS_MAX: u16 = 3;
 
 /// Replace the single node's defaults if there is no file. Leaders are balanced soon after a restart.
-const WITHOUT_FILE: [(&str, &str); 4] = [
+const WITHOUT_FILE: [(&str, &str); 6] = [
     ("offsets.topic.replication.factor", "3"),
     ("transaction.state.log.replication.factor", "3"),
     ("transaction.state.log.min.isr", "2"),
+    ("share.coordinator.state.topic.replication.factor", "3"),
+    ("share.coordinator.state.topic.min.isr", "2"),
     ("leader.imbalance.check.interval.seconds", "5"),
 ];
 
-const INTERNAL_FACTORS: [&str; 2] = ["offsets.topic.replication.factor", "transaction.state.log.replication.factor"];
+const INTERNAL_FACTORS: [&str; 3] = [
+    "offsets.topic.replication.factor",
+    "transaction.state.log.replication.factor",
+    "share.coordinator.state.topic.replication.factor",
+];
 
 /// The configurations of nodes 1 to `brokers`. `file` and `overrides` are what `single` was made of.
 pub(super) fn configs(
@@ -142,7 +148,7 @@ mod tests {
     #[test]
     fn two_nodes_do_not_wait_for_a_third() {
         let nodes = configs(&BrokerConfig::from_properties(None, Vec::new()).unwrap(), None, &[], 2).unwrap();
-        assert_eq!(INTERNAL_FACTORS.map(|key| nodes[1].settings.int(key)), [2, 2]);
+        assert_eq!(INTERNAL_FACTORS.map(|key| nodes[1].settings.int(key)), [2, 2, 2]);
     }
 
     #[test]

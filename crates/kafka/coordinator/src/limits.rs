@@ -13,6 +13,12 @@ pub const DEADLINES_PER_CALL_MAX: usize = 1_000;
 /// Offsets whose expiry one call of `on_deadline` may write, so that the batch stays far below any message size limit.
 pub const EXPIRED_OFFSETS_PER_CALL_MAX: usize = 2_000;
 
+/// The size of the records that a share coordinator writes in one call of `on_deadline`, unless one alone is larger.
+pub const UPKEEP_BYTES_PER_CALL_MAX: usize = 256 << 10;
+
+/// State batches of one share partition beyond which every change is a snapshot, which the log refuses once it is too large.
+pub const UNSNAPSHOTTED_BATCHES_MAX: usize = 50_000;
+
 /// How long the topics of a consumer group's patterns are not looked up again, whatever changes.
 pub const PATTERN_REST_MS: i64 = 10_000;
 

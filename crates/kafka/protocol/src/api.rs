@@ -114,6 +114,11 @@ pub const BROKER: &[SupportedApi] = &[
     SupportedApi::of::<DescribeTopicPartitionsRequest>(ApiKey::DescribeTopicPartitions),
     SupportedApi::of::<AddRaftVoterRequest>(ApiKey::AddRaftVoter),
     SupportedApi::of::<RemoveRaftVoterRequest>(ApiKey::RemoveRaftVoter),
+    SupportedApi::of::<crate::messages::InitializeShareGroupStateRequest>(ApiKey::InitializeShareGroupState),
+    SupportedApi::of::<crate::messages::ReadShareGroupStateRequest>(ApiKey::ReadShareGroupState),
+    SupportedApi::of::<crate::messages::WriteShareGroupStateRequest>(ApiKey::WriteShareGroupState),
+    SupportedApi::of::<crate::messages::DeleteShareGroupStateRequest>(ApiKey::DeleteShareGroupState),
+    SupportedApi::of::<crate::messages::ReadShareGroupStateSummaryRequest>(ApiKey::ReadShareGroupStateSummary),
     SupportedApi::of::<UnregisterControllerRequest>(ApiKey::UnregisterController),
 ];
 

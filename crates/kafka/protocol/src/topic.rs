@@ -4,8 +4,8 @@
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The topic of the transaction coordinator.
 pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
-/// Share groups are not supported, but a data directory written by Apache Kafka may have their topic.
-const SHARE_STATE_TOPIC: &str = "__share_group_state";
+/// The topic of the share coordinator.
+pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 /// The topic of Andiron's jobs. Nodes run the programs in it, so no client may write to it.
 pub const JOBS_TOPIC: &str = "__andiron_jobs";
 

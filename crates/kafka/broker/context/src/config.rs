@@ -14,6 +14,7 @@ use andiron_metadata::config::{self, Effective, properties};
 use andiron_metadata::image::{Image, Resource, ResourceKind};
 use andiron_protocol::batch::TimestampType;
 use andiron_protocol::compression::Codec;
+use andiron_protocol::topic::SHARE_STATE_TOPIC;
 use andiron_storage::{CompressionType, LogConfig};
 
 use crate::limits::SEND_BUFFER_BYTES;
@@ -301,6 +302,8 @@ impl BrokerConfig {
         let effective = Effective::new(&self.settings, image);
         let long = |name: &str| effective.topic_long(topic, name);
         let bytes = |name: &str| u32::try_from(long(name)).unwrap_or(u32::MAX);
+        // Only its coordinators know which records of the share state are needed.
+        let retention = |name: &str| if topic == SHARE_STATE_TOPIC { -1 } else { long(name) };
         let policy = effective.topic(topic, "cleanup.policy").unwrap_or_default();
         let timestamps = match effective.topic(topic, "message.timestamp.type").as_deref() {
             Some("LogAppendTime") => TimestampType::LogAppendTime,
@@ -320,8 +323,8 @@ impl BrokerConfig {
             compression_type: compression(&effective, topic),
             delete: policy.split(',').any(|p| p.trim() == "delete"),
             compact: policy.split(',').any(|p| p.trim() == "compact"),
-            retention_ms: long("retention.ms"),
-            retention_bytes: long("retention.bytes"),
+            retention_ms: retention("retention.ms"),
+            retention_bytes: retention("retention.bytes"),
             retention_jobs_bytes: u64::try_from(long("andiron.retention.jobs.bytes")).unwrap_or(0),
             file_delete_delay_ms: long("file.delete.delay.ms"),
             segment_jitter_ms: long("segment.jitter.ms"),

@@ -18,7 +18,7 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use andiron_protocol::messages::{CreateTopicsRequest, TopicName};
-use andiron_protocol::topic::{JOBS_TOPIC, OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use andiron_protocol::topic::{JOBS_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 
 use crate::limits::{
     AUTO_CREATION_WAIT_MS, JOBS_SEGMENT_BYTES, MISSING_BROKERS_WAIT_MS, MISSING_BROKERS_WAIT_MS_ALONE,
@@ -153,6 +153,7 @@ fn factor_key(topic: &str) -> Option<&'static str> {
     match topic {
         OFFSETS_TOPIC | andiron_registry::TOPIC | JOBS_TOPIC => Some("offsets.topic.replication.factor"),
         TRANSACTION_STATE_TOPIC => Some("transaction.state.log.replication.factor"),
+        SHARE_STATE_TOPIC => Some("share.coordinator.state.topic.replication.factor"),
         _ => None,
     }
 }
@@ -212,37 +213,43 @@ fn definition(quorum: &Quorum, name: &str) -> CreatableTopic {
         .with_num_partitions(own_default("num.partitions"))
         .with_replication_factor(i16::try_from(factor).unwrap_or(i16::MAX));
 
-    let config = |name: &'static str, value: String| {
-        CreatableTopicConfig::default()
-            .with_name(StrBytes::from_static_str(name))
-            .with_value(Some(StrBytes::from_string(value)))
-    };
     match name {
         OFFSETS_TOPIC => topic.with_num_partitions(settings.int("offsets.topic.num.partitions")).with_configs(vec![
-            config("cleanup.policy", "compact".to_owned()),
-            config("compression.type", "producer".to_owned()),
-            config("segment.bytes", settings.int("offsets.topic.segment.bytes").to_string()),
+            config("cleanup.policy", "compact"),
+            config("compression.type", "producer"),
+            config("segment.bytes", settings.int("offsets.topic.segment.bytes")),
         ]),
         TRANSACTION_STATE_TOPIC => {
             topic.with_num_partitions(settings.int("transaction.state.log.num.partitions")).with_configs(vec![
-                config("cleanup.policy", "compact".to_owned()),
-                config("compression.type", "uncompressed".to_owned()),
-                config("min.insync.replicas", settings.int("transaction.state.log.min.isr").min(factor).to_string()),
-                config("segment.bytes", settings.int("transaction.state.log.segment.bytes").to_string()),
-                config("unclean.leader.election.enable", "false".to_owned()),
+                config("cleanup.policy", "compact"),
+                config("compression.type", "uncompressed"),
+                config("min.insync.replicas", settings.int("transaction.state.log.min.isr").min(factor)),
+                config("segment.bytes", settings.int("transaction.state.log.segment.bytes")),
+                config("unclean.leader.election.enable", "false"),
             ])
         }
-        andiron_registry::TOPIC => {
-            topic.with_num_partitions(1).with_configs(vec![config("cleanup.policy", "compact".to_owned())])
+        SHARE_STATE_TOPIC => {
+            topic.with_num_partitions(settings.int("share.coordinator.state.topic.num.partitions")).with_configs(vec![
+                config("cleanup.policy", "delete"),
+                config("compression.type", "producer"),
+                config("min.insync.replicas", settings.int("share.coordinator.state.topic.min.isr").min(factor)),
+                config("retention.ms", -1),
+                config("segment.bytes", settings.int("share.coordinator.state.topic.segment.bytes")),
+            ])
         }
+        andiron_registry::TOPIC => topic.with_num_partitions(1).with_configs(vec![config("cleanup.policy", "compact")]),
         JOBS_TOPIC => topic.with_num_partitions(1).with_configs(vec![
-            config("cleanup.policy", "compact".to_owned()),
-            config("compression.type", "producer".to_owned()),
-            config("max.message.bytes", JOBS_SEGMENT_BYTES.to_string()),
-            config("min.insync.replicas", (factor / 2 + factor % 2).to_string()),
-            config("segment.bytes", JOBS_SEGMENT_BYTES.to_string()),
-            config("unclean.leader.election.enable", "false".to_owned()),
+            config("cleanup.policy", "compact"),
+            config("compression.type", "producer"),
+            config("max.message.bytes", JOBS_SEGMENT_BYTES),
+            config("min.insync.replicas", (factor / 2 + factor % 2)),
+            config("segment.bytes", JOBS_SEGMENT_BYTES),
+            config("unclean.leader.election.enable", "false"),
         ]),
         _ => topic,
     }
+}
+
+pub(crate) fn config(name: &'static str, value: impl ToString) -> CreatableTopicConfig {
+    CreatableTopicConfig::default().with_name(name.into()).with_value(Some(value.to_string().into()))
 }

@@ -1,5 +1,7 @@
 //! The limits of this crate.
 
+use andiron_backoff::Backoff;
+
 /// How long a coordinator's timers pause after the log refused their records.
 pub(crate) const TIMER_APPEND_RETRY_MS: i64 = 100;
 
@@ -11,6 +13,34 @@ pub(crate) const TRANSACTIONS_PER_REQUEST_MAX: usize = 1_000;
 
 /// The timeout of such a request. The next attempt may find a new leader.
 pub(crate) const TRANSACTION_REQUEST_MS_MAX: i64 = 5_000;
+
+/// How long a call to a share coordinator is retried: longer than a failover, shorter than a client's request timeout.
+pub(crate) const SHARE_CALL_MS_MAX: i64 = 20_000;
+
+/// The pauses between its attempts.
+pub(crate) const SHARE_RETRY: Backoff = Backoff::new(10, 500);
+
+/// Requests to share coordinators that are in flight to one broker.
+pub(crate) const SHARE_REQUESTS_IN_FLIGHT_MAX: usize = 8;
+
+/// Share partitions in one such request.
+pub(crate) const SHARE_CALLS_PER_REQUEST_MAX: usize = 500;
+
+/// The timeout of such a request, and of one with dead letters.
+pub(crate) const SHARE_REQUEST_MS_MAX: i64 = 8_000;
+
+/// How long another broker may wait for dead letters to be committed.
+pub(crate) const DEAD_LETTER_COMMIT_MS_MAX: i32 = 7_000;
+
+/// Attempts to write a batch of dead letters, which with these pauses last for half a minute.
+pub(crate) const DEAD_LETTER_ATTEMPTS_MAX: u32 = 20;
+pub(crate) const DEAD_LETTER_RETRY: Backoff = Backoff::new(50, 2_000);
+
+/// The size of such a batch, unless its first letter is larger.
+pub(crate) const DEAD_LETTER_BATCH_BYTES: usize = 1 << 20;
+
+/// Ranges of offsets in such a batch.
+pub(crate) const DEAD_LETTER_RANGES_PER_BATCH_MAX: usize = 2_000;
 
 /// Producers whose last retried marker a broker remembers.
 pub(crate) const RETRIED_PRODUCERS_MAX: usize = 10_000;

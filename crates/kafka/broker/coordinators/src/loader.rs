@@ -20,6 +20,8 @@ pub(crate) trait CoordinatorService: Component {
     type Machine: RunnableMachine;
 
     const TOPIC: &str;
+    /// The setting that says how long a request waits for the followers.
+    const COMMIT_TIMEOUT_KEY: &str = "offsets.commit.timeout.ms";
 
     fn runtimes(&self) -> &MachineRuntimes<Self::Machine>;
 
@@ -30,7 +32,7 @@ pub(crate) trait CoordinatorService: Component {
     fn start(&self, log: MachineLog, machine: Self::Machine, end: i64, now: i64);
 }
 
-/// The broker that coordinates a group or transactional id: the leader of its partition of `topic`.
+/// The broker that coordinates a group, transactional id or share partition: the leader of its partition of `topic`.
 pub fn find_coordinator<'a>(image: &'a Image, topic: &str, key: &str) -> Option<&'a Arc<Broker>> {
     let topic = image.topic(topic)?;
     let count = i32::try_from(topic.partitions.len()).ok().filter(|count| *count > 0)?;
@@ -39,7 +41,7 @@ pub fn find_coordinator<'a>(image: &'a Image, topic: &str, key: &str) -> Option<
 
 /// Unloads the coordinators of partitions that this node no longer leads, and begins to load those of the others.
 pub(crate) fn reconcile<S: CoordinatorService>(service: &S, quorum: &Quorum, snapshot: &MetadataCache, now: i64) {
-    for log in service.runtimes().reconcile(led_logs(service.config(), snapshot, S::TOPIC)) {
+    for log in service.runtimes().reconcile(led_logs::<S>(service.config(), snapshot)) {
         // The coordinators of a new topic are ready when its creation is reported.
         if log.is_empty() {
             finish(service, &log, service.read(&log), now);
@@ -80,10 +82,10 @@ fn set_alarm(service: &impl CoordinatorService) {
 }
 
 /// The partitions of a topic that this node leads.
-fn led_logs(config: &BrokerConfig, snapshot: &MetadataCache, topic: &str) -> Vec<MachineLog> {
+fn led_logs<S: CoordinatorService>(config: &BrokerConfig, snapshot: &MetadataCache) -> Vec<MachineLog> {
     // A commit without followers waits only for the disk, however long that takes.
     let has_followers = snapshot.image.brokers().nth(1).is_some();
-    let commit_timeout_ms = has_followers.then(|| config.settings.long("offsets.commit.timeout.ms"));
-    let partitions = snapshot.topic(topic).into_iter().flat_map(|entry| entry.partitions.iter().flatten());
+    let commit_timeout_ms = has_followers.then(|| config.settings.long(S::COMMIT_TIMEOUT_KEY));
+    let partitions = snapshot.topic(S::TOPIC).into_iter().flat_map(|entry| entry.partitions.iter().flatten());
     partitions.filter_map(MachineLog::if_leader).map(|log| MachineLog { commit_timeout_ms, ..log }).collect()
 }

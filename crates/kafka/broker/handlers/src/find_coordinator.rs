@@ -1,5 +1,5 @@
-//! FindCoordinator: the broker that coordinates a group or a transactional id. The first request creates
-//! `__consumer_offsets` or `__transaction_state`.
+//! FindCoordinator: the broker that coordinates a group, a transactional id or a share partition. The first request creates
+//! the coordinators' topic.
 
 use std::sync::Arc;
 
@@ -7,11 +7,12 @@ use andiron_broker_context::authorize::{Operation, Resource};
 use andiron_broker_context::network::error_code;
 use andiron_broker_context::response::Responder;
 use andiron_broker_coordinators::loader::find_coordinator;
+use andiron_coordinator::share_state::ShareKey;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::find_coordinator_response::Coordinator;
 use andiron_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
-use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use andiron_protocol::topic::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 
 use crate::call::Call;
 
@@ -19,30 +20,33 @@ const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 
+/// The first version with keys of share partitions.
+const SHARE_FROM: i16 = 6;
+
 pub(crate) fn handle(call: &Call<'_>, request: FindCoordinatorRequest, responder: Responder) {
     let keys = if call.version >= 4 { request.coordinator_keys } else { vec![request.key] };
     let key_type = request.key_type;
-    let check = |key: &str| match key_type {
-        GROUP => call.permissions.check(Operation::Describe, Resource::Group(key)),
-        TRANSACTION => call.permissions.check(Operation::Describe, Resource::TransactionalId(key)),
-        _ => Err(ErrorCode::InvalidRequest),
-    };
-    let keys: Vec<_> = keys.into_iter().map(|key| (check(&key), key)).collect();
+    let keys: Vec<_> = keys.into_iter().map(|key| (check(call, key_type, &key), key)).collect();
     let any_allowed = keys.iter().any(|(allowed, _)| allowed.is_ok());
 
     let listener = call.session.listener.clone();
     let replicas = Arc::clone(&call.services.replicas);
-    let topic = if key_type == TRANSACTION { TRANSACTION_STATE_TOPIC } else { OFFSETS_TOPIC };
+    let topic = match key_type {
+        TRANSACTION => TRANSACTION_STATE_TOPIC,
+        SHARE => SHARE_STATE_TOPIC,
+        _ => OFFSETS_TOPIC,
+    };
     let respond = move || {
         let snapshot = replicas.snapshot();
-        let locate = |key: &str| {
-            let broker = find_coordinator(&snapshot.image, topic, key)?;
+        let locate = |key: StrBytes| {
+            let broker = find_coordinator(&snapshot.image, topic, &key)?;
             Some((broker.id, broker.endpoint(&listener)?))
         };
-        let found = |(allowed, key): (Result<(), ErrorCode>, StrBytes)| {
-            let located = allowed.and(locate(&key).ok_or(ErrorCode::CoordinatorNotAvailable));
+        let found = |(allowed, key): (Result<StrBytes, ErrorCode>, StrBytes)| {
+            let located = allowed.and_then(|key| locate(key).ok_or(ErrorCode::CoordinatorNotAvailable));
             let error = located.err().unwrap_or(ErrorCode::None);
-            let message = if (GROUP..=SHARE).contains(&key_type) { String::new() } else { error.message() };
+            let fails_whole = !(GROUP..=SHARE).contains(&key_type) || error == ErrorCode::ClusterAuthorizationFailed;
+            let message = if fails_whole { error.message() } else { String::new() };
             let mut coordinator = Coordinator::default()
                 .with_key(key)
                 .with_node_id(BrokerId(-1))
@@ -83,4 +87,18 @@ pub(crate) fn handle(call: &Call<'_>, request: FindCoordinatorRequest, responder
     } else {
         respond();
     }
+}
+
+/// Returns the text whose hash selects the coordinator, if the client may ask for it.
+fn check(call: &Call<'_>, key_type: i8, key: &StrBytes) -> Result<StrBytes, ErrorCode> {
+    match key_type {
+        GROUP => call.permissions.check(Operation::Describe, Resource::Group(key))?,
+        TRANSACTION => call.permissions.check(Operation::Describe, Resource::TransactionalId(key))?,
+        SHARE if call.version >= SHARE_FROM => {
+            call.permissions.check(Operation::ClusterAction, Resource::Cluster)?;
+            return ShareKey::parse(key).map(|key| key.to_string().into()).ok_or(ErrorCode::InvalidRequest);
+        }
+        _ => return Err(ErrorCode::InvalidRequest),
+    }
+    Ok(key.clone())
 }

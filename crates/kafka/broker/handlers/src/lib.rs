@@ -25,5 +25,6 @@ mod producer_fenced;
 mod replica_choice;
 mod routes;
 mod sasl;
+mod share_state;
 mod txn_offset_commit;
 mod write_txn_markers;

@@ -37,9 +37,10 @@ pub(crate) fn broker(key: ApiKey, request: Incoming<'_, '_>, admin: Route) -> Re
 /// The APIs of groups and transactions.
 fn coordinators(key: ApiKey, request: Incoming<'_, '_>, admin: Route) -> Result<(), Refusal> {
     match key {
-        ApiKey::FindCoordinator => {
-            request.per_resource(&[(Describe, Group), (Describe, TransactionalId)], find_coordinator::handle)
-        }
+        ApiKey::FindCoordinator => request.per_resource(
+            &[(Describe, Group), (Describe, TransactionalId), (ClusterAction, Cluster)],
+            find_coordinator::handle,
+        ),
         ApiKey::JoinGroup => request.per_resource(&[(Read, Group)], groups::join),
         ApiKey::SyncGroup => request.per_resource(&[(Read, Group)], groups::sync),
         ApiKey::Heartbeat => request.per_resource(&[(Read, Group)], groups::heartbeat),
@@ -67,6 +68,25 @@ fn coordinators(key: ApiKey, request: Incoming<'_, '_>, admin: Route) -> Result<
         ApiKey::EndTxn => request.per_resource(&[(Write, TransactionalId)], end_txn::handle),
         ApiKey::WriteTxnMarkers => {
             request.per_resource(&[(ClusterAction, Cluster), (Alter, Cluster)], write_txn_markers::handle)
+        }
+        _ => share_coordinator(key, request, admin),
+    }
+}
+
+/// The APIs with which brokers keep the state of share partitions.
+fn share_coordinator(key: ApiKey, request: Incoming<'_, '_>, admin: Route) -> Result<(), Refusal> {
+    use andiron_protocol::messages as m;
+
+    use crate::share_state::handle;
+    match key {
+        ApiKey::InitializeShareGroupState => {
+            request.on_cluster(ClusterAction, handle::<m::InitializeShareGroupStateRequest>)
+        }
+        ApiKey::ReadShareGroupState => request.on_cluster(ClusterAction, handle::<m::ReadShareGroupStateRequest>),
+        ApiKey::WriteShareGroupState => request.on_cluster(ClusterAction, handle::<m::WriteShareGroupStateRequest>),
+        ApiKey::DeleteShareGroupState => request.on_cluster(ClusterAction, handle::<m::DeleteShareGroupStateRequest>),
+        ApiKey::ReadShareGroupStateSummary => {
+            request.on_cluster(ClusterAction, handle::<m::ReadShareGroupStateSummaryRequest>)
         }
         _ => any_listener(key, request, admin),
     }

@@ -1,10 +1,13 @@
-//! The records of `__share_group_state`, from the facts of Kafka 4.3's schemas. No coordinator here writes them: they are
-//! for reading what Apache Kafka wrote.
+//! The records of `__share_group_state`, from the facts of Kafka 4.4's schemas.
 
 use andiron_protocol::message;
 use andiron_protocol::schema::Uuid;
 
 use super::json::{PrintError, PrintedRecord, print, split_key};
+
+/// The record types.
+pub(crate) const SNAPSHOT: i16 = 0;
+pub(crate) const UPDATE: i16 = 1;
 
 message! {
     /// The key of both record types.
@@ -49,12 +52,13 @@ message! {
         state_batches: Vec<StateBatch> [0..],
     }
     /// Records of one state.
+    #[derive(Copy, Eq)]
     pub struct StateBatch(part) {
         /// The first.
         first_offset: i64 [0..],
         /// The last.
         last_offset: i64 [0..],
-        /// 0 available, 2 acknowledged, 4 archived.
+        /// 0 available, 2 acknowledged, 3 archiving, 4 archived.
         delivery_state: i8 [0..],
         /// How often they were delivered.
         delivery_count: i16 [0..],
@@ -65,8 +69,8 @@ message! {
 pub fn to_json(key: &[u8], value: Option<&[u8]>) -> Result<PrintedRecord, PrintError> {
     let (key_type, fields) = split_key(key)?;
     match key_type {
-        0 => print::<SharePartitionKey, ShareSnapshotValue>(key_type, fields, value),
-        1 => print::<SharePartitionKey, ShareUpdateValue>(key_type, fields, value),
+        SNAPSHOT => print::<SharePartitionKey, ShareSnapshotValue>(key_type, fields, value),
+        UPDATE => print::<SharePartitionKey, ShareUpdateValue>(key_type, fields, value),
         _ => Err(PrintError::UnknownType(key_type)),
     }
 }

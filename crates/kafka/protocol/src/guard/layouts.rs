@@ -3,6 +3,7 @@
 
 mod admin;
 mod cluster;
+pub(super) mod share_state;
 
 use super::Kind::{Array, Bytes, Fixed, Optional, Struct, Text};
 use super::{Layout, field, until};
@@ -49,7 +50,7 @@ pub(super) fn layout(key: ApiKey) -> Option<&'static Layout> {
         ApiKey::ConsumerGroupHeartbeat => &CONSUMER_GROUP_HEARTBEAT,
         ApiKey::ConsumerGroupDescribe => &CONSUMER_GROUP_DESCRIBE,
         ApiKey::DescribeTopicPartitions => &DESCRIBE_TOPIC_PARTITIONS,
-        _ => return admin::layout(key).or_else(|| cluster::layout(key)),
+        _ => return admin::layout(key).or_else(|| cluster::layout(key)).or_else(|| share_state::layout(key)),
     })
 }
 

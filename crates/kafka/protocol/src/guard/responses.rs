@@ -7,6 +7,7 @@ use crate::messages::ApiKey;
 /// The layout of a response, if nodes send its request to each other.
 pub(super) fn layout(key: ApiKey) -> Option<&'static Layout> {
     Some(match key {
+        ApiKey::Produce => &PRODUCE,
         ApiKey::Fetch => &FETCH,
         ApiKey::ListOffsets => &LIST_OFFSETS,
         ApiKey::ApiVersions => &API_VERSIONS,
@@ -40,9 +41,37 @@ pub(super) fn layout(key: ApiKey) -> Option<&'static Layout> {
         ApiKey::CreateAcls => &CREATE_ACLS,
         ApiKey::DeleteAcls => &DELETE_ACLS,
         ApiKey::UnregisterBroker | ApiKey::UnregisterController => &UNREGISTER_NODE,
-        _ => return None,
+        _ => return super::layouts::share_state::response_layout(key),
     })
 }
+
+const PRODUCE: Layout = Layout {
+    flexible_from: 9,
+    fields: &[
+        field(
+            0,
+            Array(&Struct(&[
+                until(0, 12, Text),
+                field(13, Fixed(16)),
+                field(
+                    0,
+                    Array(&Struct(&[
+                        field(0, Fixed(4)),
+                        field(0, Fixed(2)),
+                        field(0, Fixed(8)),
+                        field(2, Fixed(8)),
+                        field(5, Fixed(8)),
+                        field(8, Array(&Struct(&[field(8, Fixed(4)), field(8, Text)]))),
+                        field(8, Text),
+                        tagged(10, 0, Struct(&[field(10, Fixed(4)), field(10, Fixed(4))])),
+                    ])),
+                ),
+            ])),
+        ),
+        field(1, Fixed(4)),
+        tagged(10, 0, Array(&Struct(&[field(10, Fixed(4)), field(10, Text), field(10, Fixed(4)), field(10, Text)]))),
+    ],
+};
 
 const FETCH: Layout = Layout {
     flexible_from: 12,

@@ -100,6 +100,11 @@ impl RequestKind {
             ApiKey::DescribeQuorum => K::DescribeQuorum(DescribeQuorumRequest::default()),
             ApiKey::UpdateFeatures => K::UpdateFeatures(UpdateFeaturesRequest::default()),
             ApiKey::UnregisterBroker => K::UnregisterBroker(UnregisterBrokerRequest::default()),
+            ApiKey::InitializeShareGroupState => K::InitializeShareGroupState(Default::default()),
+            ApiKey::ReadShareGroupState => K::ReadShareGroupState(Default::default()),
+            ApiKey::WriteShareGroupState => K::WriteShareGroupState(Default::default()),
+            ApiKey::DeleteShareGroupState => K::DeleteShareGroupState(Default::default()),
+            ApiKey::ReadShareGroupStateSummary => K::ReadShareGroupStateSummary(Default::default()),
             ApiKey::ListConfigResources => K::ListConfigResources(ListConfigResourcesRequest::default()),
             other => panic!("{other:?} is offered but not tried here"),
         }

@@ -64,6 +64,8 @@ fn usable(key: i16, newest: i16) -> RangeInclusive<i16> {
         // A tagged field repeats what version 2 adds.
         Ok(ApiKey::WriteTxnMarkers) => 1,
         Ok(ApiKey::AlterPartitionReassignments) => 0,
+        // Version 1 only adds a count for the lag.
+        Ok(ApiKey::WriteShareGroupState | ApiKey::ReadShareGroupStateSummary) => 0,
         _ => newest,
     };
     oldest.min(newest)..=newest

@@ -1,0 +1,207 @@
+//! Writes the records that share groups give up to their dead-letter topics (KIP-1191). Each share partition has one batch of
+//! letters on its way at a time, so its letters keep their order.
+
+mod destination;
+mod letters;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use andiron_broker_context::{Component, Context};
+use andiron_broker_partitions::replicas::ReplicaManager;
+use andiron_coordinator::share_state::ShareKey;
+use andiron_metadata::config::Effective;
+use andiron_metadata::features::{SHARE_VERSION, SHARE_VERSION_DEAD_LETTERS};
+use andiron_protocol::ErrorCode;
+
+use self::destination::{Destination, Failure};
+use self::letters::Extent;
+use crate::auto_topics::AutoTopics;
+use crate::limits::{DEAD_LETTER_ATTEMPTS_MAX, DEAD_LETTER_RANGES_PER_BATCH_MAX, DEAD_LETTER_RETRY};
+use crate::registry::Schemas;
+
+pub use letters::{Cause, DeadLetters};
+
+/// What has become of some dead letters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Written,
+    /// The settings forbid them, their topic refused them, or the retries have ended. This is logged.
+    Dropped,
+    /// The node drains or no longer leads their partition. The next leader writes them.
+    Interrupted,
+}
+
+/// What a node has sent to the dead-letter topic of one group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// The letters that were written.
+    pub records: u64,
+    pub requests: u64,
+    /// How often letters were dropped.
+    pub failed_requests: u64,
+}
+
+/// A node's writer of dead letters.
+pub struct DeadLetterWriter {
+    me: Weak<DeadLetterWriter>,
+    replicas: Arc<ReplicaManager>,
+    auto_topics: Arc<AutoTopics>,
+    schemas: Arc<Schemas>,
+    /// Only share partitions with letters have a queue, and each has one attempt running or scheduled.
+    queues: Mutex<BTreeMap<ShareKey, Queue>>,
+    counts: Mutex<BTreeMap<Arc<str>, Counts>>,
+}
+
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<(DeadLetters, Callback)>,
+    failures: u32,
+}
+
+type Callback = Box<dyn FnOnce(Outcome) + Send>;
+
+impl Component for DeadLetterWriter {
+    fn context(&self) -> &Context {
+        self.replicas.context()
+    }
+
+    fn weak(&self) -> Weak<Self> {
+        Weak::clone(&self.me)
+    }
+}
+
+impl DeadLetterWriter {
+    pub(crate) fn new(replicas: Arc<ReplicaManager>, auto_topics: Arc<AutoTopics>, schemas: Arc<Schemas>) -> Arc<Self> {
+        let (queues, counts) = Default::default();
+        Arc::new_cyclic(|me| DeadLetterWriter { me: me.clone(), replicas, auto_topics, schemas, queues, counts })
+    }
+
+    /// Whether the cluster has dead letters and the group names a topic for them.
+    pub fn is_enabled(&self, group: &str) -> bool {
+        let image = &self.replicas.snapshot().image;
+        image.feature(SHARE_VERSION) >= SHARE_VERSION_DEAD_LETTERS
+            && destination::topic_name(&Effective::new(&self.config().settings, image), group).is_some()
+    }
+
+    /// Writes a letter for each offset, at least once. `done` is called once, possibly before this returns.
+    pub fn write(&self, letters: DeadLetters, _now: i64, done: impl FnOnce(Outcome) + Send + 'static) {
+        let (key, mut queues) = (letters.key.clone(), self.queues.lock());
+        if self.scheduler().is_draining() {
+            drop(queues);
+            return done(Outcome::Interrupted);
+        }
+        let waiting = &mut queues.entry(key.clone()).or_default().waiting;
+        waiting.push_back((letters, Box::new(done)));
+        let is_first = waiting.len() == 1;
+        drop(queues);
+        if is_first {
+            self.start_attempt(key);
+        }
+    }
+
+    /// By group.
+    pub fn counts(&self) -> BTreeMap<Arc<str>, Counts> {
+        self.counts.lock().clone()
+    }
+
+    /// Interrupts all letters, when the node drains.
+    pub(crate) fn abandon(&self) {
+        let queues = std::mem::take(&mut *self.queues.lock());
+        queues.into_values().flat_map(|queue| queue.waiting).for_each(|(_, done)| done(Outcome::Interrupted));
+    }
+
+    /// An attempt may read the log, so it runs on a thread that can wait for the disk.
+    fn start_attempt(&self, key: ShareKey) {
+        let me = self.weak();
+        self.replicas.spawn_disk_job(move |_, now| me.upgrade().iter().for_each(|me| me.attempt(&key, now)));
+    }
+
+    fn attempt(&self, key: &ShareKey, now: i64) {
+        let first = |queue: &Queue| -> Vec<DeadLetters> {
+            queue.waiting.iter().take(DEAD_LETTER_RANGES_PER_BATCH_MAX).map(|(letters, _)| letters.clone()).collect()
+        };
+        let Some(ranges) = self.queues.lock().get(key).map(first) else { return };
+        let all = Extent { ranges: ranges.len(), ..Extent::default() };
+        let snapshot = self.replicas.snapshot();
+        let source = snapshot.partition((key.topic_id, key.partition)).filter(|source| source.bounds().is_some());
+        let Some(source) = source else { return self.finish(key, all, Outcome::Interrupted) };
+
+        let settle = |extent| {
+            let (me, key) = (self.weak(), key.clone());
+            move |result| {
+                me.upgrade().into_iter().zip([result]).for_each(|(me, result)| me.settle(&key, extent, result))
+            }
+        };
+        let destination =
+            match Destination::of(&Effective::new(&self.config().settings, &snapshot.image), &snapshot.image, key) {
+                Ok(destination) => destination,
+                Err(failure) => return self.settle(key, all, Err(failure)),
+            };
+        let Some(topic) = snapshot.topic(&destination.topic) else {
+            return destination.create(&self.auto_topics, now, settle(all));
+        };
+        match letters::batch(&ranges, source, &destination, self.context().wall_clock.at(now)) {
+            Ok((batch, extent)) => {
+                self.count(key, |counts| counts.requests += 1);
+                self.produce(&snapshot.image, topic, key, batch, now, settle(extent));
+            }
+            Err(error) => self.settle(key, all, Err(Failure::new(ErrorCode::InvalidRecord, error))),
+        }
+    }
+
+    /// Takes the result of an attempt.
+    fn settle(&self, key: &ShareKey, extent: Extent, result: Result<(), Failure>) {
+        let Err(Failure { error, reason }) = result else {
+            self.count(key, |counts| counts.records += extent.records);
+            return self.finish(key, extent, Outcome::Written);
+        };
+        let count_failure = |queue: &mut Queue| {
+            queue.failures += 1;
+            queue.failures
+        };
+        let Some(failures) = self.queues.lock().get_mut(key).map(count_failure) else { return };
+        if error.is_retriable() && failures < DEAD_LETTER_ATTEMPTS_MAX {
+            let key = key.clone();
+            return self.schedule(self.now() + DEAD_LETTER_RETRY.after_ms(failures), |me, _| me.start_attempt(key));
+        }
+        let ShareKey { group, topic_id, partition } = key;
+        let topic = self.replicas.snapshot().topic_by_id(*topic_id).map(|topic| Arc::clone(&topic.name));
+        let topic = topic.as_deref();
+        tracing::error!(%group, topic, partition, reason, "failed to write dead letters; the records are archived without");
+        self.count(key, |counts| counts.failed_requests += 1);
+        self.finish(key, Extent { rest: None, ..extent }, Outcome::Dropped);
+    }
+
+    /// Removes letters from the front of their queue, and goes on with the others.
+    fn finish(&self, key: &ShareKey, extent: Extent, outcome: Outcome) {
+        let mut queues = self.queues.lock();
+        let Some(queue) = queues.get_mut(key) else { return };
+        let whole = extent.ranges - usize::from(extent.rest.is_some());
+        let finished: Vec<_> = queue.waiting.drain(..whole.min(queue.waiting.len())).collect();
+        queue.failures = 0;
+        if let (Some(rest), Some((letters, _))) = (extent.rest, queue.waiting.front_mut()) {
+            letters.offsets = rest..=*letters.offsets.end();
+        }
+        let is_idle = queue.waiting.is_empty();
+        if is_idle {
+            queues.remove(key);
+        }
+        drop(queues);
+
+        if !is_idle {
+            self.start_attempt(key.clone());
+        }
+        finished.into_iter().for_each(|(_, done)| done(outcome));
+    }
+
+    fn count(&self, key: &ShareKey, change: impl FnOnce(&mut Counts)) {
+        let mut counts = self.counts.lock();
+        if !counts.contains_key(&key.group) {
+            counts.retain(|group, _| self.is_enabled(group));
+        }
+        change(counts.entry(Arc::clone(&key.group)).or_default());
+    }
+}
