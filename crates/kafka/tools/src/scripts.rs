@@ -5,6 +5,7 @@
 
 mod acls;
 mod broker_api_versions;
+mod client_metrics;
 mod cluster;
 mod configs;
 mod console_consumer;
@@ -16,6 +17,7 @@ mod dump_log;
 mod end_to_end;
 mod features;
 pub(crate) mod get_offsets;
+mod group_tools;
 mod groups;
 mod leader_election;
 mod log_dirs;
@@ -24,7 +26,9 @@ mod producer_perf;
 mod reassign_partitions;
 mod server_start;
 mod server_stop;
+mod share_groups;
 mod storage;
+mod streams_groups;
 mod topics;
 mod transactions;
 mod verifiable;
@@ -78,11 +82,14 @@ pub(crate) const TOOLS: &[Tool] = &[
     of_arguments(&verifiable::PRODUCER, Main::Client(verifiable::run_producer)),
     of_options(&acls::SPEC, Main::Client(acls::run)),
     of_options(&broker_api_versions::SPEC, Main::Client(broker_api_versions::run)),
+    of_options(&client_metrics::SPEC, Main::Client(client_metrics::run)),
     of_options(&configs::SPEC, Main::Client(configs::run)),
     of_options(&console_consumer::SPEC, Main::Client(console_consumer::run)),
+    of_options(&console_consumer::share::SPEC, Main::Client(console_consumer::share::run)),
     of_options(&console_producer::SPEC, Main::Client(console_producer::run)),
     of_options(&consumer_groups::SPEC, Main::Client(consumer_groups::run)),
     of_options(&consumer_perf::SPEC, Main::Client(consumer_perf::run)),
+    of_options(&consumer_perf::share::SPEC, Main::Client(consumer_perf::share::run)),
     of_options(&delete_records::SPEC, Main::Client(delete_records::run)),
     of_options(&dump_log::SPEC, Main::Client(dump_log::run)),
     of_options(&end_to_end::SPEC, Main::Client(end_to_end::run)),
@@ -93,6 +100,8 @@ pub(crate) const TOOLS: &[Tool] = &[
     of_options(&reassign_partitions::SPEC, Main::Client(reassign_partitions::run)),
     of_options(&server_start::SPEC, Main::WithServer(server_start::run)),
     of_options(&server_stop::SPEC, Main::Client(server_stop::run)),
+    of_options(&share_groups::SPEC, Main::Client(share_groups::run)),
+    of_options(&streams_groups::SPEC, Main::Client(streams_groups::run)),
     of_options(&topics::SPEC, Main::Client(topics::run)),
 ];
 

@@ -2,18 +2,28 @@
 
 use std::time::Duration;
 
-use andiron_client::{Client, ClientConfig, CommitError, Consumer, ConsumerError, FetchError};
+use andiron_client::{Client, ClientConfig, CommitError, Consumer, ConsumerError, FetchError, ShareConsumer};
 
 use crate::clients::sending::construction_exception;
 use crate::failure::{ILLEGAL_ARGUMENT, JavaException};
 
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 const KAFKA: &str = "org.apache.kafka.common.KafkaException";
 
 /// `new KafkaConsumer(properties)`. Must be called within a runtime.
 pub(crate) fn consumer(properties: Vec<(String, String)>) -> Result<Consumer, JavaException> {
     let created = ClientConfig::from_properties(properties).and_then(|config| Client::new(config).consumer());
     created.map_err(|error| construction_exception(error, "Failed to construct kafka consumer"))
+}
+
+/// `new KafkaShareConsumer(properties)`, subscribed to a topic. Must be called within a runtime.
+pub(crate) fn share_consumer(properties: Vec<(String, String)>, topic: &str) -> Result<ShareConsumer, JavaException> {
+    let failed = |error| construction_exception(error, "Failed to construct Kafka share consumer");
+    let client = Client::new(ClientConfig::from_properties(properties).map_err(failed)?);
+    if topic.trim().is_empty() {
+        return Err(JavaException::illegal_argument("Topic collection to subscribe to cannot contain null or empty topic"));
+    }
+    client.share_consumer(&[topic.to_owned()]).map_err(failed)
 }
 
 /// Closes the consumer. A failed final commit is ignored, as in Java.

@@ -18,6 +18,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("kafka-topics", "Create, list, describe, change and delete topics"),
             ("kafka-console-producer", "Send lines of standard input to a topic"),
             ("kafka-console-consumer", "Print the records of a topic"),
+            ("kafka-console-share-consumer", "Print the records of a topic as a member of a share group"),
             ("kafka-get-offsets", "Print where partitions begin and end"),
             ("kafka-delete-records", "Delete records up to an offset"),
             ("kafka-dump-log", "Print the records of a log file"),
@@ -27,6 +28,8 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         "Groups and transactions",
         &[
             ("kafka-consumer-groups", "List and describe consumer groups, show their lag, reset their offsets"),
+            ("kafka-share-groups", "List and describe share groups, show their lag, reset their offsets"),
+            ("kafka-streams-groups", "List and describe streams groups, show their tasks, reset their offsets"),
             ("kafka-groups", "List groups of all types"),
             ("kafka-transactions", "List and describe transactions, end hanging ones"),
         ],
@@ -37,12 +40,13 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("kafka-configs", "Show and change configs of topics, brokers, groups, users and clients"),
             ("kafka-acls", "List, add and remove access control lists"),
             ("kafka-features", "Show and change the features of the cluster"),
+            ("kafka-client-metrics", "Show and change which metrics clients send"),
         ],
     ),
     (
         "Cluster",
         &[
-            ("kafka-cluster", "Print the cluster id, list endpoints, unregister brokers"),
+            ("kafka-cluster", "Print the cluster id, list endpoints, unregister nodes"),
             ("kafka-broker-api-versions", "Print the API versions of each broker"),
             ("kafka-metadata-quorum", "Describe the quorum of controllers, add and remove controllers"),
             ("kafka-log-dirs", "Show the log directories and the size of each replica"),
@@ -55,6 +59,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         &[
             ("kafka-producer-perf-test", "Measure how fast records are written"),
             ("kafka-consumer-perf-test", "Measure how fast records are read"),
+            ("kafka-share-consumer-perf-test", "Measure how fast a share group reads records"),
             ("kafka-e2e-latency", "Measure the time from a producer to a consumer"),
             ("kafka-verifiable-producer", "Write numbered records and report each"),
             ("kafka-verifiable-consumer", "Read records and report each"),

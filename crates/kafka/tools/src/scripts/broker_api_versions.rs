@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use andiron_client::Admin;
 use andiron_client::admin::NodeVersions;
+use andiron_client::cluster::BrokerInfo;
+use andiron_client::{Admin, AdminError};
 use serde_json::json;
 
 use crate::args::options::{ParsedArgs, ToolSpec, value};
@@ -42,7 +43,7 @@ const APIS: &[(i16, &str, i16, bool)] = &[
     (15, "DescribeGroups", 6, true),
     (16, "ListGroups", 5, true),
     (17, "SaslHandshake", 1, true),
-    (18, "ApiVersions", 4, true),
+    (18, "ApiVersions", 5, true),
     (19, "CreateTopics", 7, true),
     (20, "DeleteTopics", 6, true),
     (21, "DeleteRecords", 2, true),
@@ -52,7 +53,7 @@ const APIS: &[(i16, &str, i16, bool)] = &[
     (25, "AddOffsetsToTxn", 4, true),
     (26, "EndTxn", 5, true),
     (27, "WriteTxnMarkers", 2, true),
-    (28, "TxnOffsetCommit", 5, true),
+    (28, "TxnOffsetCommit", 6, true),
     (29, "DescribeAcls", 3, true),
     (30, "CreateAcls", 3, true),
     (31, "DeleteAcls", 3, true),
@@ -66,7 +67,7 @@ const APIS: &[(i16, &str, i16, bool)] = &[
     (39, "RenewDelegationToken", 2, true),
     (40, "ExpireDelegationToken", 2, true),
     (41, "DescribeDelegationToken", 3, true),
-    (42, "DeleteGroups", 2, true),
+    (42, "DeleteGroups", 3, true),
     (43, "ElectLeaders", 2, true),
     (44, "IncrementalAlterConfigs", 1, true),
     (45, "AlterPartitionReassignments", 1, true),
@@ -112,11 +113,13 @@ const APIS: &[(i16, &str, i16, bool)] = &[
     (85, "WriteShareGroupState", 1, true),
     (86, "DeleteShareGroupState", 0, true),
     (87, "ReadShareGroupStateSummary", 1, true),
-    (88, "StreamsGroupHeartbeat", 0, true),
-    (89, "StreamsGroupDescribe", 0, true),
+    (88, "StreamsGroupHeartbeat", 1, true),
+    (89, "StreamsGroupDescribe", 1, true),
     (90, "DescribeShareGroupOffsets", 1, true),
     (91, "AlterShareGroupOffsets", 0, true),
     (92, "DeleteShareGroupOffsets", 0, true),
+    (93, "StreamsGroupTopologyDescriptionUpdate", 0, true),
+    (94, "UnregisterController", 0, true),
 ];
 
 pub(super) fn run(args: &[String]) -> u8 {
@@ -136,12 +139,18 @@ fn prepare(args: &[String]) -> Result<(ParsedArgs, Admin), ToolExit> {
 }
 
 async fn show(opts: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
+    print(admin.broker_versions().await?, opts.json());
+    Ok(())
+}
+
+/// Prints the API versions of nodes.
+pub(super) fn print(nodes: Vec<(BrokerInfo, Result<NodeVersions, AdminError>)>, as_json: bool) {
     let mut rows = Rows::default();
-    for (broker, versions) in admin.broker_versions().await? {
+    for (broker, versions) in nodes {
         let rack = broker.rack.as_deref().unwrap_or("null");
         let node = format!("{} (id: {} rack: {rack} isFenced: false)", broker.address, broker.id);
         match versions {
-            Ok(versions) if opts.json() => {
+            Ok(versions) if as_json => {
                 for (key, min, max) in &versions.apis {
                     let name = APIS.iter().find(|(known, ..)| known == key).map(|(_, name, ..)| *name);
                     rows.row([
@@ -154,14 +163,13 @@ async fn show(opts: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
                 }
             }
             Ok(versions) => print_line(format_args!("{node} -> (\n\t{}\n)", lines(&versions).join(",\n\t"))),
-            Err(error) => print_line(format_args!("{node} -> ERROR: {}", JavaException::execution(error).text())),
+            Err(error) => print_line(format_args!("{node} -> ERROR: {}", JavaException::from(error))),
         }
     }
 
-    if opts.json() {
+    if as_json {
         rows.print();
     }
-    Ok(())
 }
 
 fn lines(versions: &NodeVersions) -> Vec<String> {

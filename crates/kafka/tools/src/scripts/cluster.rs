@@ -1,6 +1,7 @@
 //! `kafka-cluster` (`org.apache.kafka.tools.ClusterTool`).
 
 use andiron_client::{Admin, AdminError};
+use andiron_protocol::error::ErrorCode;
 use serde_json::json;
 
 use crate::args::arguments::{Arg, Arguments, Command, Kind, Parser, arg, switch};
@@ -16,7 +17,7 @@ const COMMAND_CONFIG: Arg = arg(&["--command-config", "-c"], "Properties for the
 pub(super) const PARSER: Parser = Parser {
     tool: "kafka-cluster",
     prog: "kafka-cluster",
-    about: "Show the cluster id and endpoints, or unregister a broker.",
+    about: "Show the cluster id, endpoints and API versions, or unregister a node.",
     args: &[],
     required_groups: &["where"],
     commands: &[
@@ -37,6 +38,17 @@ pub(super) const PARSER: Parser = Parser {
             ],
         },
         Command {
+            name: "unregister-controller",
+            about: "Unregister a controller that is no voter.",
+            args: &[
+                SERVER,
+                CONTROLLER,
+                CONFIG,
+                COMMAND_CONFIG,
+                arg(&["--id", "-i"], "The controller's id.").kind(Kind::Int).required(),
+            ],
+        },
+        Command {
             name: "list-endpoints",
             about: "List the endpoints of the nodes.",
             args: &[
@@ -46,6 +58,11 @@ pub(super) const PARSER: Parser = Parser {
                 COMMAND_CONFIG,
                 switch(&["--include-fenced-brokers"], "Include fenced brokers."),
             ],
+        },
+        Command {
+            name: "api-versions",
+            about: "Print the API versions of the nodes.",
+            args: &[SERVER, CONTROLLER, CONFIG, COMMAND_CONFIG],
         },
     ],
     json: true,
@@ -87,7 +104,8 @@ fn act(arguments: &Arguments) -> Result<(), ToolExit> {
     let admin = admin(bootstrap_of(properties, server, controller).map_err(ToolExit::Usage)?)?;
     block_on(async {
         match arguments.command {
-            Some("unregister") => unregister(arguments, &admin).await,
+            Some("api-versions") => api_versions(arguments, &admin).await,
+            Some("unregister" | "unregister-controller") => unregister(arguments, &admin).await,
             Some("list-endpoints") => endpoints(arguments, &admin).await,
             _ => cluster_id(arguments, &admin).await,
         }
@@ -106,19 +124,32 @@ async fn cluster_id(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit
 
 async fn unregister(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
     let id: i32 = arguments.number("--id").unwrap_or_default();
-    match admin.unregister_broker(id).await {
-        Ok(Ok(())) => {
-            print_line(format_args!("Broker {id} is no longer registered."));
-            Ok(())
+    let (kind, outcome) = match arguments.command {
+        Some("unregister") => ("Broker", admin.unregister_broker(id).await),
+        _ => ("Controller", admin.unregister_controller(id).await),
+    };
+    match outcome {
+        Ok(Ok(())) => print_line(format_args!("{kind} {id} is no longer registered.")),
+        Ok(Err((ErrorCode::UnsupportedVersion, _))) | Err(AdminError::Unsupported { .. }) => {
+            let kind = kind.to_lowercase();
+            print_line(format_args!("The target cluster does not support the {kind} unregistration API."));
         }
-        Ok(Err(refusal)) => Err(JavaException::execution(refusal).into()),
-        Err(error) => {
-            if matches!(error, AdminError::Unsupported { .. }) {
-                print_line("The target cluster does not support the broker unregistration API.");
-            }
-            Err(JavaException::execution(error).into())
-        }
+        Ok(Err(refusal)) => return Err(JavaException::execution(refusal).into()),
+        Err(error) => return Err(JavaException::execution(error).into()),
     }
+    Ok(())
+}
+
+async fn api_versions(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
+    let of_controllers = arguments.has("--bootstrap-controller");
+    let mut nodes = Vec::new();
+    for (node, _) in admin.describe_nodes(of_controllers, false).await.map_err(JavaException::execution)?.brokers {
+        let versions = admin.describe_features(Some(node.id)).await;
+        nodes.push((node, versions));
+    }
+    nodes.sort_by_key(|(node, _)| node.id);
+    super::broker_api_versions::print(nodes, arguments.json());
+    Ok(())
 }
 
 async fn endpoints(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> {

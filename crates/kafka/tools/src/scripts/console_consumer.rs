@@ -1,7 +1,9 @@
 //! `kafka-console-consumer`: records on standard output (`org.apache.kafka.tools.consumer.ConsoleConsumer`).
 
 mod deserializer;
+mod flags;
 mod formatter;
+pub(super) mod share;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, BufWriter, Write};
@@ -30,37 +32,29 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
     about: "This tool helps to read data from Kafka topics and outputs it to standard output.",
     json: false,
     flags: &[
-        value("topic", "topic", "The topic to read."),
+        flags::TOPIC,
         value("include", "regex", "The topics to read."),
         value("partition", "number", "Read only this partition, from its end unless --offset is given."),
         value("offset", "offset", "Start offset: a number, earliest or latest (default: latest)."),
-        value("consumer-property", "name=value", "Deprecated: --command-property."),
-        value("command-property", "name=value", "A property of the consumer."),
+        flags::CONSUMER_PROPERTY,
+        flags::COMMAND_PROPERTY,
         value("consumer.config", "file", "Deprecated: --command-config."),
-        value("command-config", "file", "A file with properties of the consumer."),
-        value("formatter", "class", "How records are printed: one of Kafka's own formatters."),
-        value("property", "name=value", "Deprecated: --formatter-property."),
-        value(
-            "formatter-property",
-            "name=value",
-            "print.timestamp, print.key, print.offset, print.delivery, print.epoch, print.partition, print.headers, print.value, key.separator, line.separator, headers.separator, null.literal, key.deserializer, value.deserializer, headers.deserializer.",
-        ),
-        value("formatter-config", "file", "A file with properties of the formatter."),
+        flags::COMMAND_CONFIG,
+        flags::FORMATTER,
+        flags::PROPERTY,
+        flags::FORMATTER_PROPERTY,
+        flags::FORMATTER_CONFIG,
         flag("from-beginning", "Start at the earliest offset if the group has no committed offset."),
-        value("max-messages", "number", "Exit after this many records."),
-        value("timeout-ms", "ms", "Exit if no record arrives within this time."),
+        flags::MAX_MESSAGES,
+        flags::TIMEOUT_MS,
         flag("skip-message-on-error", "Skip records that cannot be formatted instead of exiting."),
-        value("bootstrap-server", "host:port,...", "REQUIRED: brokers to connect to."),
-        value("key-deserializer", "class", "Key deserializer: one of Kafka's built-in classes."),
-        value("value-deserializer", "class", "Value deserializer: one of Kafka's built-in classes."),
-        flag("enable-systest-events", "Print when the consumer has shut down."),
+        flags::BOOTSTRAP_SERVER,
+        flags::KEY_DESERIALIZER,
+        flags::VALUE_DESERIALIZER,
+        flags::ENABLE_SYSTEST_EVENTS,
         value("isolation-level", "level", "read_committed or read_uncommitted (read_uncommitted)."),
         value("group", "id", "The consumer group."),
-        value(
-            "schema-registry",
-            "url",
-            "Print Avro, Protobuf and JSON Schema records as JSON, by the schemas of this registry.",
-        ),
+        flags::SCHEMA_REGISTRY,
     ],
 };
 
@@ -90,25 +84,32 @@ struct Settings {
 }
 
 pub(super) fn run(args: &[String]) -> u8 {
-    let settings = match prepare(args) {
-        Ok(settings) => settings,
-        Err(ToolExit::Exit(code)) => return code,
-        Err(ToolExit::Usage(message)) => return SPEC.usage(&message),
-        Err(ToolExit::Exception(exception)) => return exception.report_uncaught(),
-    };
-    let prints_systest_events = settings.prints_systest_events;
-    let code = match block_on(consume(settings)).and_then(|done| done) {
-        Ok(code) => code,
-        Err(exception) => {
-            log_error(LOGGER, "Unknown error when running consumer: ");
-            print_error(exception.trace());
-            1
-        }
-    };
+    match prepare(args) {
+        Ok(settings) => finish(LOGGER, settings.prints_systest_events, consume(settings)),
+        Err(exit) => SPEC.end(Err(exit), JavaException::report_uncaught),
+    }
+}
+
+/// Runs a consumer to its end, and returns the exit code.
+fn finish(logger: &str, prints_systest_events: bool, consuming: impl Future<Output = Result<u8, JavaException>>) -> u8 {
+    let code = block_on(consuming).and_then(|done| done).unwrap_or_else(|exception| {
+        log_exception(logger, "Unknown error when running consumer: ", &exception);
+        1
+    });
     if prints_systest_events {
         print_line("shutdown_complete");
     }
     code
+}
+
+fn log_exception(logger: &str, text: &str, exception: &JavaException) {
+    log_error(logger, text);
+    exception.print_trace();
+}
+
+/// The exception after `--timeout-ms`. log4j prints "null" for an exception without a message.
+fn timed_out() -> JavaException {
+    JavaException::new("org.apache.kafka.common.errors.TimeoutException", "null")
 }
 
 fn prepare(args: &[String]) -> Result<Settings, ToolExit> {
@@ -130,23 +131,10 @@ fn prepare(args: &[String]) -> Result<Settings, ToolExit> {
     }
 
     opts.require(&["bootstrap-server"])?;
-    for (old, new) in [("consumer-property", "command-property"), ("consumer.config", "command-config")] {
-        if opts.has(old) && opts.has(new) {
-            return Err(ToolExit::Usage(format!("Options --{old} and --{new} cannot be specified together.")));
-        }
-    }
-    for (old, new) in [("consumer-property", "command-property"), ("consumer.config", "command-config")] {
-        if opts.has(old) {
-            print_line(format_args!(
-                "Option --{old} is deprecated and will be removed in a future version. Use --{new} instead."
-            ));
-        }
-    }
-
+    report_deprecated(&opts, "consumer.config")?;
     let properties = consumer_properties(&opts, partition.is_some())?;
     let from = offset(&opts)?;
-    let timeout = opts.long("timeout-ms")?.filter(|ms| *ms >= 0);
-    let timeout = timeout.map_or(FOREVER, |ms| Duration::from_millis(ms.unsigned_abs()).min(FOREVER));
+    let timeout = timeout(opts.long("timeout-ms")?);
     let formatter = formatter(&opts, &properties)?;
     let topic = opts.one("topic")?.unwrap_or_default().to_owned();
     let subscription = match (partition, opts.one("include")?) {
@@ -165,9 +153,27 @@ fn prepare(args: &[String]) -> Result<Settings, ToolExit> {
     })
 }
 
-fn consumer_properties(opts: &ParsedArgs, is_assigned: bool) -> Result<Vec<(String, String)>, ToolExit> {
-    let file = opts.one(if opts.has("consumer.config") { "consumer.config" } else { "command-config" })?;
-    let from_file = load_optional(file)?;
+/// Warns of the old names of two options. `old_config` is that of `--command-config`.
+fn report_deprecated(opts: &ParsedArgs, old_config: &str) -> Result<(), ToolExit> {
+    let renamed = [("consumer-property", "command-property"), (old_config, "command-config")];
+    if let Some((old, new)) = renamed.iter().find(|(old, new)| opts.has(old) && opts.has(new)) {
+        return Err(ToolExit::Usage(format!("Options --{old} and --{new} cannot be specified together.")));
+    }
+    for (old, new) in renamed.iter().filter(|(old, _)| opts.has(old)) {
+        print_line(format_args!(
+            "Option --{old} is deprecated and will be removed in a future version. Use --{new} instead."
+        ));
+    }
+    Ok(())
+}
+
+fn timeout(timeout_ms: Option<i64>) -> Duration {
+    timeout_ms.and_then(|ms| u64::try_from(ms).ok()).map_or(FOREVER, |ms| Duration::from_millis(ms).min(FOREVER))
+}
+
+/// The properties of the file and of the options, with `group.id` if a group is given.
+fn given_properties(opts: &ParsedArgs, old_config: &str) -> Result<Vec<(String, String)>, ToolExit> {
+    let from_file = load_optional(opts.one(if opts.has(old_config) { old_config } else { "command-config" })?)?;
     let option = if opts.has("consumer-property") { "consumer-property" } else { "command-property" };
     let extra = key_values(opts.all(option));
     let group_of = |pairs: &[(String, String)]| {
@@ -181,26 +187,31 @@ fn consumer_properties(opts: &ParsedArgs, is_assigned: bool) -> Result<Vec<(Stri
     if groups.len() > 1 {
         let groups: Vec<String> = in_hash_order(groups).iter().map(|group| format!("'{group}'")).collect();
         return Err(ToolExit::Usage(format!(
-            "The group ids provided in different places (directly using '--group', via '--consumer-property', or via '--consumer.config') do not match. Detected group ids: {}",
+            "The group ids provided in different places (directly using '--group', via '--consumer-property', or via '--{old_config}') do not match. Detected group ids: {}",
             groups.join(", ")
         )));
     }
 
-    if !groups.is_empty() && is_assigned {
-        return Err(ToolExit::Usage("Options group and partition cannot be specified together.".to_owned()));
-    }
     let mut properties = from_file;
-    for (name, value) in extra {
+    for (name, value) in extra.into_iter().chain(groups.pop().map(|group| ("group.id".to_owned(), group))) {
         properties = with(properties, &name, &value);
+    }
+    Ok(with(properties, "bootstrap.servers", opts.one("bootstrap-server")?.unwrap_or_default()))
+}
+
+fn consumer_properties(opts: &ParsedArgs, is_assigned: bool) -> Result<Vec<(String, String)>, ToolExit> {
+    let mut properties = given_properties(opts, "consumer.config")?;
+    let has_group = properties.iter().any(|(name, _)| name == "group.id");
+    if has_group && is_assigned {
+        return Err(ToolExit::Usage("Options group and partition cannot be specified together.".to_owned()));
     }
 
     properties = offset_reset(opts, properties)?;
-    properties = with(properties, "bootstrap.servers", opts.one("bootstrap-server")?.unwrap_or_default());
     properties = with_default(properties, "client.id", "console-consumer");
     let isolation = opts.one("isolation-level")?.unwrap_or("read_uncommitted");
     properties = merge(properties, "isolation.level", opts.has("isolation-level"), isolation);
-    if let Some(group) = groups.pop() {
-        return Ok(with(properties, "group.id", &group));
+    if has_group {
+        return Ok(properties);
     }
 
     let number = andiron_protocol::Uuid::new_v4().as_u128() % 100_000;
@@ -324,13 +335,12 @@ impl Printer<'_> {
             }
             let Some(record) = self.received.pop_front() else { continue };
             self.printed += 1;
-            if let Err(exception) = settings.formatter.write(&record, &mut out) {
+            if let Err(exception) = settings.formatter.write(&record, None, &mut out) {
                 if !settings.skip_errors {
                     let _ = out.flush();
                     return Err(exception);
                 }
-                log_error(LOGGER, "Error processing message, skipping this message: ");
-                print_error(exception.trace());
+                log_exception(LOGGER, "Error processing message, skipping this message: ", &exception);
             }
         }
         if out.flush().is_err() {
@@ -349,12 +359,10 @@ impl Printer<'_> {
                     return true;
                 }
                 Ok(_) if began.elapsed() <= self.settings.timeout => continue,
-                // log4j prints "null" for an exception without a message.
-                Ok(_) => JavaException::new("org.apache.kafka.common.errors.TimeoutException", "null"),
+                Ok(_) => timed_out(),
                 Err(error) => error.into(),
             };
-            log_error(LOGGER, "Error processing message, terminating consumer process: ");
-            print_error(exception.trace());
+            log_exception(LOGGER, "Error processing message, terminating consumer process: ", &exception);
             return false;
         }
     }

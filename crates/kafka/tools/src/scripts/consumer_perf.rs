@@ -1,14 +1,17 @@
 //! `kafka-consumer-perf-test` (`org.apache.kafka.tools.ConsumerPerformance`).
 
+mod flags;
+pub(super) mod share;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use andiron_client::{Consumer, RebalanceListener, TopicPartition};
+use andiron_client::{Consumer, ConsumerRecord, RebalanceListener, TopicPartition};
 use andiron_java::date;
 use andiron_java::number::fixed;
 
-use crate::args::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
+use crate::args::options::{ParsedArgs, ToolSpec, flag, value};
 use crate::clients::consuming::{close, consumer};
 use crate::clients::pairs::key_values;
 use crate::clients::sending::block_on_threads;
@@ -25,24 +28,24 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
     about: "This tool is used to verify the consumer performance.",
     json: false,
     flags: &[
-        value("bootstrap-server", "host:port,...", "REQUIRED: brokers to connect to."),
+        flags::BOOTSTRAP_SERVER,
         value("topic", "topic", "The topic to read."),
         value("include", "regex", "The topics to read."),
         value("group", "id", "The consumer group (perf-consumer- and a number)."),
         value("fetch-size", "bytes", "max.partition.fetch.bytes (1048576)."),
-        value("command-property", "name=value", "A property of the consumer."),
+        flags::COMMAND_PROPERTY,
         flag("from-latest", "Start at the latest offset if the group has no committed offset."),
-        value("socket-buffer-size", "bytes", "receive.buffer.bytes (2097152)."),
-        value("consumer.config", "file", "Deprecated: --command-config."),
-        value("command-config", "file", "A file with properties of the consumer."),
-        flag("print-metrics", "Accepted; there are no metrics to print."),
-        flag("show-detailed-stats", "Print statistics for each reporting interval."),
-        maybe_value("timeout", "ms", "Exit if no record arrives within this time (default: 10000)."),
-        value("messages", "number", "Deprecated: --num-records."),
-        value("num-records", "number", "REQUIRED: number of records."),
-        value("reporting-interval", "ms", "Milliseconds between reports (default: 5000)."),
-        value("date-format", "pattern", "How times are printed (yyyy-MM-dd HH:mm:ss:SSS)."),
-        flag("hide-header", "Do not print the header line."),
+        flags::SOCKET_BUFFER_SIZE,
+        flags::CONSUMER_CONFIG,
+        flags::COMMAND_CONFIG,
+        flags::PRINT_METRICS,
+        flags::SHOW_DETAILED_STATS,
+        flags::TIMEOUT,
+        flags::MESSAGES,
+        flags::NUM_RECORDS,
+        flags::REPORTING_INTERVAL,
+        flags::DATE_FORMAT,
+        flags::HIDE_HEADER,
     ],
 };
 
@@ -57,6 +60,12 @@ fn prepare(args: &[String]) -> Result<ParsedArgs, ToolExit> {
     SPEC.handle_help_and_version(&opts)?;
     opts.require(&["bootstrap-server"])?;
     opts.exactly_one(&["topic", "include"])?;
+    check_renamed(&opts)?;
+    Ok(opts)
+}
+
+/// Checks the options that have an old name too, and warns of that.
+fn check_renamed(opts: &ParsedArgs) -> Result<(), ToolExit> {
     opts.exactly_one(&["messages", "num-records"])?;
     opts.forbid("consumer.config", &["command-config"])?;
     if opts.has("messages") {
@@ -65,29 +74,62 @@ fn prepare(args: &[String]) -> Result<ParsedArgs, ToolExit> {
     if opts.has("consumer.config") {
         print_line("Warning: --consumer.config is deprecated. Use --command-config instead.");
     }
-    Ok(opts)
+    Ok(())
 }
 
-fn properties(opts: &ParsedArgs) -> Result<Vec<(String, String)>, JavaException> {
+/// The consumer's properties. `fetch_size` is the one that `--fetch-size` sets, and `group` the default of `--group`.
+fn properties(opts: &ParsedArgs, fetch_size: &str, group: &str) -> Result<Vec<(String, String)>, JavaException> {
     let file = opts.one(if opts.has("consumer.config") { "consumer.config" } else { "command-config" })?;
     let mut properties = load_optional(file)?;
     for (name, value) in key_values(opts.all("command-property")) {
         properties = with(properties, &name, &value);
     }
-    let group = format!("perf-consumer-{}", andiron_protocol::Uuid::new_v4().as_u128() % 100_000);
     let number = |name: &str, default: i32| Ok::<_, JavaException>(opts.int(name)?.unwrap_or(default).to_string());
     for (name, value) in [
         ("bootstrap.servers", opts.one("bootstrap-server")?.unwrap_or_default()),
-        ("group.id", opts.one("group")?.unwrap_or(&group)),
+        ("group.id", opts.one("group")?.unwrap_or(group)),
         ("receive.buffer.bytes", number("socket-buffer-size", 2 << 20)?.as_str()),
-        ("max.partition.fetch.bytes", number("fetch-size", 1 << 20)?.as_str()),
-        ("auto.offset.reset", if opts.has("from-latest") { "latest" } else { "earliest" }),
+        (fetch_size, number("fetch-size", 1 << 20)?.as_str()),
         ("check.crcs", "false"),
     ] {
         properties = with(properties, name, value);
     }
-    properties = with_default(properties, "client.id", "perf-consumer-client");
     Ok(properties)
+}
+
+/// When a run ends, and how it reports.
+#[derive(Clone, Debug)]
+struct Run {
+    records: i64,
+    timeout_ms: i64,
+    interval_ms: i64,
+    is_detailed: bool,
+    date_format: String,
+}
+
+impl Run {
+    fn of(opts: &ParsedArgs) -> Result<Run, JavaException> {
+        let interval_ms = opts.long("reporting-interval")?.unwrap_or(5_000);
+        if interval_ms <= 0 {
+            return Err(JavaException::illegal_argument("Reporting interval must be greater than 0."));
+        }
+        Ok(Run {
+            records: opts.long("messages")?.or(opts.long("num-records")?).unwrap_or(0),
+            timeout_ms: opts.long("timeout")?.unwrap_or(10_000),
+            interval_ms,
+            is_detailed: opts.has("show-detailed-stats"),
+            date_format: opts.one("date-format")?.unwrap_or("yyyy-MM-dd HH:mm:ss:SSS").to_owned(),
+        })
+    }
+
+    fn warn_if_short(&self, records: i64) {
+        if records < self.records {
+            print_line(format_args!(
+                "WARNING: Exiting before consuming the expected number of records: timeout ({} ms) exceeded. You can use the --timeout option to increase the timeout.",
+                self.timeout_ms
+            ));
+        }
+    }
 }
 
 /// How long the consumer had no partitions, in milliseconds, as measured by its rebalance listener.
@@ -129,9 +171,16 @@ struct Progress {
     records: i64,
 }
 
+impl Progress {
+    fn count(&mut self, record: &ConsumerRecord) {
+        let size = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, |bytes| bytes.len() as u64);
+        self.records += 1;
+        self.bytes += size(&record.key) + size(&record.value);
+    }
+}
+
 async fn measure(opts: &ParsedArgs) -> Result<(), JavaException> {
     let detailed = opts.has("show-detailed-stats");
-    let date_format = opts.one("date-format")?.unwrap_or("yyyy-MM-dd HH:mm:ss:SSS");
     if !opts.has("hide-header") {
         let first = if detailed { "time, threadId" } else { "start.time, end.time" };
         print_line(format_args!(
@@ -139,7 +188,10 @@ async fn measure(opts: &ParsedArgs) -> Result<(), JavaException> {
         ));
     }
 
-    let mut consumer = consumer(properties(opts)?)?;
+    let group = format!("perf-consumer-{}", andiron_protocol::Uuid::new_v4().as_u128() % 100_000);
+    let reset = if opts.has("from-latest") { "latest" } else { "earliest" };
+    let properties = with(properties(opts, "max.partition.fetch.bytes", &group)?, "auto.offset.reset", reset);
+    let mut consumer = consumer(with_default(properties, "client.id", "perf-consumer-client"))?;
     let started = now_ms();
     let rebalance_time = Arc::new(RebalanceTime { since: AtomicI64::new(started), ..RebalanceTime::default() });
     consumer.set_rebalance_listener(Some(Box::new(Listener(rebalance_time.clone()))));
@@ -148,7 +200,8 @@ async fn measure(opts: &ParsedArgs) -> Result<(), JavaException> {
         None => consumer.subscribe_pattern(opts.one("include")?.unwrap_or_default())?,
     }
 
-    let progress = consume(opts, &mut consumer, &rebalance_time, detailed.then_some(date_format)).await?;
+    let run = Run::of(opts)?;
+    let progress = consume(&run, &mut consumer, &rebalance_time).await?;
     let ended = now_ms();
     if !detailed {
         let rebalance_ms = rebalance_time.total.load(Ordering::Relaxed);
@@ -157,8 +210,8 @@ async fn measure(opts: &ParsedArgs) -> Result<(), JavaException> {
         let fetching_seconds = fetch_ms as f64 / 1_000.0;
         print_line(format_args!(
             "{}, {}, {}, {}, {}, {}, {rebalance_ms}, {fetch_ms}, {}, {}",
-            date::format(date_format, started)?,
-            date::format(date_format, ended)?,
+            date::format(&run.date_format, started)?,
+            date::format(&run.date_format, ended)?,
             fixed(megabytes, 4),
             fixed(megabytes / elapsed, 4),
             progress.records,
@@ -171,46 +224,27 @@ async fn measure(opts: &ParsedArgs) -> Result<(), JavaException> {
     Ok(())
 }
 
-async fn consume(
-    opts: &ParsedArgs,
-    consumer: &mut Consumer,
-    rebalance_time: &RebalanceTime,
-    detailed: Option<&str>,
-) -> Result<Progress, JavaException> {
-    let wanted = opts.long("messages")?.or(opts.long("num-records")?).unwrap_or(0);
-    let timeout = opts.long("timeout")?.unwrap_or(10_000);
-    let interval = opts.long("reporting-interval")?.unwrap_or(5_000);
-    if interval <= 0 {
-        return Err(JavaException::illegal_argument("Reporting interval must be greater than 0."));
-    }
-
+async fn consume(run: &Run, consumer: &mut Consumer, rebalance_time: &RebalanceTime) -> Result<Progress, JavaException> {
     let mut progress = Progress { at: now_ms(), ..Progress::default() };
     let (mut reported, mut last_record) = (progress, progress.at);
-    while progress.records < wanted && progress.at - last_record <= timeout {
+    while progress.records < run.records && progress.at - last_record <= run.timeout_ms {
         let records = consumer.poll(POLL_TIMEOUT).await?;
         progress.at = now_ms();
         if !records.is_empty() {
             last_record = progress.at;
         }
         for record in &records {
-            progress.records += 1;
-            let size = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, |bytes| bytes.len() as u64);
-            progress.bytes += size(&record.key) + size(&record.value);
-            if progress.at - reported.at >= interval {
+            progress.count(record);
+            if progress.at - reported.at >= run.interval_ms {
                 let rebalance_ms = rebalance_time.in_interval.swap(0, Ordering::Relaxed);
-                if let Some(date_format) = detailed {
-                    report(&progress, &reported, rebalance_ms, date_format)?;
+                if run.is_detailed {
+                    report(&progress, &reported, rebalance_ms, &run.date_format)?;
                 }
                 reported = progress;
             }
         }
     }
-
-    if progress.records < wanted {
-        print_line(format_args!(
-            "WARNING: Exiting before consuming the expected number of records: timeout ({timeout} ms) exceeded. You can use the --timeout option to increase the timeout."
-        ));
-    }
+    run.warn_if_short(progress.records);
     Ok(progress)
 }
 

@@ -1,9 +1,10 @@
 //! `kafka-metadata-quorum` (`org.apache.kafka.tools.MetadataQuorumCommand`).
 
-use andiron_client::Admin;
-use andiron_client::admin::{NodeListener, Quorum, QuorumReplica};
+use andiron_client::{Admin, AdminError};
+use andiron_client::admin::{Refusal, NodeListener, Quorum, QuorumReplica};
 use andiron_protocol::KafkaUuid as _;
 use andiron_protocol::Uuid;
+use andiron_protocol::error::{ErrorCode, exceptions};
 use serde_json::{Value, json};
 
 use crate::args::arguments::{Arguments, Command, Kind, Parser, arg, switch};
@@ -45,6 +46,7 @@ pub(super) const PARSER: Parser = Parser {
                 arg(&["--controller-id", "-i"], "The controller's id.").kind(Kind::Int).required(),
                 arg(&["--controller-directory-id", "-d"], "The id of its metadata directory.").required(),
                 switch(&["--dry-run"], "Print the change without applying it."),
+                switch(&["--unregister"], "Unregister the controller afterwards."),
             ],
         },
     ],
@@ -75,7 +77,7 @@ fn act(arguments: &Arguments) -> Result<(), ToolExit> {
     let properties = match arguments.text("--command-config") {
         None => Vec::new(),
         Some(file) if !std::path::Path::new(file).exists() => {
-            return Err(JavaException::terse(format!("Properties file {file} does not exists!")).into());
+            return Err(JavaException::terse(format!("Properties file {file} does not exist.")).into());
         }
         Some(file) => load_properties(file)?,
     };
@@ -251,13 +253,29 @@ async fn remove(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
     let directory = super::topics::topic_id(text).map_err(|exception| {
         JavaException::terse(format!("Failed to parse --controller-directory-id: {}", exception.text()))
     })?;
-    let is_dry_run = arguments.has("--dry-run");
-    if !is_dry_run {
-        let outcome = admin.remove_voter(id, directory).await.map_err(JavaException::execution)?;
-        outcome.map_err(JavaException::execution)?;
+    let (is_dry_run, unregisters) = (arguments.has("--dry-run"), arguments.has("--unregister"));
+    let flat = |outcome: Result<Result<(), Refusal>, AdminError>| outcome?.map_err(JavaException::from);
+    let with_remedy = |action: &str, cause: JavaException| {
+        JavaException::terse(format!(
+            "Failed to {action} {id}: {}. To unregister the controller from the cluster, run `kafka-cluster.sh unregister-controller --id {id}`.",
+            cause.text()
+        ))
+    };
+    if !is_dry_run && let Err(cause) = flat(admin.remove_voter(id, directory).await) {
+        let no_voter = [ErrorCode::UnsupportedVersion, ErrorCode::VoterNotFound].map(exceptions::class);
+        let has_remedy = unregisters && no_voter.contains(&cause.class.as_str());
+        return Err(if has_remedy { with_remedy("remove KRaft voter", cause) } else { cause.in_execution_exception() }.into());
     }
-    let verb = if is_dry_run { "DRY RUN of removing " } else { "Removed " };
+    let verb = if is_dry_run { "DRY RUN of removing" } else { "Removed" };
     print_line(format_args!("{verb} KRaft controller {id} with directory id {}", directory.to_kafka()));
+
+    if unregisters {
+        if !is_dry_run {
+            flat(admin.unregister_controller(id).await).map_err(|cause| with_remedy("unregister controller", cause))?;
+        }
+        let verb = if is_dry_run { "DRY RUN of unregistering" } else { "Unregistered" };
+        print_line(format_args!("{verb} KRaft controller {id}"));
+    }
     Ok(())
 }
 

@@ -43,6 +43,10 @@ pub(super) const PARSER: Parser = Parser {
         arg(&["--warmup-records"], "Number of initial records to exclude from the steady-state statistics.")
             .kind(Kind::Long),
         arg(&["--reporting-interval"], "Milliseconds between reports (default: 5000).").kind(Kind::Long),
+        arg(&["--record-key-range"], "Keys are the numbers below this one.").kind(Kind::Int),
+        arg(&["--key-distribution"], "No keys (the default), the numbers in turn, or at random.")
+            .choices(&["none", "range", "random"]),
+        arg(&["--random-seed"], "The seed of random keys and payloads (default: 0).").kind(Kind::Long),
     ],
     required_groups: &["payload"],
     commands: &[],
@@ -93,6 +97,9 @@ struct Settings {
     records: i64,
     warmup: i64,
     payload: Payload,
+    /// The number of keys, and whether they are picked at random.
+    keys: Option<(u32, bool)>,
+    seed: i64,
     throughput: f64,
     interval_ms: i64,
     /// `None` without transactions.
@@ -101,6 +108,39 @@ struct Settings {
 }
 
 fn settings(arguments: &Arguments) -> Result<Settings, SetupError> {
+    check(arguments).map_err(|message| SetupError::Argument(message.to_owned()))?;
+    let payload = match (arguments.text("--payload-file"), arguments.number::<i32>("--record-size")) {
+        (Some(file), _) => Payload::Lines(lines(file, arguments.text("--payload-delimiter").unwrap_or("\\n"))?),
+        (None, Some(size)) => Payload::Size(size.unsigned_abs() as usize),
+        (None, None) => Payload::Monotonic,
+    };
+    for (old, new) in [("--producer-props", "--command-property"), ("--producer.config", "--command-config")] {
+        if arguments.has(old) {
+            print_line(format_args!(
+                "Option {old} has been deprecated and will be removed in a future version. Use {new} instead."
+            ));
+        }
+    }
+
+    let long = |name: &str, default: i64| arguments.number(name).unwrap_or(default);
+    let properties = properties(arguments)?;
+    let transactional = properties.iter().any(|(name, _)| name == "transactional.id");
+    let has_random_keys = arguments.text("--key-distribution") == Some("random");
+    Ok(Settings {
+        topic: arguments.text("--topic").unwrap_or_default().to_owned(),
+        records: long("--num-records", 0),
+        warmup: long("--warmup-records", 0).max(0),
+        payload,
+        keys: arguments.number("--record-key-range").map(|range| (range, has_random_keys)),
+        seed: long("--random-seed", 0),
+        throughput: arguments.number("--throughput").unwrap_or(-1.0),
+        interval_ms: long("--reporting-interval", 5_000),
+        transaction_ms: transactional.then(|| long("--transaction-duration-ms", TRANSACTION_MS)),
+        properties,
+    })
+}
+
+fn check(arguments: &Arguments) -> Result<(), &'static str> {
     let long = |name: &str, default: i64| arguments.number(name).unwrap_or(default);
     let (records, warmup) = (long("--num-records", 0), long("--warmup-records", 0).max(0));
     let size: Option<i32> = arguments.number("--record-size");
@@ -109,6 +149,8 @@ fn settings(arguments: &Arguments) -> Result<Settings, SetupError> {
     let property_options = ["--command-property", "--producer-props", "--producer.config", "--command-config"];
     let duration: Option<i64> = arguments.number("--transaction-duration-ms");
     let interval_ms = long("--reporting-interval", 5_000);
+    let key_range: Option<i32> = arguments.number("--record-key-range");
+    let distribution = arguments.text("--key-distribution").unwrap_or("none");
     let checks = [
         (records <= 0, "--num-records should be greater than zero."),
         (
@@ -130,30 +172,17 @@ fn settings(arguments: &Arguments) -> Result<Settings, SetupError> {
         ),
         (duration.is_some_and(|ms| ms <= 0), "--transaction-duration-ms should be greater than zero."),
         (interval_ms <= 0, "--reporting-interval should be greater than zero."),
+        (key_range.is_some_and(|range| range <= 0), "--record-key-range should be greater than zero."),
+        (
+            distribution != "none" && key_range.is_none(),
+            "--record-key-range is required when --key-distribution is 'range' or 'random'.",
+        ),
+        (
+            distribution == "none" && key_range.is_some(),
+            "--key-distribution must be 'range' or 'random' when --record-key-range is specified.",
+        ),
     ];
-    if let Some((_, message)) = checks.iter().find(|(is_invalid, _)| *is_invalid) {
-        return Err(SetupError::Argument((*message).to_owned()));
-    }
-
-    let payload = match (arguments.text("--payload-file"), size) {
-        (Some(file), _) => Payload::Lines(lines(file, arguments.text("--payload-delimiter").unwrap_or("\\n"))?),
-        (None, Some(size)) => Payload::Size(size.unsigned_abs() as usize),
-        (None, None) => Payload::Monotonic,
-    };
-    for (old, new) in [("--producer-props", "--command-property"), ("--producer.config", "--command-config")] {
-        if has(old) {
-            print_line(format_args!(
-                "Option {old} has been deprecated and will be removed in a future version. Use {new} instead."
-            ));
-        }
-    }
-
-    let topic = arguments.text("--topic").unwrap_or_default().to_owned();
-    let throughput = arguments.number("--throughput").unwrap_or(-1.0);
-    let properties = properties(arguments)?;
-    let transactional = properties.iter().any(|(name, _)| name == "transactional.id");
-    let transaction_ms = transactional.then(|| duration.unwrap_or(TRANSACTION_MS));
-    Ok(Settings { topic, records, warmup, payload, throughput, interval_ms, transaction_ms, properties })
+    checks.iter().find(|(is_invalid, _)| *is_invalid).map_or(Ok(()), |(_, message)| Err(message))
 }
 
 fn properties(arguments: &Arguments) -> Result<Vec<(String, String)>, JavaException> {
@@ -208,7 +237,7 @@ fn lines(file: &str, delimiter: &str) -> Result<Vec<Vec<u8>>, JavaException> {
 
 async fn produce(settings: Settings) -> Result<(), JavaException> {
     let producer = producer(settings.properties.clone())?;
-    let mut random = SplittableRandom::new(0);
+    let mut random = SplittableRandom::new(settings.seed.cast_unsigned());
     let mut payload = Vec::new();
     if settings.warmup > 0 {
         let warmup = settings.warmup;
@@ -228,6 +257,9 @@ async fn produce(settings: Settings) -> Result<(), JavaException> {
     let mut open_since: Option<i64> = None;
     for i in 0..settings.records {
         fill(&mut payload, &settings.payload, &mut random, i);
+        let key = settings.keys.map(|(range, is_random)| {
+            if is_random { i64::from(random.below(range)) } else { i % i64::from(range) }.to_string()
+        });
         if settings.transaction_ms.is_some() && open_since.is_none() {
             producer.begin_transaction()?;
             open_since = Some(now_ms());
@@ -238,7 +270,8 @@ async fn produce(settings: Settings) -> Result<(), JavaException> {
             stats.suppress();
         }
 
-        let record = ProducerRecord { topic: &settings.topic, value: Some(&payload), ..ProducerRecord::default() };
+        let key = key.as_deref().map(str::as_bytes);
+        let record = ProducerRecord { topic: &settings.topic, key, value: Some(&payload), ..ProducerRecord::default() };
         match producer.send(&record).await {
             Ok(delivery) => {
                 let context = SentRecord { started, bytes: payload.len(), steady: steady.is_some() };

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 
 use andiron_client::ConsumerRecord;
 use andiron_coordinator::record::json::{PrintError, PrintedRecord};
-use andiron_coordinator::record::{to_json, transaction_to_json};
+use andiron_coordinator::record::{share_state, to_json, transaction_to_json};
 use andiron_protocol::schema::Json;
 use bytes::Bytes;
 
@@ -40,14 +40,16 @@ impl Formatter {
             "GroupMetadataMessageFormatter" => Formatter::Coordinator(to_json, &[2]),
             "TransactionLogMessageFormatter" => Formatter::Coordinator(transaction_to_json, &[]),
             "ShareGroupMessageFormatter" => Formatter::Coordinator(to_json, &[10, 11, 12, 13, 14, 15]),
+            "group.share.ShareGroupStateMessageFormatter" => Formatter::Coordinator(share_state::to_json, &[]),
             _ => return Err(class.to_owned()),
         })
     }
 
-    pub(super) fn write(&self, record: &ConsumerRecord, out: &mut dyn Write) -> Result<(), JavaException> {
+    /// Prints a record. Only a share consumer knows a `delivery_count`.
+    pub(super) fn write(&self, record: &ConsumerRecord, delivery_count: Option<i16>, out: &mut dyn Write) -> Result<(), JavaException> {
         match self {
             Formatter::Nothing => Ok(()),
-            Formatter::Columns(columns) => columns.write(record, out),
+            Formatter::Columns(columns) => columns.write(record, delivery_count, out),
             Formatter::Coordinator(decode, types) => {
                 let Some(key) = &record.key else { return Ok(()) };
                 let printed = match decode(key, record.value.as_deref()) {
@@ -135,7 +137,7 @@ impl Columns {
         }
     }
 
-    fn write(&self, record: &ConsumerRecord, out: &mut dyn Write) -> Result<(), JavaException> {
+    fn write(&self, record: &ConsumerRecord, delivery_count: Option<i16>, out: &mut dyn Write) -> Result<(), JavaException> {
         // Decode first, so that a skipped record leaves no partial line.
         let key = self.decoded(record, Part::Key, self.key && self.key_deserializer.is_none())?;
         let value = self.decoded(record, Part::Value, self.value && self.value_deserializer.is_none())?;
@@ -146,8 +148,11 @@ impl Columns {
             }),
             (self.partition, &|out| put(out, format!("Partition:{}", record.partition.partition).as_bytes())),
             (self.offset, &|out| put(out, format!("Offset:{}", record.offset).as_bytes())),
-            // Kafka's tool passes neither value to its formatter.
-            (self.delivery, &|out| put(out, b"Delivery:NOT_PRESENT")),
+            (self.delivery, &|out| match delivery_count {
+                Some(count) => put(out, format!("Delivery:{count}").as_bytes()),
+                None => put(out, b"Delivery:NOT_PRESENT"),
+            }),
+            // Kafka's tools do not pass the epoch to their formatter.
             (self.epoch, &|out| put(out, b"Epoch:NOT_PRESENT")),
             (self.headers, &|out| self.write_headers(record, out)),
             (self.key, &|out| self.write_bytes(key.as_ref().or(record.key.as_ref()), self.key_deserializer, out)),

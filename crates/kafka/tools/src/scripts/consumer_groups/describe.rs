@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use andiron_client::admin::{GroupDescription, GroupMember};
 use andiron_client::{Admin, OffsetSpec, TopicPartition};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{MISSING, error, partitions, selected_groups};
+use super::selected_groups;
 use crate::args::options::ParsedArgs;
 use crate::failure::{JavaException, ToolExit};
 use crate::print::{Rows, pad, print_error, print_line, write};
+use crate::scripts::group_tools::cells::{MISSING, assignment, json_members, json_state, or_missing, widest};
+use crate::scripts::group_tools::{error, partitions};
 
 pub(super) async fn describe(opts: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     let groups = selected_groups(opts, admin).await?;
@@ -103,14 +105,6 @@ async fn offset_lines<'a>(admin: &Admin, group: &'a GroupDescription) -> Result<
     Ok(lines)
 }
 
-fn or_missing(value: Option<impl ToString>) -> String {
-    value.map_or_else(|| MISSING.to_owned(), |value| value.to_string())
-}
-
-fn widest<'a>(min: usize, texts: impl Iterator<Item = &'a str>) -> usize {
-    texts.map(|text| text.encode_utf16().count()).max().unwrap_or(0).max(min)
-}
-
 fn offsets(group: &GroupDescription, lines: &[Line<'_>], verbose: bool) -> Result<(), JavaException> {
     if !report_state(group, lines.len())? {
         return Ok(());
@@ -157,21 +151,6 @@ fn offsets(group: &GroupDescription, lines: &[Line<'_>], verbose: bool) -> Resul
     rows.iter().for_each(print);
     print_line("");
     Ok(())
-}
-
-/// `t:0,1;u:2`, sorted.
-fn assignment(partitions: &[TopicPartition]) -> String {
-    if partitions.is_empty() {
-        return MISSING.to_owned();
-    }
-    let mut by_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    partitions.iter().for_each(|p| by_topic.entry(&p.topic).or_default().push(p.partition));
-    let text = |(topic, mut numbers): (&str, Vec<i32>)| {
-        numbers.sort_unstable();
-        let numbers: Vec<String> = numbers.iter().map(i32::to_string).collect();
-        format!("{topic}:{}", numbers.join(","))
-    };
-    by_topic.into_iter().map(text).collect::<Vec<String>>().join(";")
 }
 
 fn members(group: &GroupDescription, verbose: bool) -> Result<(), JavaException> {
@@ -304,35 +283,3 @@ fn json_offsets(rows: &mut Rows, lines: &[Line<'_>]) {
     }
 }
 
-fn json_members(rows: &mut Rows, group: &GroupDescription) {
-    let partitions = |all: &[TopicPartition]| -> Value {
-        all.iter().map(|p| json!({"topic": *p.topic, "partition": p.partition})).collect()
-    };
-    for member in &group.members {
-        rows.row([
-            ("group", json!(group.group)),
-            ("consumerId", json!(member.member_id)),
-            ("groupInstanceId", json!(member.instance_id)),
-            ("host", json!(member.client_host)),
-            ("clientId", json!(member.client_id)),
-            ("currentEpoch", json!(member.epoch)),
-            ("currentAssignment", partitions(&member.assignment)),
-            ("targetEpoch", json!(group.target_assignment_epoch)),
-            ("targetAssignment", member.target_assignment.as_deref().map_or(Value::Null, partitions)),
-            ("upgraded", json!(member.upgraded)),
-        ]);
-    }
-}
-
-fn json_state(rows: &mut Rows, group: &GroupDescription) {
-    rows.row([
-        ("group", json!(group.group)),
-        ("coordinator", json!(group.coordinator.address.to_string())),
-        ("coordinatorId", json!(group.coordinator.id)),
-        ("assignmentStrategy", json!(group.assignor)),
-        ("state", json!(group.state)),
-        ("groupEpoch", json!(group.epoch)),
-        ("targetAssignmentEpoch", json!(group.target_assignment_epoch)),
-        ("members", json!(group.members.len())),
-    ]);
-}

@@ -9,7 +9,7 @@ use andiron_protocol::schema::Json;
 
 use super::{event, object, text};
 use crate::args::arguments::{Arguments, Kind, Parser, arg, switch};
-use crate::clients::consuming::{close, consumer};
+use crate::clients::consuming::{CLOSE_TIMEOUT, consumer};
 use crate::clients::session::{block_on, load_optional, with};
 use crate::failure::JavaException;
 use crate::print::{log_error, print_error, print_line};
@@ -34,6 +34,7 @@ pub(crate) const PARSER: Parser = Parser {
         arg(&["--session-timeout"], "session.timeout.ms.").kind(Kind::Int),
         switch(&["--verbose"], "Print every record."),
         switch(&["--enable-autocommit"], "Use auto-commit instead of committing after each poll."),
+        arg(&["--close-timeout"], "How long closing may take, in ms (default: 30000).").kind(Kind::Int),
         arg(&["--reset-policy"], "earliest, latest or none (earliest)."),
         arg(&["--assignment-strategy"], "The class of the assignor (RangeAssignor)."),
         arg(&["--consumer.config"], "Deprecated: --command-config."),
@@ -49,6 +50,7 @@ struct Settings {
     max_messages: Option<usize>,
     verbose: bool,
     auto_commit: bool,
+    close_timeout: Duration,
     properties: Vec<(String, String)>,
 }
 
@@ -118,6 +120,7 @@ fn settings(arguments: &Arguments) -> Result<Settings, String> {
             .and_then(|max_messages| usize::try_from(max_messages).ok()),
         verbose: arguments.has("--verbose"),
         auto_commit,
+        close_timeout: arguments.number("--close-timeout").map_or(CLOSE_TIMEOUT, Duration::from_millis),
         properties,
     })
 }
@@ -162,7 +165,8 @@ async fn consume(settings: &Settings) -> Result<u8, JavaException> {
         event("shutdown_requested", Vec::new());
     }
 
-    close(consumer).await;
+    // A failed final commit is ignored, as in Java.
+    let _ = consumer.close(settings.close_timeout).await;
     event("shutdown_complete", Vec::new());
     if code == 0 {
         // Kafka's tool requests its own shutdown after it has completed it.

@@ -22,7 +22,7 @@ fn record() -> ConsumerRecord {
 fn shown(class: &str, properties: &[(&str, &str)], record: &ConsumerRecord) -> String {
     let properties = properties.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
     let mut out = Vec::new();
-    Formatter::new(class, &properties).unwrap().write(record, &mut out).unwrap();
+    Formatter::new(class, &properties).unwrap().write(record, None, &mut out).unwrap();
     String::from_utf8(out).unwrap()
 }
 

@@ -7,7 +7,7 @@ use crate::clients::session::PARTITIONS_PER_RESPONSE;
 use crate::failure::JavaException;
 
 /// Parses `topic:0,1,2`.
-pub(super) fn parse(text: &str) -> Result<Vec<TopicPartition>, JavaException> {
+pub(crate) fn parse(text: &str) -> Result<Vec<TopicPartition>, JavaException> {
     let mut parts = text.split(':');
     let (Some(topic), Some(numbers), None) = (parts.next(), parts.next().filter(|n| !n.is_empty()), parts.next())
     else {
@@ -25,7 +25,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<TopicPartition>, JavaException> {
 }
 
 /// Resolves the values of `--topic`. A topic without numbers stands for all its partitions.
-pub(super) async fn of_topics(admin: &Admin, texts: &[String]) -> Result<Vec<TopicPartition>, JavaException> {
+pub(crate) async fn of_topics(admin: &Admin, texts: &[String]) -> Result<Vec<TopicPartition>, JavaException> {
     let mut partitions = Vec::new();
     for text in texts.iter().filter(|text| text.contains(':')) {
         partitions.extend(parse(text)?);
@@ -59,7 +59,7 @@ async fn leader_states(
     Ok(found)
 }
 
-pub(super) async fn leaderless(
+pub(crate) async fn leaderless(
     admin: &Admin,
     partitions: &[TopicPartition],
 ) -> Result<Vec<TopicPartition>, JavaException> {
@@ -69,7 +69,7 @@ pub(super) async fn leaderless(
 }
 
 /// Fails unless all partitions exist and have a leader.
-pub(super) async fn check(admin: &Admin, partitions: &[TopicPartition]) -> Result<(), JavaException> {
+pub(crate) async fn check(admin: &Admin, partitions: &[TopicPartition]) -> Result<(), JavaException> {
     let led = leader_states(admin, partitions).await?;
     let joined = |names: Vec<String>| names.join(",");
     let unknown = partitions.iter().filter(|partition| !led.iter().any(|(known, _)| known == *partition));
@@ -88,7 +88,7 @@ pub(super) async fn check(admin: &Admin, partitions: &[TopicPartition]) -> Resul
 }
 
 /// The offset of each partition; `None` if no offset matches the spec.
-pub(super) async fn offsets(
+pub(crate) async fn offsets(
     admin: &Admin,
     partitions: &[TopicPartition],
     spec: OffsetSpec,
@@ -100,7 +100,7 @@ pub(super) async fn offsets(
 }
 
 /// The exception of `PartitionLeaderStrategy` for a partition whose leader is not found.
-pub(super) fn list_offsets_exception(error: ListOffsetsError, partitions: &[TopicPartition]) -> JavaException {
+pub(crate) fn list_offsets_exception(error: ListOffsetsError, partitions: &[TopicPartition]) -> JavaException {
     let (code, topic, reason) = match &error {
         ListOffsetsError::Metadata(MetadataError::UnknownTopic { topic }) => {
             let reason = format!("because metadata for topic `{topic}` could not be found");

@@ -18,12 +18,7 @@ pub(super) fn read(text: &str, only_group: Option<&str>) -> Result<PlannedOffset
     while !text.is_empty() && lines.last().is_some_and(|line| line.is_empty()) {
         lines.pop();
     }
-    let error_without_group = lines.first().and_then(|line| Line::without_group(line).err());
-    if let Some(error_without_group) = &error_without_group {
-        error_without_group.print_trace();
-    }
-
-    let only_group = only_group.filter(|_| error_without_group.is_none());
+    let only_group = only_group.filter(|_| lines.first().is_none_or(|line| Line::without_group(line).is_ok()));
     let mut planned = PlannedOffsets::new();
     for line in lines {
         let line = match only_group {
@@ -36,11 +31,6 @@ pub(super) fn read(text: &str, only_group: Option<&str>) -> Result<PlannedOffset
         }
         planned.retain(|(group, partition, _)| *group != line.group || *partition != line.partition);
         planned.push((line.group, line.partition, line.offset));
-    }
-
-    // Kafka's tool parses the file twice, and so prints this error again.
-    if let Some(error_without_group) = &error_without_group {
-        error_without_group.print_trace();
     }
     Ok(planned)
 }

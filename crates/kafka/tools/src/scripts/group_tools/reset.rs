@@ -1,42 +1,54 @@
 //! `--reset-offsets`: plans new offsets by one of eight scenarios, prints them as a table or CSV, and commits them with
 //! `--execute`.
 
+use andiron_client::admin::Refusal;
 use andiron_client::{Admin, Isolation, OffsetSpec, TopicPartition};
 use andiron_java::hash::{hash_order, partition_hash, string_hash};
 use andiron_protocol::error::ErrorCode;
 use serde_json::json;
 
-use super::{error, partitions, plan_file, selected_groups, when};
+use super::cells::{self, Column, fixed, growing};
+use super::{error, partitions, plan_file, usage, when};
 use crate::args::options::{ParsedArgs, unreadable};
 use crate::clients::session::read_file;
 use crate::failure::{JavaException, ToolExit};
-use crate::print::{Rows, log_warn, pad, print_line, write};
+use crate::print::{Rows, log_warn, print_line};
 
-const LOGGER: &str = "org.apache.kafka.tools.OffsetsUtils";
+const LOGGER: &str = "org.apache.kafka.tools.GroupOffsetsResetter";
+pub(crate) const SCENARIOS: &[&str] =
+    &["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "shift-by", "from-file"];
+pub(crate) const COLUMNS: [Column; 4] =
+    [growing("GROUP", 15), growing("TOPIC", 15), fixed("PARTITION", 10), fixed("NEW-OFFSET", 0)];
 
-type Plan = Vec<(TopicPartition, i64)>;
+pub(crate) type Plan = Vec<(TopicPartition, i64)>;
 
-pub(super) async fn reset(opts: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
-    let groups = selected_groups(opts, admin).await?;
-    let mut plans: Vec<(String, Plan)> = Vec::new();
-    for (group, described) in groups.iter().zip(admin.describe_groups(&groups).await?) {
-        let state = match described {
-            Ok(described) => described.state,
-            Err((ErrorCode::GroupIdNotFound, _)) => "Dead".to_owned(),
-            Err(refusal) => return Err(JavaException::from(refusal).in_runtime_exception().into()),
-        };
-        let plan = if matches!(state.as_str(), "Empty" | "Dead") {
-            reset_group(opts, admin, group).await?
-        } else {
+/// Checks `--dry-run` and `--execute`.
+pub(crate) fn check_mode(opts: &ParsedArgs, needs_one: bool) -> Result<(), ToolExit> {
+    match opts.count(&["dry-run", "execute"]) {
+        2 => Err(usage("Option [reset-offsets] only accepts one of [execute] and [dry-run]")),
+        0 if needs_one => Err(usage("Option [reset-offsets] takes the option: [execute] or [dry-run]")),
+        _ => Ok(()),
+    }
+}
+
+/// Whether a group in this state can be reset. Prints why if it cannot.
+pub(crate) fn is_inactive(group: &str, state: Result<String, Refusal>) -> Result<bool, JavaException> {
+    match state {
+        Ok(state) if !matches!(state.as_str(), "Empty" | "Dead") => {
             error(format_args!(
                 "Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
             ));
-            Plan::new()
-        };
-        plans.push((group.clone(), hash_order(plan, |(p, _)| partition_hash(&p.topic, p.partition))));
+            Ok(false)
+        }
+        Ok(_) | Err((ErrorCode::GroupIdNotFound, _)) => Ok(true),
+        Err(refusal) => Err(JavaException::from(refusal).in_runtime_exception()),
     }
+}
 
-    let plans = hash_order(plans, |(group, _)| string_hash(group));
+/// Prints the plans of groups: as CSV, as JSON or in these columns.
+pub(crate) fn print(opts: &ParsedArgs, plans: Vec<(String, Plan)>, columns: [Column; 4]) {
+    let ordered = |(group, plan): (String, Plan)| (group, hash_order(plan, |(p, _)| partition_hash(&p.topic, p.partition)));
+    let plans = hash_order(plans.into_iter().map(ordered).collect(), |(group, _)| string_hash(group));
     if opts.has("export") {
         export(opts, &plans);
     } else if opts.json() {
@@ -53,29 +65,14 @@ pub(super) async fn reset(opts: &ParsedArgs, admin: &Admin) -> Result<(), ToolEx
         }
         rows.print();
     } else {
-        table(&plans);
-    }
-    Ok(())
-}
-
-fn table(plans: &[(String, Plan)]) {
-    let length = |text: &str| text.encode_utf16().count();
-    let group_width = plans.iter().map(|(group, _)| length(group)).max().unwrap_or(0).max(15);
-    let topics = plans.iter().flat_map(|(_, plan)| plan.iter().map(|(partition, _)| length(&partition.topic)));
-    let topic_width = topics.max().unwrap_or(0).max(15);
-    let line = |group: &str, topic: &str, partition: &str, offset: &str| {
-        let (group, topic) = (pad(group, group_width), pad(topic, topic_width));
-        write(format_args!("\n{group} {topic} {} {offset}", pad(partition, 10)));
-    };
-    if !plans.is_empty() {
-        line("GROUP", "TOPIC", "PARTITION", "NEW-OFFSET");
-    }
-    for (group, plan) in plans {
-        for (partition, offset) in plan {
-            line(group, &partition.topic, &partition.partition.to_string(), &offset.to_string());
+        print_line("");
+        let rows = plans.iter().flat_map(|(group, plan)| {
+            plan.iter().map(|(p, offset)| [group.clone(), p.topic.to_string(), p.partition.to_string(), offset.to_string()])
+        });
+        if !plans.is_empty() {
+            cells::table(columns, rows);
         }
     }
-    print_line("");
 }
 
 /// Formats a CSV cell, in quotes if it has special characters.
@@ -98,11 +95,10 @@ fn export(opts: &ParsedArgs, plans: &[(String, Plan)]) {
     print_line(text);
 }
 
-async fn reset_group(opts: &ParsedArgs, admin: &Admin, group: &str) -> Result<Plan, ToolExit> {
-    let scope = scope(opts, admin, group).await?;
-    let plan = plan(opts, admin, group, scope).await?;
-    if opts.has("execute") && !opts.has("dry-run") {
-        let outcomes = admin.alter_group_offsets(group, &plan).await?.map_err(JavaException::from)?;
+/// Commits a plan if `--execute` is given.
+pub(crate) async fn commit(opts: &ParsedArgs, admin: &Admin, group: &str, plan: &Plan) -> Result<(), ToolExit> {
+    if opts.has("execute") {
+        let outcomes = admin.alter_group_offsets(group, plan).await?.map_err(JavaException::from)?;
         let failed: Vec<&(TopicPartition, ErrorCode)> = outcomes.iter().filter(|(_, code)| !code.is_none()).collect();
         if let Some((_, code)) = failed.first() {
             let names: Vec<String> = failed.iter().map(|(partition, _)| partition.to_string()).collect();
@@ -110,24 +106,10 @@ async fn reset_group(opts: &ParsedArgs, admin: &Admin, group: &str) -> Result<Pl
             return Err(JavaException::from_code(*code, &message).into());
         }
     }
-    Ok(plan)
+    Ok(())
 }
 
-/// The partitions to reset; empty if `--from-file` names them.
-async fn scope(opts: &ParsedArgs, admin: &Admin, group: &str) -> Result<Vec<TopicPartition>, ToolExit> {
-    if opts.has("all-topics") {
-        return Ok(committed(admin, group).await?.into_iter().map(|(partition, _)| partition).collect());
-    }
-    if opts.has("topic") {
-        return Ok(partitions::of_topics(admin, opts.all("topic")).await?);
-    }
-    if !opts.has("from-file") {
-        return Err(ToolExit::Usage("One of the reset scopes should be defined: --all-topics, --topic.".to_owned()));
-    }
-    Ok(Vec::new())
-}
-
-async fn committed(admin: &Admin, group: &str) -> Result<Plan, JavaException> {
+pub(crate) async fn committed(admin: &Admin, group: &str) -> Result<Plan, JavaException> {
     let offsets =
         admin.group_offsets(group).await.map_err(|error| JavaException::from(error).in_runtime_exception())?;
     let offsets = offsets.map_err(|refusal| JavaException::from(refusal).in_runtime_exception())?;
@@ -135,7 +117,14 @@ async fn committed(admin: &Admin, group: &str) -> Result<Plan, JavaException> {
     Ok(hash_order(offsets, |(p, _)| partition_hash(&p.topic, p.partition)))
 }
 
-async fn plan(opts: &ParsedArgs, admin: &Admin, group: &str, scope: Vec<TopicPartition>) -> Result<Plan, ToolExit> {
+/// Plans the offsets of `scope`, or those that `--from-file` names. `current` is awaited only if the scenario needs it.
+pub(crate) async fn plan(
+    opts: &ParsedArgs,
+    admin: &Admin,
+    group: &str,
+    scope: Vec<TopicPartition>,
+    current: impl Future<Output = Result<Plan, JavaException>>,
+) -> Result<Plan, ToolExit> {
     partitions::check(admin, &scope).await?;
     if opts.has("to-offset") {
         let offset = first_number(opts, "to-offset")?.unwrap_or_default();
@@ -149,7 +138,7 @@ async fn plan(opts: &ParsedArgs, admin: &Admin, group: &str, scope: Vec<TopicPar
     }
 
     if let Some(shift) = opts.long("shift-by")? {
-        let current = committed(admin, group).await?;
+        let current = current.await?;
         let mut wanted = Plan::new();
         for partition in scope {
             let Some((_, offset)) = current.iter().find(|(known, _)| *known == partition) else {
@@ -176,7 +165,7 @@ async fn plan(opts: &ParsedArgs, admin: &Admin, group: &str, scope: Vec<TopicPar
     }
 
     if opts.has("to-current") {
-        let current = committed(admin, group).await?;
+        let current = current.await?;
         let committed_offset = |partition: &TopicPartition| current.iter().find(|(known, _)| known == partition);
         let (with_offset, without_offset): (Vec<_>, Vec<_>) =
             scope.into_iter().partition(|partition| committed_offset(partition).is_some());
@@ -229,7 +218,7 @@ async fn clamp_to_range(admin: &Admin, wanted: Plan) -> Result<Plan, JavaExcepti
             log_warn(
                 LOGGER,
                 format_args!(
-                    "New offset ({offset}) is {beyond} offset for topic partition {partition}. Value will be set to {nearest}"
+                    "New offset ({offset}) is {beyond} offset for topic partition {partition}. Value will be set to {nearest}."
                 ),
             );
         }
@@ -244,7 +233,7 @@ async fn from_file(opts: &ParsedArgs, admin: &Admin, group: &str, file: &str) ->
     let group_plan: Plan =
         plan.into_iter().filter(|(name, ..)| name == group).map(|(_, p, offset)| (p, offset)).collect();
     if group_plan.is_empty() {
-        error(format_args!("No reset plan for group {group} found"));
+        error(format_args!("No reset plan for group {group} found."));
         return Ok(Plan::new());
     }
     Ok(clamp_to_range(admin, group_plan).await?)
