@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.kafka, pytest.mark.wide]
 TOOLS = {
     "acls": "org.apache.kafka.tools.AclCommand", "apis": "org.apache.kafka.tools.BrokerApiVersionsCommand",
     "client-metrics": "org.apache.kafka.tools.ClientMetricsCommand", "cluster": "org.apache.kafka.tools.ClusterTool",
-    "configs": "kafka.admin.ConfigCommand", "delete-records": "org.apache.kafka.tools.DeleteRecordsCommand",
+    "configs": "org.apache.kafka.tools.ConfigCommand", "delete-records": "org.apache.kafka.tools.DeleteRecordsCommand",
     "features": "org.apache.kafka.tools.FeatureCommand", "get-offsets": "org.apache.kafka.tools.GetOffsetShell",
     "leader-election": "org.apache.kafka.tools.LeaderElectionCommand", "log-dirs": "org.apache.kafka.tools.LogDirsCommand",
     "metadata-quorum": "org.apache.kafka.tools.MetadataQuorumCommand",

@@ -98,10 +98,15 @@ impl Admin {
     pub async fn broker_versions(&self) -> Result<Vec<(BrokerInfo, Result<NodeVersions, AdminError>)>, AdminError> {
         let mut all = Vec::new();
         for broker in self.brokers("metadata").await? {
-            let result = call_node(&self.client, "apiVersions", &broker.address, |_| versions_request()).await;
-            all.push((broker, result.and_then(versions)));
+            let versions = self.node_versions(&broker).await;
+            all.push((broker, versions));
         }
         Ok(all)
+    }
+
+    /// The API versions of one broker or controller.
+    pub async fn node_versions(&self, node: &BrokerInfo) -> Result<NodeVersions, AdminError> {
+        versions(call_node(&self.client, "apiVersions", &node.address, |_| versions_request()).await?)
     }
 
     /// The features of one node, or of any.

@@ -21,7 +21,9 @@ pub(crate) fn share_consumer(properties: Vec<(String, String)>, topic: &str) -> 
     let failed = |error| construction_exception(error, "Failed to construct Kafka share consumer");
     let client = Client::new(ClientConfig::from_properties(properties).map_err(failed)?);
     if topic.trim().is_empty() {
-        return Err(JavaException::illegal_argument("Topic collection to subscribe to cannot contain null or empty topic"));
+        return Err(JavaException::illegal_argument(
+            "Topic collection to subscribe to cannot contain null or empty topic",
+        ));
     }
     client.share_consumer(&[topic.to_owned()]).map_err(failed)
 }

@@ -144,7 +144,7 @@ async fn api_versions(arguments: &Arguments, admin: &Admin) -> Result<(), ToolEx
     let of_controllers = arguments.has("--bootstrap-controller");
     let mut nodes = Vec::new();
     for (node, _) in admin.describe_nodes(of_controllers, false).await.map_err(JavaException::execution)?.brokers {
-        let versions = admin.describe_features(Some(node.id)).await;
+        let versions = admin.node_versions(&node).await;
         nodes.push((node, versions));
     }
     nodes.sort_by_key(|(node, _)| node.id);

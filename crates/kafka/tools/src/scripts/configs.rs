@@ -1,4 +1,4 @@
-//! `kafka-configs` (`kafka.admin.ConfigCommand`).
+//! `kafka-configs` (`org.apache.kafka.tools.ConfigCommand`).
 
 mod alter;
 mod describe;

@@ -224,7 +224,11 @@ async fn measure(opts: &ParsedArgs) -> Result<(), JavaException> {
     Ok(())
 }
 
-async fn consume(run: &Run, consumer: &mut Consumer, rebalance_time: &RebalanceTime) -> Result<Progress, JavaException> {
+async fn consume(
+    run: &Run,
+    consumer: &mut Consumer,
+    rebalance_time: &RebalanceTime,
+) -> Result<Progress, JavaException> {
     let mut progress = Progress { at: now_ms(), ..Progress::default() };
     let (mut reported, mut last_record) = (progress, progress.at);
     while progress.records < run.records && progress.at - last_record <= run.timeout_ms {

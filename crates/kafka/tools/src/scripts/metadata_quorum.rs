@@ -1,7 +1,7 @@
 //! `kafka-metadata-quorum` (`org.apache.kafka.tools.MetadataQuorumCommand`).
 
+use andiron_client::admin::{NodeListener, Quorum, QuorumReplica, Refusal};
 use andiron_client::{Admin, AdminError};
-use andiron_client::admin::{Refusal, NodeListener, Quorum, QuorumReplica};
 use andiron_protocol::KafkaUuid as _;
 use andiron_protocol::Uuid;
 use andiron_protocol::error::{ErrorCode, exceptions};
@@ -263,8 +263,10 @@ async fn remove(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
     };
     if !is_dry_run && let Err(cause) = flat(admin.remove_voter(id, directory).await) {
         let no_voter = [ErrorCode::UnsupportedVersion, ErrorCode::VoterNotFound].map(exceptions::class);
-        let has_remedy = unregisters && no_voter.contains(&cause.class.as_str());
-        return Err(if has_remedy { with_remedy("remove KRaft voter", cause) } else { cause.in_execution_exception() }.into());
+        let has_remedy = unregisters && no_voter.contains(&cause.class);
+        return Err(
+            if has_remedy { with_remedy("remove KRaft voter", cause) } else { cause.in_execution_exception() }.into()
+        );
     }
     let verb = if is_dry_run { "DRY RUN of removing" } else { "Removed" };
     print_line(format_args!("{verb} KRaft controller {id} with directory id {}", directory.to_kafka()));

@@ -12,8 +12,8 @@ use super::group_tools::cells::{assignment, fixed, growing, json_members, json_s
 use super::group_tools::delete::{self, Deletion};
 use super::group_tools::reset::{self, Plan};
 use super::group_tools::{
-    check_describe, connect, end, error, exclusive, flags, groups_of, named_groups, partitions, print_list, require_one,
-    states, usage,
+    check_describe, connect, end, error, exclusive, flags, groups_of, named_groups, partitions, print_list,
+    require_one, states, usage,
 };
 use crate::args::options::{ParsedArgs, ToolSpec, flag, value};
 use crate::clients::session::block_on;

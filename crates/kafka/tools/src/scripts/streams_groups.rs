@@ -56,7 +56,10 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
         flags::TO_CURRENT,
         flags::SHIFT_BY,
         value("delete-internal-topic", "topic", "Delete this topic after a reset; may be repeated."),
-        flag("delete-all-internal-topics", "Delete the repartition and changelog topics with the group, or after a reset."),
+        flag(
+            "delete-all-internal-topics",
+            "Delete the repartition and changelog topics with the group, or after a reset.",
+        ),
     ],
 };
 
@@ -99,7 +102,9 @@ fn check(opts: &ParsedArgs) -> Result<(), ToolExit> {
         }
         if let groups @ [_, _, ..] = opts.all("group") {
             let found = groups.join(", ");
-            return Err(usage(format!("Option [delete-offsets] supports only one [group] at a time, but found: [{found}]")));
+            return Err(usage(format!(
+                "Option [delete-offsets] supports only one [group] at a time, but found: [{found}]"
+            )));
         }
     }
 
@@ -213,7 +218,11 @@ async fn reset(opts: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
         }
         plans.push((group, plan));
     }
-    reset::print(opts, plans, [fixed("GROUP", 30), fixed("TOPIC", 30), fixed("PARTITION", 10), fixed("NEW-OFFSET", 15)]);
+    reset::print(
+        opts,
+        plans,
+        [fixed("GROUP", 30), fixed("TOPIC", 30), fixed("PARTITION", 10), fixed("NEW-OFFSET", 15)],
+    );
     Ok(())
 }
 

@@ -46,7 +46,12 @@ impl Formatter {
     }
 
     /// Prints a record. Only a share consumer knows a `delivery_count`.
-    pub(super) fn write(&self, record: &ConsumerRecord, delivery_count: Option<i16>, out: &mut dyn Write) -> Result<(), JavaException> {
+    pub(super) fn write(
+        &self,
+        record: &ConsumerRecord,
+        delivery_count: Option<i16>,
+        out: &mut dyn Write,
+    ) -> Result<(), JavaException> {
         match self {
             Formatter::Nothing => Ok(()),
             Formatter::Columns(columns) => columns.write(record, delivery_count, out),
@@ -137,7 +142,12 @@ impl Columns {
         }
     }
 
-    fn write(&self, record: &ConsumerRecord, delivery_count: Option<i16>, out: &mut dyn Write) -> Result<(), JavaException> {
+    fn write(
+        &self,
+        record: &ConsumerRecord,
+        delivery_count: Option<i16>,
+        out: &mut dyn Write,
+    ) -> Result<(), JavaException> {
         // Decode first, so that a skipped record leaves no partial line.
         let key = self.decoded(record, Part::Key, self.key && self.key_deserializer.is_none())?;
         let value = self.decoded(record, Part::Value, self.value && self.value_deserializer.is_none())?;

@@ -282,4 +282,3 @@ fn json_offsets(rows: &mut Rows, lines: &[Line<'_>]) {
         ]);
     }
 }
-

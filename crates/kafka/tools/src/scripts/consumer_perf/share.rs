@@ -65,7 +65,8 @@ fn consumers(opts: &ParsedArgs) -> Result<Vec<(String, ShareConsumer)>, JavaExce
         return Err(JavaException::without_message(ILLEGAL_ARGUMENT));
     }
     let properties = properties(opts, "fetch.max.bytes", "perf-share-consumer")?;
-    let name = properties.iter().find(|(name, _)| name == "client.id").map_or("perf-share-consumer-client", |(_, id)| id);
+    let name =
+        properties.iter().find(|(name, _)| name == "client.id").map_or("perf-share-consumer-client", |(_, id)| id);
     let topic = opts.one("topic")?.unwrap_or_default();
     let consumer = |number: i32| {
         let id = if count == 1 { name.to_owned() } else { format!("{name}-{number}") };

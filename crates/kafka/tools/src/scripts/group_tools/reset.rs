@@ -47,7 +47,8 @@ pub(crate) fn is_inactive(group: &str, state: Result<String, Refusal>) -> Result
 
 /// Prints the plans of groups: as CSV, as JSON or in these columns.
 pub(crate) fn print(opts: &ParsedArgs, plans: Vec<(String, Plan)>, columns: [Column; 4]) {
-    let ordered = |(group, plan): (String, Plan)| (group, hash_order(plan, |(p, _)| partition_hash(&p.topic, p.partition)));
+    let ordered =
+        |(group, plan): (String, Plan)| (group, hash_order(plan, |(p, _)| partition_hash(&p.topic, p.partition)));
     let plans = hash_order(plans.into_iter().map(ordered).collect(), |(group, _)| string_hash(group));
     if opts.has("export") {
         export(opts, &plans);
@@ -67,7 +68,8 @@ pub(crate) fn print(opts: &ParsedArgs, plans: Vec<(String, Plan)>, columns: [Col
     } else {
         print_line("");
         let rows = plans.iter().flat_map(|(group, plan)| {
-            plan.iter().map(|(p, offset)| [group.clone(), p.topic.to_string(), p.partition.to_string(), offset.to_string()])
+            plan.iter()
+                .map(|(p, offset)| [group.clone(), p.topic.to_string(), p.partition.to_string(), offset.to_string()])
         });
         if !plans.is_empty() {
             cells::table(columns, rows);

@@ -156,7 +156,8 @@ fn json_members(rows: &mut Rows, streams: &StreamsGroupDescription) {
     let ids = |tasks: &[(String, Vec<i32>)]| -> Value {
         tasks.iter().map(|(id, partitions)| json!({"subtopology": id, "partitions": partitions})).collect()
     };
-    let roles = |all: &Tasks| json!({"active": ids(&all.active), "standby": ids(&all.standby), "warmup": ids(&all.warmup)});
+    let roles =
+        |all: &Tasks| json!({"active": ids(&all.active), "standby": ids(&all.standby), "warmup": ids(&all.warmup)});
     for (member, own) in streams.group.members.iter().zip(&streams.members) {
         rows.row([
             ("group", json!(streams.group.group)),

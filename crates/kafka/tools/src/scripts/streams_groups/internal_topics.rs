@@ -23,9 +23,12 @@ pub(super) async fn of_group(opts: &ParsedArgs, admin: &Admin, group: &str) -> R
     let mut topics = Vec::new();
     for topic in subtopologies.iter().flat_map(internal).filter(|topic| !is_input(topic)) {
         if !is_named_internal(&topic, group) {
-            say(opts, format_args!(
-                "\nError: The internal topic '{topic}' is not inferred as internal and thus will not be deleted with the group '{group}'."
-            ));
+            say(
+                opts,
+                format_args!(
+                    "\nError: The internal topic '{topic}' is not inferred as internal and thus will not be deleted with the group '{group}'."
+                ),
+            );
         } else if !topics.contains(&topic) {
             topics.push(topic);
         }
@@ -36,9 +39,12 @@ pub(super) async fn of_group(opts: &ParsedArgs, admin: &Admin, group: &str) -> R
 fn is_named_internal(topic: &str, group: &str) -> bool {
     let endings = ["-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
     let joins = ["-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION", "-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE"];
-    let is_of_join = topic.strip_suffix("-topic").and_then(|rest| rest.rsplit_once('-')).is_some_and(|(name, number)| {
-        !number.is_empty() && number.bytes().all(|b| b.is_ascii_digit()) && joins.iter().any(|end| name.ends_with(end))
-    });
+    let is_of_join =
+        topic.strip_suffix("-topic").and_then(|rest| rest.rsplit_once('-')).is_some_and(|(name, number)| {
+            !number.is_empty()
+                && number.bytes().all(|b| b.is_ascii_digit())
+                && joins.iter().any(|end| name.ends_with(end))
+        });
     topic.starts_with(&format!("{group}-")) && (is_of_join || endings.iter().any(|end| topic.ends_with(end)))
 }
 
@@ -63,12 +69,16 @@ pub(super) async fn delete_with_groups(opts: &ParsedArgs, admin: &Admin, groups:
     if !failed.is_empty() {
         say(opts, "Deletion of some associated internal topics failed:");
         for (group, exception) in failed {
-            let line = format!("* Internal topics of the streams group '{group}' could not be deleted due to: {exception}");
+            let line =
+                format!("* Internal topics of the streams group '{group}' could not be deleted due to: {exception}");
             say(opts, line);
         }
     } else if !groups.is_empty() {
         let groups = quoted(&Vec::from_iter(groups.into_iter().map(|(group, _)| group)));
-        say(opts, format_args!("Deletion of associated internal topics of the streams groups ({groups}) was successful."));
+        say(
+            opts,
+            format_args!("Deletion of associated internal topics of the streams groups ({groups}) was successful."),
+        );
     }
 }
 
@@ -80,7 +90,8 @@ pub(super) async fn delete_after_reset(opts: &ParsedArgs, admin: &Admin, group: 
     }
     if let Some((_, exception)) = delete(admin, topics).await.into_iter().next() {
         let is_missing = exception.class == exceptions::class(ErrorCode::UnknownTopicOrPartition);
-        let reason = if is_missing { "because the topics do not exist.".to_owned() } else { format!("due to {exception}") };
+        let reason =
+            if is_missing { "because the topics do not exist.".to_owned() } else { format!("due to {exception}") };
         say(opts, format_args!("\nError: Deleting internal topics for group '{group}' failed {reason}"));
     }
     Ok(())

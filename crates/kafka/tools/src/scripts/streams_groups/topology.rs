@@ -30,7 +30,9 @@ fn subtopology(title: &str, nodes: &[TopologyNode]) -> String {
         let before = nodes.iter().filter(|other| other.successors.contains(&node.name)).map(|other| &other.name);
         let (name, to, from) = (&node.name, arrow("-->", node.successors.iter()), arrow("<--", before));
         match &node.kind {
-            TopologyNodeKind::Source(topics) => format!("    Source: {name} (topics: [{}]){to}\n", sorted(topics.iter())),
+            TopologyNodeKind::Source(topics) => {
+                format!("    Source: {name} (topics: [{}]){to}\n", sorted(topics.iter()))
+            }
             TopologyNodeKind::Processor(stores) => {
                 format!("    Processor: {name} (stores: [{}]){to}{from}\n", sorted(stores.iter()))
             }
