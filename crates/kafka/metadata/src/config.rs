@@ -7,6 +7,7 @@ mod effective;
 pub mod properties;
 mod roles;
 mod security;
+mod subscriptions;
 mod support;
 pub mod text;
 
@@ -19,4 +20,6 @@ pub use definition::{Definition, Kind, Support, Table, Update, broker, client_me
 pub use effective::{Effective, Entry, Source, Synonym};
 pub use roles::WORKER_LISTENER;
 pub use security::{STORE_KEYS, SecurityProtocol};
+pub(crate) use subscriptions::client_pattern;
+pub use subscriptions::{MetricsSelection, Subscriptions};
 pub(crate) use support::check_cordoned;

@@ -265,7 +265,8 @@ impl Image {
 
     /// All resources of this type that have dynamic configs.
     pub fn resources(&self, kind: ResourceKind) -> impl Iterator<Item = &Resource> {
-        self.configs.keys().filter(move |resource| resource.kind == kind)
+        let from_first = self.configs.range(Resource::new(kind, "")..).map(|(resource, _)| resource);
+        from_first.take_while(move |resource| resource.kind == kind)
     }
 
     /// All dynamic configs, by resource.

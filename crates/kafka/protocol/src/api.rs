@@ -110,6 +110,8 @@ pub const BROKER: &[SupportedApi] = &[
     SupportedApi::of::<ListTransactionsRequest>(ApiKey::ListTransactions),
     SupportedApi::of::<ConsumerGroupHeartbeatRequest>(ApiKey::ConsumerGroupHeartbeat),
     SupportedApi::of::<ConsumerGroupDescribeRequest>(ApiKey::ConsumerGroupDescribe),
+    SupportedApi::of::<crate::messages::GetTelemetrySubscriptionsRequest>(ApiKey::GetTelemetrySubscriptions),
+    SupportedApi::of::<crate::messages::PushTelemetryRequest>(ApiKey::PushTelemetry),
     SupportedApi::of::<ListConfigResourcesRequest>(ApiKey::ListConfigResources),
     SupportedApi::of::<DescribeTopicPartitionsRequest>(ApiKey::DescribeTopicPartitions),
     SupportedApi::of::<AddRaftVoterRequest>(ApiKey::AddRaftVoter),

@@ -13,6 +13,7 @@ pub mod consumer_protocol;
 pub mod error;
 pub mod frame;
 pub mod guard;
+pub mod in_flight;
 pub mod iso_duration;
 mod kafka_uuid;
 pub mod limits;

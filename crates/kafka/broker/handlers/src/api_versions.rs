@@ -2,6 +2,7 @@
 
 use andiron_broker_context::response::Responder;
 use andiron_broker_context::session::ListenerType;
+use andiron_metadata::image::Image;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::api::SupportedApi;
 use andiron_protocol::kafka::protocol::StrBytes;
@@ -9,6 +10,7 @@ use andiron_protocol::messages::api_versions_response::{ApiVersion, FinalizedFea
 use andiron_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 use crate::call::{Call, offered_apis};
+use crate::telemetry;
 
 /// Kafka's check of a client's software name and version.
 fn is_valid_software_text(text: &str) -> bool {
@@ -17,19 +19,20 @@ fn is_valid_software_text(text: &str) -> bool {
     edge(text.chars().next()) && edge(text.chars().next_back()) && text.chars().all(inner)
 }
 
-fn keys(table: &'static [SupportedApi]) -> Vec<ApiVersion> {
+fn keys(table: &'static [SupportedApi], image: &Image) -> Vec<ApiVersion> {
     let entry = |offered: &SupportedApi| {
         ApiVersion::default()
             .with_api_key(offered.key as i16)
             .with_min_version(offered.advertised_min())
             .with_max_version(offered.max)
     };
-    table.iter().map(entry).collect()
+    table.iter().filter(|offered| !telemetry::is_hidden(offered.key, image)).map(entry).collect()
 }
 
-pub(crate) fn unsupported(table: &'static [SupportedApi], responder: Responder) {
-    let response =
-        ApiVersionsResponse::default().with_error_code(ErrorCode::UnsupportedVersion.code()).with_api_keys(keys(table));
+pub(crate) fn unsupported(table: &'static [SupportedApi], image: &Image, responder: Responder) {
+    let response = ApiVersionsResponse::default()
+        .with_error_code(ErrorCode::UnsupportedVersion.code())
+        .with_api_keys(keys(table, image));
     responder.send(&response);
 }
 
@@ -58,7 +61,8 @@ pub(crate) fn handle(call: &Call<'_>, request: ApiVersionsRequest, responder: Re
         call.session.set_software(name, version);
     }
 
-    let mut response = ApiVersionsResponse::default().with_api_keys(keys(offered_apis(call.session)));
+    let mut response =
+        ApiVersionsResponse::default().with_api_keys(keys(offered_apis(call.session), &call.snapshot().image));
     if call.version >= 3 {
         let features = features(call);
         let supported = |f: &Feature| {

@@ -22,11 +22,14 @@ use andiron_protocol::frame::FrameError;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::ApiKey;
 
+use crate::telemetry::Telemetry;
+
 /// The parts of a node that handlers use.
 pub struct Services {
     pub replicas: Arc<ReplicaManager>,
     pub quorum: Arc<Quorum>,
     pub coordinators: Coordinators,
+    pub telemetry: Telemetry,
     pub fetch_sessions: FetchSessions,
     pub follower_sessions: Arc<FollowerSessions>,
 }

@@ -38,7 +38,8 @@ pub fn handle(
     if !offered.has(version) {
         if offered.key == ApiKey::ApiVersions {
             // A client learns from this response which versions it may use.
-            api_versions::unsupported(table, Responder { correlation_id, version: 0, throttle_ms: 0, reply });
+            let responder = Responder { correlation_id, version: 0, throttle_ms: 0, reply };
+            api_versions::unsupported(table, &services.replicas.snapshot().image, responder);
             return Ok(());
         }
         return Err(Refusal::UnsupportedVersion { key: offered.key, version });

@@ -11,7 +11,7 @@ use crate::call::Refusal;
 use crate::incoming::{Incoming, Route};
 use crate::{
     add_offsets_to_txn, add_partitions_to_txn, api_versions, end_txn, fetch, find_coordinator, groups,
-    init_producer_id, list_offsets, metadata, offset_for_leader_epoch, produce, sasl, txn_offset_commit,
+    init_producer_id, list_offsets, metadata, offset_for_leader_epoch, produce, sasl, telemetry, txn_offset_commit,
     write_txn_markers,
 };
 
@@ -29,6 +29,8 @@ pub(crate) fn broker(key: ApiKey, request: Incoming<'_, '_>, admin: Route) -> Re
         ApiKey::OffsetForLeaderEpoch => {
             request.per_resource(&[(Describe, Topic), (ClusterAction, Cluster)], offset_for_leader_epoch::handle)
         }
+        ApiKey::GetTelemetrySubscriptions => request.unrestricted(telemetry::get_subscriptions),
+        ApiKey::PushTelemetry => request.unrestricted(telemetry::push),
 
         _ => coordinators(key, request, admin),
     }

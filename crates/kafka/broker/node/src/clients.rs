@@ -60,6 +60,7 @@ impl Node {
         if let Some(peer) = session.peer_node() {
             self.quorum.peer_disconnected(peer);
         }
+        self.services.telemetry.disconnected(session, self.context.scheduler.now());
     }
 
     pub(crate) fn connections(&self, listener_type: ListenerType) -> &Connections {

@@ -69,6 +69,7 @@ impl Node {
         write_log_dirs(&self.replicas, out);
         topics::write(&snapshot, out);
         jobs::write_holds(&snapshot, out);
+        self.services.telemetry.write_metrics(out, now);
         if state == BrokerState::Running {
             groups::write(
                 &self.services.coordinators.groups,

@@ -51,6 +51,7 @@ impl Node {
             replicas: Arc::clone(&replicas),
             quorum: Arc::clone(&quorum),
             coordinators: Coordinators::new(&quorum),
+            telemetry: Default::default(),
             fetch_sessions: FetchSessions::new(context.random.number() as i32, session_slots.try_into().unwrap_or(0)),
             follower_sessions: Arc::new(FollowerSessions::new(config)),
         };

@@ -491,7 +491,7 @@ fn check_client_metrics(values: &Configs) -> Result<(), Refusal> {
         ));
     }
     let patterns = values.get("match").map_or("", String::as_str);
-    match config::elements(patterns).find(|pattern| !is_client_pattern(pattern)) {
+    match config::elements(patterns).find(|pattern| config::client_pattern(pattern).is_none()) {
         Some(wrong) => Err((ErrorCode::InvalidConfig, Some(format!("Illegal client matching pattern: {wrong}")))),
         None => Ok(()),
     }
@@ -499,36 +499,3 @@ fn check_client_metrics(values: &Configs) -> Result<(), Refusal> {
 
 /// How often clients may be asked to push their metrics, in milliseconds.
 const METRICS_INTERVAL_MS: std::ops::RangeInclusive<i32> = 100..=3_600_000;
-
-/// What of a client can be matched.
-const CLIENT_PROPERTIES: &[&str] = &[
-    "client_instance_id",
-    "client_id",
-    "client_software_name",
-    "client_software_version",
-    "client_source_address",
-    "client_source_port",
-];
-
-/// `property=expression`. Of the expression only the brackets are looked at: nothing is matched against it here.
-fn is_client_pattern(pattern: &str) -> bool {
-    let Some((property, expression)) = pattern.split_once('=') else { return false };
-    let mut open = Vec::new();
-    let mut characters = expression.chars();
-    while let Some(character) = characters.next() {
-        match (character, open.last()) {
-            ('\\', _) if characters.next().is_none() => return false,
-            ('\\', _) => {}
-            (']', Some('[')) => _ = open.pop(),
-            (_, Some('[')) => {}
-            ('(' | '[', _) => open.push(character),
-            (')', Some('(')) => _ = open.pop(),
-            (')', _) => return false,
-            _ => {}
-        }
-    }
-    CLIENT_PROPERTIES.contains(&property.trim())
-        && open.is_empty()
-        && !expression.contains('=')
-        && !expression.starts_with(['*', '+', '?'])
-}

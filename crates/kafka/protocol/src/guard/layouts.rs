@@ -4,6 +4,7 @@
 mod admin;
 mod cluster;
 pub(super) mod share_state;
+mod telemetry;
 
 use super::Kind::{Array, Bytes, Fixed, Optional, Struct, Text};
 use super::{Layout, field, until};
@@ -49,6 +50,8 @@ pub(super) fn layout(key: ApiKey) -> Option<&'static Layout> {
         ApiKey::ListTransactions => &LIST_TRANSACTIONS,
         ApiKey::ConsumerGroupHeartbeat => &CONSUMER_GROUP_HEARTBEAT,
         ApiKey::ConsumerGroupDescribe => &CONSUMER_GROUP_DESCRIBE,
+        ApiKey::GetTelemetrySubscriptions => &telemetry::GET_SUBSCRIPTIONS,
+        ApiKey::PushTelemetry => &telemetry::PUSH,
         ApiKey::DescribeTopicPartitions => &DESCRIBE_TOPIC_PARTITIONS,
         _ => return admin::layout(key).or_else(|| cluster::layout(key)).or_else(|| share_state::layout(key)),
     })

@@ -98,6 +98,8 @@ impl RequestKind {
                 K::AlterUserScramCredentials(AlterUserScramCredentialsRequest::default())
             }
             ApiKey::DescribeQuorum => K::DescribeQuorum(DescribeQuorumRequest::default()),
+            ApiKey::GetTelemetrySubscriptions => K::GetTelemetrySubscriptions(Default::default()),
+            ApiKey::PushTelemetry => K::PushTelemetry(PushTelemetryRequest::default().with_metrics("otlp".into())),
             ApiKey::UpdateFeatures => K::UpdateFeatures(UpdateFeaturesRequest::default()),
             ApiKey::UnregisterBroker => K::UnregisterBroker(UnregisterBrokerRequest::default()),
             ApiKey::InitializeShareGroupState => K::InitializeShareGroupState(Default::default()),

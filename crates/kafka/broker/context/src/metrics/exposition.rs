@@ -3,7 +3,7 @@
 use std::fmt::{Display, Write as _};
 
 /// The labels of a series, escaped.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Labels(String);
 
 impl Labels {
@@ -20,6 +20,11 @@ impl Labels {
         }
         let separator = if self.0.is_empty() { "" } else { "," };
         Labels([&self.0, separator, name, "=\"", &value, "\""].concat())
+    }
+
+    /// The length of their text.
+    pub fn bytes(&self) -> usize {
+        self.0.len()
     }
 }
 

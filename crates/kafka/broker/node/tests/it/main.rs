@@ -17,6 +17,7 @@ mod refusals;
 mod replication;
 mod settings;
 mod stale_names;
+mod telemetry;
 mod topics;
 mod transactions;
 mod versions;

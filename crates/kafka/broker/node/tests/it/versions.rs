@@ -88,6 +88,11 @@ fn try_version(f: &Fixture, key: ApiKey, v: i16) {
             assert_eq!(answer.error_code, 34);
         }
         ApiKey::SaslAuthenticate => assert_eq!(f.ask(v, &SaslAuthenticateRequest::default()).error_code, 34),
+        ApiKey::GetTelemetrySubscriptions => {
+            assert_eq!(f.ask(v, &GetTelemetrySubscriptionsRequest::default()).error_code, 0);
+        }
+        // A push needs the id of an instance.
+        ApiKey::PushTelemetry => assert_eq!(f.ask(v, &PushTelemetryRequest::default()).error_code, 42),
         ApiKey::CreateTopics => {
             let topic = create_topics_request::CreatableTopic::default()
                 .with_name(name_of(&format!("created-{v}")))
