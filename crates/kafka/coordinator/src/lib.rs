@@ -16,6 +16,7 @@ pub mod events;
 pub mod limits;
 pub mod record;
 pub mod routing;
+pub mod share_partition;
 pub mod share_state;
 pub mod transactions;
 

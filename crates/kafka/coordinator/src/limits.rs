@@ -7,6 +7,12 @@ pub const NEW_MEMBER_JOIN_TIMEOUT_MS: i64 = 300_000;
 /// Ids given out by MEMBER_ID_REQUIRED that one group keeps waiting for; a join beyond them is answered as to a full group.
 pub const PENDING_MEMBERS_MAX: usize = 10_000;
 
+/// Offsets in the window of a share partition. The last batch may exceed the group's limit of record locks, but not this.
+pub const SHARE_WINDOW_MAX: usize = 32_768;
+
+/// The greatest delivery count that gauges tell apart, which is the greatest limit that a group can have.
+pub const SHARE_DELIVERY_COUNTS_SHOWN: usize = 25;
+
 /// Members whose session may end in one call of `on_deadline`; the rest follows in the next.
 pub const DEADLINES_PER_CALL_MAX: usize = 1_000;
 

@@ -388,7 +388,8 @@ async fn reserve_reply(
     }
     let (send, slot) = oneshot::channel();
     slots.send(slot).await.ok()?;
-    let is_fetch = request.starts_with(&(ApiKey::Fetch as i16).to_be_bytes());
+    let is_fetch =
+        [ApiKey::Fetch, ApiKey::ShareFetch].iter().any(|key| request.starts_with(&(*key as i16).to_be_bytes()));
     let (unanswered, answered) = is_fetch.then(oneshot::channel).unzip();
     *pending_fetch = answered;
     Some(Reply::new(move |answer| {

@@ -17,9 +17,9 @@ use crate::messages::{
     InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListConfigResourcesRequest, ListGroupsRequest,
     ListOffsetsRequest, ListPartitionReassignmentsRequest, ListTransactionsRequest, MetadataRequest,
     OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest,
-    RemoveRaftVoterRequest, SaslAuthenticateRequest, SaslHandshakeRequest, SyncGroupRequest, TxnOffsetCommitRequest,
-    UnregisterBrokerRequest, UnregisterControllerRequest, UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest,
-    WriteTxnMarkersRequest,
+    RemoveRaftVoterRequest, SaslAuthenticateRequest, SaslHandshakeRequest, ShareAcknowledgeRequest, ShareFetchRequest,
+    SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
+    UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest, WriteTxnMarkersRequest,
 };
 
 /// An API and the versions of it that are offered.
@@ -114,6 +114,8 @@ pub const BROKER: &[SupportedApi] = &[
     SupportedApi::of::<crate::messages::PushTelemetryRequest>(ApiKey::PushTelemetry),
     SupportedApi::of::<ListConfigResourcesRequest>(ApiKey::ListConfigResources),
     SupportedApi::of::<DescribeTopicPartitionsRequest>(ApiKey::DescribeTopicPartitions),
+    SupportedApi::of::<ShareFetchRequest>(ApiKey::ShareFetch),
+    SupportedApi::of::<ShareAcknowledgeRequest>(ApiKey::ShareAcknowledge),
     SupportedApi::of::<AddRaftVoterRequest>(ApiKey::AddRaftVoter),
     SupportedApi::of::<RemoveRaftVoterRequest>(ApiKey::RemoveRaftVoter),
     SupportedApi::of::<crate::messages::InitializeShareGroupStateRequest>(ApiKey::InitializeShareGroupState),

@@ -2,6 +2,8 @@
 //! buffers and file ranges, so that records can be sent from disk to socket with zero-copy I/O.
 
 pub mod fetch;
+pub mod share_fetch;
+mod writer;
 
 use bytes::{BufMut, Bytes, BytesMut};
 

@@ -2,8 +2,8 @@
 
 mod client;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
@@ -56,6 +56,8 @@ pub struct Session {
     pub listener_type: ListenerType,
     /// The authenticated user.
     pub principal: Principal,
+    /// Set when the connection opens a share session, which ends with it.
+    pub share_connection: OnceLock<u64>,
     software: Mutex<Option<(StrBytes, StrBytes)>>,
     muted_until: AtomicI64,
     peer_node: AtomicI32,
@@ -73,6 +75,7 @@ impl Session {
             listener: listener.to_owned(),
             listener_type,
             principal: Principal::anonymous(),
+            share_connection: OnceLock::new(),
             software: Mutex::new(None),
             muted_until: AtomicI64::new(0),
             peer_node: AtomicI32::new(-1),

@@ -12,6 +12,7 @@ pub mod loader;
 mod machine_runtime;
 mod producer_ids;
 pub mod registry;
+pub mod share_delivery;
 pub mod share_state;
 pub mod transactions;
 

@@ -5,6 +5,18 @@ use andiron_backoff::Backoff;
 /// How long a coordinator's timers pause after the log refused their records.
 pub(crate) const TIMER_APPEND_RETRY_MS: i64 = 100;
 
+/// Partitions in one share session.
+pub(crate) const SHARE_SESSION_PARTITIONS_MAX: usize = 10_000;
+
+/// Reads of the log for one partition of a ShareFetch. Aborted records may need more, which then follow the next write.
+pub(crate) const SHARE_SCANS_PER_FETCH_MAX: usize = 256;
+
+/// The pause after a failed write of share state.
+pub(crate) const SHARE_WRITE_RETRY_MS: i64 = 500;
+
+/// Writes of a share partition that may begin within each other's completion; the timer thread begins the next.
+pub(crate) const SHARE_WRITE_NESTING_MAX: u32 = 8;
+
 /// Requests of one kind that transactions have in flight to one broker.
 pub(crate) const TRANSACTION_REQUESTS_IN_FLIGHT_MAX: usize = 8;
 

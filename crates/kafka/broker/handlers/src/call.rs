@@ -10,6 +10,7 @@ use andiron_broker_context::session::{Client, ListenerType, Session};
 use andiron_broker_context::{Component as _, Context};
 use andiron_broker_coordinators::Coordinators;
 use andiron_broker_coordinators::groups::Groups;
+use andiron_broker_coordinators::share_delivery::ShareDelivery;
 use andiron_broker_coordinators::transactions::Transactions;
 use andiron_broker_partitions::fetch_session::FetchSessions;
 use andiron_broker_partitions::replicas::ReplicaManager;
@@ -32,6 +33,7 @@ pub struct Services {
     pub telemetry: Telemetry,
     pub fetch_sessions: FetchSessions,
     pub follower_sessions: Arc<FollowerSessions>,
+    pub share_delivery: Arc<ShareDelivery>,
 }
 
 impl Services {

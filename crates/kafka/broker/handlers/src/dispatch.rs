@@ -66,12 +66,14 @@ pub fn handle(
     result
 }
 
-/// Returns the throttle time of a Produce or Fetch request. Produced bytes are recorded here, fetched ones with the
+/// Returns the throttle time of a Produce or a fetch. Produced bytes are recorded here, fetched ones with the
 /// response.
 fn throttle(call: &Call<'_>, key: ApiKey, frame_bytes: usize) -> i32 {
     match key {
         ApiKey::Produce => call.record_usage(Flow::Produce, frame_bytes as f64),
-        ApiKey::Fetch if call.session.listener_type == ListenerType::Broker => call.record_usage(Flow::Fetch, 0.0),
+        ApiKey::Fetch | ApiKey::ShareFetch if call.session.listener_type == ListenerType::Broker => {
+            call.record_usage(Flow::Fetch, 0.0)
+        }
         _ => 0,
     }
 }

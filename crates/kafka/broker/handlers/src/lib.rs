@@ -26,6 +26,8 @@ mod producer_fenced;
 mod replica_choice;
 mod routes;
 mod sasl;
+mod share_acknowledge;
+mod share_fetch;
 mod share_state;
 pub mod telemetry;
 mod txn_offset_commit;

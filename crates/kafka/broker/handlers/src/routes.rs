@@ -11,8 +11,8 @@ use crate::call::Refusal;
 use crate::incoming::{Incoming, Route};
 use crate::{
     add_offsets_to_txn, add_partitions_to_txn, api_versions, end_txn, fetch, find_coordinator, groups,
-    init_producer_id, list_offsets, metadata, offset_for_leader_epoch, produce, sasl, telemetry, txn_offset_commit,
-    write_txn_markers,
+    init_producer_id, list_offsets, metadata, offset_for_leader_epoch, produce, sasl, share_acknowledge, share_fetch,
+    telemetry, txn_offset_commit, write_txn_markers,
 };
 
 /// The APIs of a broker's listeners.
@@ -20,6 +20,8 @@ pub(crate) fn broker(key: ApiKey, request: Incoming<'_, '_>, admin: Route) -> Re
     match key {
         ApiKey::Produce => request.per_resource(&[(Write, Topic), (Write, TransactionalId)], produce::handle),
         ApiKey::Fetch => request.per_resource(&[(Read, Topic), (ClusterAction, Cluster)], fetch::handle),
+        ApiKey::ShareFetch => request.per_resource(&[(Read, Group), (Read, Topic)], share_fetch::handle),
+        ApiKey::ShareAcknowledge => request.per_resource(&[(Read, Group), (Read, Topic)], share_acknowledge::handle),
         ApiKey::ListOffsets => {
             request.per_resource(&[(Describe, Topic), (ClusterAction, Cluster)], list_offsets::handle)
         }

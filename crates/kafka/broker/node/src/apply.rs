@@ -81,6 +81,7 @@ impl Node {
         }
 
         self.services.coordinators.reconcile(&before.image, now);
+        self.services.share_delivery.reconcile(now);
         self.retire(image, &removed, now);
     }
 

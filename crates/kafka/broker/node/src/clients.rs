@@ -57,6 +57,7 @@ impl Node {
     /// Records that an admitted connection has closed.
     pub fn disconnected(&self, session: &Session) {
         self.connections(session.listener_type).record_close(&session.listener, session.ip);
+        self.services.share_delivery.disconnected(session, self.context.scheduler.now());
         if let Some(peer) = session.peer_node() {
             self.quorum.peer_disconnected(peer);
         }

@@ -13,6 +13,7 @@ use andiron_broker_context::metrics::Metrics;
 use andiron_broker_context::quotas::Windows;
 use andiron_broker_context::wall_clock::WallClock;
 use andiron_broker_coordinators::Coordinators;
+use andiron_broker_coordinators::share_delivery::ShareDelivery;
 use andiron_broker_handlers::call::Services;
 use andiron_broker_partitions::cleaner::LogCleaner;
 use andiron_broker_partitions::fetch_session::FetchSessions;
@@ -47,10 +48,12 @@ impl Node {
     pub(crate) fn new(me: Weak<Node>, context: Arc<Context>, quorum: Arc<Quorum>) -> Node {
         let (config, replicas) = (&context.config, Arc::clone(&quorum.replicas));
         let session_slots = config.settings.long("max.incremental.fetch.session.cache.slots");
+        let coordinators = Coordinators::new(&quorum);
         let services = Services {
             replicas: Arc::clone(&replicas),
             quorum: Arc::clone(&quorum),
-            coordinators: Coordinators::new(&quorum),
+            share_delivery: ShareDelivery::new(&replicas, &coordinators),
+            coordinators,
             telemetry: Default::default(),
             fetch_sessions: FetchSessions::new(context.random.number() as i32, session_slots.try_into().unwrap_or(0)),
             follower_sessions: Arc::new(FollowerSessions::new(config)),
@@ -128,6 +131,11 @@ impl Node {
     /// The state of this node's replica of a partition.
     pub fn replica_status(&self, topic: &str, partition: i32) -> Option<ReplicaStatus> {
         self.replicas.replica_status(topic, partition)
+    }
+
+    /// How often this node has loaded the state of a share partition, which has no locks then.
+    pub fn share_state_loads(&self) -> u64 {
+        self.services.share_delivery.loads()
     }
 
     /// This node's replicas that keep records only because a job has yet to read them.

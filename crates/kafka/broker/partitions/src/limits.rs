@@ -119,3 +119,6 @@ pub(crate) const TIMESTAMPS_CACHED_MAX: usize = 32;
 /// How long retention and compaction wait for the holds of jobs, and how often they look for the answer meanwhile.
 pub const HOLDS_TIMEOUT_MS: i64 = 5_000;
 pub(crate) const HOLDS_POLL_MS: i64 = 20;
+
+/// The size of one read when batches are listed by their headers.
+pub(crate) const HEADER_SCAN_BYTES: usize = 4_096;

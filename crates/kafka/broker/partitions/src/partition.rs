@@ -8,6 +8,7 @@ mod held;
 mod leader;
 mod maintenance;
 mod read;
+mod scan;
 mod time_bound;
 
 use std::collections::VecDeque;
@@ -38,6 +39,7 @@ pub use gauges::{Backlog, LeaderGauges, ReplicaGauges};
 pub use held::RetentionHold;
 pub(crate) use leader::FollowerRead;
 pub use read::ReadLimits;
+pub use scan::{BatchScan, ScannedBatch};
 
 /// A topic id and a partition index.
 pub type PartitionId = (Uuid, i32);

@@ -1,9 +1,10 @@
 //! Encodes Fetch responses by hand, so that file ranges become parts of the frame and are not copied.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, BytesMut};
 use uuid::Uuid;
 
 use super::FramePart;
+use super::writer::Writer;
 use crate::error::ErrorCode;
 use crate::kafka::protocol::StrBytes;
 use crate::messages::fetch_response::NodeEndpoint;
@@ -84,13 +85,7 @@ impl<F> FetchPartition<F> {
 
 /// Encodes a Fetch response of versions 4 to 18 as the parts of one frame, with its size prefix.
 pub fn encode<F>(correlation_id: i32, version: i16, response: FetchResponseData<F>) -> Vec<FramePart<F>> {
-    let mut writer = Writer { flexible: version >= 12, buffer: BytesMut::with_capacity(256), parts: Vec::new() };
-    writer.buffer.put_i32(0);
-    writer.buffer.put_i32(correlation_id);
-    if writer.flexible {
-        writer.buffer.put_u8(0);
-    }
-
+    let mut writer = Writer::begin(correlation_id, version >= 12);
     writer.buffer.put_i32(response.throttle_time_ms);
     if version >= 7 {
         writer.buffer.put_i16(response.error.code());
@@ -112,23 +107,7 @@ pub fn encode<F>(correlation_id: i32, version: i16, response: FetchResponseData<
     }
 
     writer.node_endpoints(if version >= 16 { &response.node_endpoints } else { &[] });
-    writer.flush();
-    let Writer { buffer, mut parts, .. } = writer;
-    // Without other references to its buffer, the first part is changed in place.
-    drop(buffer);
-    let total: usize = parts.iter().map(FramePart::len).sum::<usize>().saturating_sub(4);
-    if let Some(FramePart::Bytes(first)) = parts.first_mut() {
-        let mut sized = BytesMut::from(std::mem::take(first));
-        sized[..4].copy_from_slice(&(total as i32).to_be_bytes());
-        *first = sized.freeze();
-    }
-    parts
-}
-
-struct Writer<F> {
-    flexible: bool,
-    buffer: BytesMut,
-    parts: Vec<FramePart<F>>,
+    writer.finish()
 }
 
 impl<F> Writer<F> {
@@ -156,24 +135,7 @@ impl<F> Writer<F> {
         if version >= 11 {
             self.buffer.put_i32(partition.preferred_read_replica.unwrap_or(-1));
         }
-        let bytes = partition.record_bytes();
-        if self.flexible {
-            self.varint(bytes as u32 + 1);
-        } else {
-            self.buffer.put_i32(bytes as i32);
-        }
-
-        for part in partition.records.into_iter().filter(|part| !part.is_empty()) {
-            match part {
-                // Every part costs a system call.
-                FramePart::Bytes(records) => self.buffer.put_slice(&records),
-                range => {
-                    self.flush();
-                    self.parts.push(range);
-                }
-            }
-        }
-
+        self.records(partition.records);
         if self.flexible {
             self.partition_tags(partition.diverging, partition.current_leader);
         }
@@ -203,66 +165,10 @@ impl<F> Writer<F> {
             return self.no_tags();
         }
         let mut field = Self { flexible: true, buffer: BytesMut::new(), parts: Vec::new() };
-        field.count(endpoints.len());
-        for endpoint in endpoints {
-            field.buffer.put_i32(endpoint.node_id.0);
-            field.text(&endpoint.host);
-            field.buffer.put_i32(endpoint.port);
-            match &endpoint.rack {
-                Some(rack) => field.text(rack),
-                None => field.null(),
-            }
-            field.no_tags();
-        }
+        field.endpoints(endpoints);
         self.varint(1);
         self.varint(0); // the tag of node_endpoints
         self.varint(field.buffer.len() as u32);
         self.buffer.put_slice(&field.buffer);
-    }
-
-    fn count(&mut self, count: usize) {
-        if self.flexible {
-            self.varint(count as u32 + 1);
-        } else {
-            self.buffer.put_i32(count as i32);
-        }
-    }
-
-    fn null(&mut self) {
-        if self.flexible {
-            self.buffer.put_u8(0);
-        } else {
-            self.buffer.put_i32(-1);
-        }
-    }
-
-    fn text(&mut self, text: &str) {
-        if self.flexible {
-            self.varint(text.len() as u32 + 1);
-        } else {
-            self.buffer.put_i16(text.len() as i16);
-        }
-        self.buffer.put_slice(text.as_bytes());
-    }
-
-    fn no_tags(&mut self) {
-        if self.flexible {
-            self.buffer.put_u8(0);
-        }
-    }
-
-    fn varint(&mut self, mut value: u32) {
-        while value >= 0x80 {
-            self.buffer.put_u8(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.buffer.put_u8(value as u8);
-    }
-
-    fn flush(&mut self) {
-        if !self.buffer.is_empty() {
-            let bytes: Bytes = self.buffer.split().freeze();
-            self.parts.push(FramePart::Bytes(bytes));
-        }
     }
 }

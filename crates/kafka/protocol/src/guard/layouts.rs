@@ -3,6 +3,7 @@
 
 mod admin;
 mod cluster;
+mod share_delivery;
 pub(super) mod share_state;
 mod telemetry;
 
@@ -15,6 +16,8 @@ pub(super) fn layout(key: ApiKey) -> Option<&'static Layout> {
     Some(match key {
         ApiKey::Produce => &PRODUCE,
         ApiKey::Fetch => &FETCH,
+        ApiKey::ShareFetch => &share_delivery::SHARE_FETCH,
+        ApiKey::ShareAcknowledge => &share_delivery::SHARE_ACKNOWLEDGE,
         ApiKey::ListOffsets => &LIST_OFFSETS,
         ApiKey::Metadata => &METADATA,
         ApiKey::OffsetCommit => &OFFSET_COMMIT,

@@ -39,6 +39,8 @@ impl RequestKind {
         match key {
             ApiKey::Produce => K::Produce(ProduceRequest::default()),
             ApiKey::Fetch => K::Fetch(FetchRequest::default()),
+            ApiKey::ShareFetch => K::ShareFetch(ShareFetchRequest::default()),
+            ApiKey::ShareAcknowledge => K::ShareAcknowledge(ShareAcknowledgeRequest::default()),
             ApiKey::ListOffsets => K::ListOffsets(ListOffsetsRequest::default()),
             ApiKey::Metadata => {
                 K::Metadata(MetadataRequest::default().with_topics(Some(vec![])).with_allow_auto_topic_creation(true))

@@ -48,11 +48,7 @@ impl Partition {
         let bounds = bounds.ok_or(PartitionReadError::NotLeader)?;
         check_epoch(bounds.leader_epoch, reader_epoch).map_err(PartitionReadError::Epoch)?;
 
-        let below = match isolation {
-            Isolation::Uncommitted => bounds.high_watermark,
-            Isolation::Committed => bounds.last_stable,
-        };
-        let parts = self.read_records(&mut core, offset, below, limits)?;
+        let parts = self.read_records(&mut core, offset, bounds.readable_end(isolation), limits)?;
 
         let aborted = match (isolation, &core.log) {
             (Isolation::Uncommitted, _) => None,
