@@ -33,6 +33,21 @@ def test_a_cluster_works_at_the_oldest_level_and_registers_again_after_an_upgrad
     assert cluster.tool("kafka-console-consumer", "--topic", "orders", "--from-beginning", "--max-messages", 1) == "before\n"
 
 
+def test_a_directory_keeps_its_levels_until_they_are_upgraded(new_cluster):
+    def levels():
+        found = dict(re.findall(r"Feature: (\S+).*FinalizedVersionLevel: (\S+)", cluster.tool("kafka-features", "describe")))
+        return [found[f"{feature}.version"] for feature in ("metadata", "share", "streams")]
+
+    cluster = new_cluster(roles=["broker,controller"])
+    cluster.nodes[1].format("--release-version", "4.3", "--feature", "share.version=0", "--feature", "streams.version=0")
+    cluster.start()
+    assert levels() == ["4.3-IV0", "0", "0"]
+    cluster.tool("kafka-features", "upgrade", "--feature", "share.version=2", "--feature", "streams.version=1")
+    wait_for("the groups' levels", lambda: levels() == ["4.3-IV0", "2", "1"])
+    cluster.tool("kafka-features", "upgrade", "--metadata", "4.4")
+    wait_for("the newest metadata.version", lambda: levels() == ["4.4-IV2", "2", "1"])
+
+
 @pytest.mark.parametrize(("release", "directories", "reason"), [
     ("3.6", 2, "Multiple log directories (aka JBOD) are not supported in the current MetadataVersion 3.6-IV2"),
     ("4.5-IV0", 1, "the cluster has metadata.version=34, but this version of Andiron only supports versions 7-33"),

@@ -1,6 +1,7 @@
 //! The image as a snapshot of the metadata log, and the two files with which a directory begins: `bootstrap.checkpoint`
 //! holds the records with which the log is to begin, and `00000000000000000000-0000000000.checkpoint` the voters of a
-//! dynamic quorum. All of them are what `kafka-storage format --standalone` and Kafka's controller write.
+//! dynamic quorum. Kafka 4.4 formats with the second file alone, which then has the records too; every release reads
+//! the two files, so those are written here.
 
 #[cfg(test)]
 mod tests;
@@ -93,7 +94,7 @@ pub fn bootstrap(records: &[Record], now: i64) -> Result<Vec<u8>, WriteError> {
     write_records(0, records, 0, now, None)
 }
 
-/// The records of `bootstrap.checkpoint`.
+/// The records of either file with which a directory begins.
 pub fn read_bootstrap(bytes: &[u8]) -> Result<Vec<Record>, ReadError> {
     let read = SnapshotReader::read(bytes)?;
     read.values.iter().map(|value| Ok(Record::decode(value)?)).collect()

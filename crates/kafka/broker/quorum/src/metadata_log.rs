@@ -36,7 +36,7 @@ use crate::error::NodeError;
 const BOOTSTRAP: &str = "bootstrap.checkpoint";
 /// The epoch, its leader and this node's vote.
 pub const QUORUM_STATE: &str = "quorum-state";
-/// The checkpoint with the first voters of a dynamic quorum.
+/// The checkpoint with the first voters of a dynamic quorum. From Kafka 4.4 on it also takes the place of [`BOOTSTRAP`].
 const INITIAL: SnapshotId = SnapshotId { end_offset: 0, epoch: 0 };
 
 /// The storage of this node's replica.
@@ -122,7 +122,11 @@ pub fn open(config: &BrokerConfig, dir: &LogDir, cluster_id: &str, now: i64) -> 
         is_incomplete: false,
     };
     let (index, image) = log.load(cluster_id, now)?;
-    Ok(StoredMetadata { log, index, state, image, bootstrap: bootstrap.unwrap_or_else(features::fresh) })
+    // After a later snapshot the records are not needed, and this file has not been checked.
+    let initial = log.path().join(INITIAL.file_name());
+    let initial = if image.offset() < 0 { read_file(&*log.disk, &initial, snapshot::read_bootstrap)? } else { None };
+    let bootstrap = initial.filter(|records| !records.is_empty()).or(bootstrap).unwrap_or_else(features::fresh);
+    Ok(StoredMetadata { log, index, state, image, bootstrap })
 }
 
 fn open_log(

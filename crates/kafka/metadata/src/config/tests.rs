@@ -1,4 +1,4 @@
-//! The tables against what Apache Kafka 4.3.1 answers, and the file that a broker is started with.
+//! The tables against what Apache Kafka 4.4.0 answers, and the file that a broker is started with.
 
 use std::collections::BTreeMap;
 
@@ -78,9 +78,9 @@ fn every_config_is_described_as_by_kafka() {
     let (config, image) = (started(), captured());
     let effective = Effective::new(&config, &image);
     let table = [
-        (ResourceKind::TOPIC, "flights", include_str!("../../testdata/captured/kafka-4.3.1-describe-topic.txt")),
-        (ResourceKind::GROUP, "g1", include_str!("../../testdata/captured/kafka-4.3.1-describe-group.txt")),
-        (ResourceKind::BROKER, "1", include_str!("../../testdata/captured/kafka-4.3.1-describe-broker.txt")),
+        (ResourceKind::TOPIC, "flights", include_str!("../../testdata/captured/kafka-4.4.0-describe-topic.txt")),
+        (ResourceKind::GROUP, "g1", include_str!("../../testdata/captured/kafka-4.4.0-describe-group.txt")),
+        (ResourceKind::BROKER, "1", include_str!("../../testdata/captured/kafka-4.4.0-describe-broker.txt")),
     ];
     for (kind, name, theirs) in table {
         let ours = effective.describe(&Resource::new(kind, name)).unwrap();

@@ -1,4 +1,4 @@
-//! Against the files of Apache Kafka 4.3.1.
+//! Against the files of Apache Kafka 4.3.1 and 4.4.0.
 
 use super::*;
 
@@ -8,7 +8,8 @@ fn unhex(text: &str) -> Vec<u8> {
 }
 
 const SNAPSHOT: &str = include_str!("../../testdata/captured/kafka-4.3.1-snapshot.hex");
-const BOOTSTRAP: &str = include_str!("../../testdata/captured/kafka-4.3.1-bootstrap.hex");
+const OLD_BOOTSTRAP: &str = include_str!("../../testdata/captured/kafka-4.3.1-bootstrap.hex");
+const BOOTSTRAP: &str = include_str!("../../testdata/captured/kafka-4.4.0-bootstrap.hex");
 
 #[test]
 fn a_snapshot_of_kafka_is_read_and_ours_of_the_same_image_holds_the_same_records() {
@@ -38,10 +39,10 @@ fn a_snapshot_of_kafka_is_read_and_ours_of_the_same_image_holds_the_same_records
 #[test]
 fn bootstrap_records_go_there_and_back() {
     let theirs = read_bootstrap(&unhex(BOOTSTRAP)).unwrap();
-    assert_eq!(theirs.len(), 6);
-    let ours = crate::features::fresh();
+    assert_eq!((theirs.len(), read_bootstrap(&unhex(OLD_BOOTSTRAP)).unwrap().len()), (6, 6));
+    let ours = crate::features::fresh_cluster();
     assert_eq!(read_bootstrap(&bootstrap(&ours, 5).unwrap()).unwrap(), ours);
-    assert!(ours.iter().all(|record| theirs.contains(record)), "{theirs:?}");
+    assert!(ours.len() == 6 && ours.iter().all(|record| theirs.contains(record)), "{theirs:?}");
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod full_disk;
 mod journal;
 mod lost_disks;
 mod mixed_versions;
+mod newest_versions;
 mod node;
 mod produce_and_fetch;
 mod refusals;

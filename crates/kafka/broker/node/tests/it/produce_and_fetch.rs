@@ -215,3 +215,15 @@ fn acks_that_do_not_exist_and_topics_of_coordinators_are_refused() {
     let code = f.ask(9, &internal).responses[0].partition_responses[0].error_code;
     assert_eq!(code, ErrorCode::InvalidTopicException.code());
 }
+
+#[test]
+fn only_a_compressed_record_is_refused_for_its_decompressed_size() {
+    use andiron_protocol::compression::Codec;
+    // A record of `batch` has 14 bytes.
+    for (limit, codec, code) in [("13", Codec::Lz4, 87), ("14", Codec::Lz4, 0), ("13", Codec::None, 0)] {
+        let f = Fixture::with(&[("max.decompressed.message.bytes", limit)]);
+        f.metadata(&["orders"]);
+        let response = produce(&f, batch(BatchOptions { codec, ..BatchOptions::default() }, &[START]));
+        assert_eq!(response.error_code, code, "{limit} {codec:?}");
+    }
+}

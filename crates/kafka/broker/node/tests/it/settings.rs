@@ -10,7 +10,7 @@ use andiron_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLog
 use andiron_protocol::messages::create_topics_request::CreatableTopic;
 use andiron_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use andiron_protocol::messages::{
-    AlterReplicaLogDirsRequest, CreateTopicsRequest, DescribeTopicPartitionsRequest, IncrementalAlterConfigsRequest,
+    AlterReplicaLogDirsRequest, CreateTopicsRequest, DescribeLogDirsRequest, DescribeTopicPartitionsRequest, IncrementalAlterConfigsRequest,
     ProduceRequest,
 };
 
@@ -238,6 +238,8 @@ fn a_broker_whose_directories_are_all_cordoned_is_left_out_of_placements() {
     assert_eq!(set(&mut brokers, BROKER, "1", "cordoned.log.dirs", "*").0, 0);
     assert_eq!(create(&mut brokers, "orders", 3), ErrorCode::InvalidReplicationFactor.code());
     assert_eq!(create(&mut brokers, "orders", 2), 0);
+    let is_marked = |id| brokers.ask(id, 5, &DescribeLogDirsRequest::default()).results[0].is_cordoned;
+    assert_eq!([1, 2].map(is_marked), [true, false]);
     let image = brokers.nodes[&0].image();
     assert!(image.topic("orders").unwrap().partitions.iter().all(|partition| !partition.replicas.contains(&1)));
 
