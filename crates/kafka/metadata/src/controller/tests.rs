@@ -477,13 +477,6 @@ fn configs_are_set_appended_subtracted_and_removed() {
         let told = cluster.alter(ResourceKind::BROKER, name, &[(key, 0, Some(value))]);
         assert_eq!(told, (code, complaint.to_string()));
     }
-    let group = |cluster: &mut Cluster, key: &str, value: &str| {
-        cluster.alter(ResourceKind::GROUP, "g", &[(key, 0, Some(value))])
-    };
-    let low = "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive.";
-    assert_eq!(group(&mut cluster, "consumer.session.timeout.ms", "1"), (40, low.to_string()));
-    assert_eq!(group(&mut cluster, "foo", "1"), (40, "Unknown group config name: foo".to_string()));
-    assert_eq!(group(&mut cluster, "consumer.session.timeout.ms", "50000"), (0, String::new()));
 }
 
 #[test]

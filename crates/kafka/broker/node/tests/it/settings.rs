@@ -10,8 +10,8 @@ use andiron_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLog
 use andiron_protocol::messages::create_topics_request::CreatableTopic;
 use andiron_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use andiron_protocol::messages::{
-    AlterReplicaLogDirsRequest, CreateTopicsRequest, DescribeLogDirsRequest, DescribeTopicPartitionsRequest, IncrementalAlterConfigsRequest,
-    ProduceRequest,
+    AlterReplicaLogDirsRequest, CreateTopicsRequest, DescribeLogDirsRequest, DescribeTopicPartitionsRequest,
+    IncrementalAlterConfigsRequest, ProduceRequest,
 };
 
 use crate::brokers::Brokers;

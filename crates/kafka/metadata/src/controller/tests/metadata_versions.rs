@@ -1,5 +1,7 @@
 //! What the controller writes under each metadata.version.
 
+use andiron_protocol::messages::UnregisterControllerRequest;
+
 use super::*;
 use crate::features::{ELR_VERSION, METADATA_VERSION};
 use crate::records::FeatureLevelRecord;
@@ -21,7 +23,7 @@ fn update(cluster: &mut Cluster, kind: i8, levels: &[(&str, i16)]) -> Option<Str
 
 #[test]
 fn the_log_and_snapshots_have_nothing_that_the_level_lacks() {
-    for level in 7..=30 {
+    for level in 7..=features::METADATA_VERSION_LATEST {
         let mut cluster = at_level(level);
         cluster.ask(Request::RegisterController(ControllerRegistrationRequest::default()));
         cluster.kill(&[4]);
@@ -68,4 +70,18 @@ fn a_downgrade_is_possible_where_no_record_has_changed() {
     let mut cluster = at_level(29);
     assert_eq!(update(&mut cluster, 2, &[(METADATA_VERSION, 23)]), None);
     assert!(update(&mut cluster, 2, &[(METADATA_VERSION, 22)]).unwrap().contains("might delete metadata"));
+}
+
+#[test]
+fn a_controller_is_unregistered_once_and_only_from_4_4_iv2_on() {
+    for (level, expected) in [(32, [35, 35]), (33, [0, 136])] {
+        let mut cluster = at_level(level);
+        cluster.ask(Request::RegisterController(ControllerRegistrationRequest::default().with_controller_id(7)));
+        let codes = [7, 7].map(|id| {
+            let request = Request::UnregisterController(UnregisterControllerRequest::default().with_controller_id(id));
+            let Response::UnregisterController(response) = cluster.ask(request) else { panic!() };
+            response.error_code
+        });
+        assert_eq!(codes, expected);
+    }
 }

@@ -271,3 +271,25 @@ fn subscriptions_and_what_a_running_broker_takes_are_checked() {
         assert_eq!(cluster.alter(kind, name, &[(key, 0, Some(value))]), (code, complaint.to_string()), "{key}={value}");
     }
 }
+
+#[test]
+fn the_settings_of_a_group_are_checked_as_by_kafka() {
+    let mut cluster = Cluster::up();
+    for (key, value, complaint) in [
+        ("foo", "1", "Unknown group config name: foo"),
+        ("consumer.session.timeout.ms", " 1", " must be in the range 45000 to 60000 inclusive."),
+        ("consumer.session.timeout.ms", "50000", ""),
+        ("share.partition.max.record.locks", "4001", " must be in the range 100 to 4000 inclusive."),
+        ("streams.num.warmup.replicas", "30", " must be less than or equal to 20"),
+        ("streams.task.offset.interval.ms", "1", " must be greater than or equal to 15000"),
+        ("streams.rack.aware.assignment.tags", "a, a", " must not contain duplicate tag keys."),
+        ("streams.rack.aware.assignment.tags", "a,,b", "' values must not be empty."),
+        ("streams.assignor.name", "", " '' is not a registered task assignor. Registered assignors are: [sticky]."),
+        ("streams.assignor.name", " sticky", ""),
+        ("errors.deadletterqueue.topic.name", " __a", ": DLQ topic name must not start with '__'"),
+    ] {
+        let (code, message) = cluster.alter(ResourceKind::GROUP, "g", &[(key, 0, Some(value))]);
+        assert_eq!(code, if complaint.is_empty() { 0 } else { 40 }, "{key}={value}");
+        assert!(message.ends_with(complaint), "{message}");
+    }
+}
