@@ -28,6 +28,8 @@ mod arbitrary_transactions;
 mod cleaning;
 #[path = "../../crates/kafka/coordinator/tests/it/consumer_words.rs"]
 mod consumer_words;
+#[path = "../../crates/kafka/coordinator/tests/it/share_words.rs"]
+mod share_words;
 #[path = "../../crates/kafka/coordinator/tests/it/stage.rs"]
 #[allow(dead_code)]
 mod stage;

@@ -115,6 +115,8 @@ pub struct GroupConfig {
     pub consumer_max_size: i32,
     pub consumer_timing: Timing,
     pub share_timing: Timing,
+    /// `group.share.max.size`.
+    pub share_max_size: i32,
     pub streams_timing: Timing,
     /// `group.consumer.assignors`, the default first.
     pub consumer_assignors: Vec<Assignor>,
@@ -125,34 +127,46 @@ pub struct GroupConfig {
 }
 
 impl GroupConfig {
-    fn timing(&self, kind: GroupKind) -> &Timing {
+    /// The broker's times for a kind of group, and the names of a group's own, in the order of their fields.
+    fn timing(&self, kind: GroupKind) -> (&Timing, [&'static str; 3]) {
         match kind {
-            GroupKind::Classic | GroupKind::Consumer => &self.consumer_timing,
-            GroupKind::Share => &self.share_timing,
-            GroupKind::Streams => &self.streams_timing,
+            GroupKind::Classic | GroupKind::Consumer => (
+                &self.consumer_timing,
+                ["consumer.session.timeout.ms", "consumer.heartbeat.interval.ms", "consumer.assignment.interval.ms"],
+            ),
+            GroupKind::Share => (
+                &self.share_timing,
+                ["share.session.timeout.ms", "share.heartbeat.interval.ms", "share.assignment.interval.ms"],
+            ),
+            GroupKind::Streams => (
+                &self.streams_timing,
+                ["streams.session.timeout.ms", "streams.heartbeat.interval.ms", "streams.assignment.interval.ms"],
+            ),
         }
     }
 
     /// How long a member of this group may be silent.
     pub(crate) fn session_timeout_ms(&self, kind: GroupKind, image: &Image, group: &str) -> i32 {
-        self.timing(kind).session_timeout.of(image, group, &format!("{}.session.timeout.ms", kind.name()))
+        let (timing, [name, _, _]) = self.timing(kind);
+        timing.session_timeout.of(image, group, name)
     }
 
     /// How often the members of this group are to be heard of.
     pub(crate) fn heartbeat_interval_ms(&self, kind: GroupKind, image: &Image, group: &str) -> i32 {
-        self.timing(kind).heartbeat_interval.of(image, group, &format!("{}.heartbeat.interval.ms", kind.name()))
+        let (timing, [_, name, _]) = self.timing(kind);
+        timing.heartbeat_interval.of(image, group, name)
     }
 
     /// The least time between two target assignments of this group.
     pub(crate) fn assignment_interval_ms(&self, kind: GroupKind, image: &Image, group: &str) -> i32 {
-        let name = format!("{}.assignment.interval.ms", kind.name());
+        let (timing, [_, _, name]) = self.timing(kind);
         let dynamic = |broker: &str| {
             let broker = Resource::new(ResourceKind::BROKER, broker);
             image.config(&broker, &format!("group.{name}"))?.trim().parse().ok()
         };
-        let setting = self.timing(kind).assignment_interval;
+        let setting = timing.assignment_interval;
         let default = dynamic(&self.node_id.to_string()).or_else(|| dynamic("")).unwrap_or(setting.default);
-        BoundedSetting { default, ..setting }.of(image, group, &name)
+        BoundedSetting { default, ..setting }.of(image, group, name)
     }
 
     /// The assignor of groups whose members ask for none.
@@ -175,6 +189,7 @@ impl Default for GroupConfig {
             consumer_max_size: i32::MAX,
             consumer_timing: Timing::default(),
             share_timing: Timing::default(),
+            share_max_size: 200,
             streams_timing: Timing::default(),
             consumer_assignors: vec![Assignor::Uniform, Assignor::Range],
             consumer_regex_refresh_interval_ms: 600_000,

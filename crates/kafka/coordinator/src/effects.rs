@@ -1,24 +1,28 @@
 //! The requests, responses and effects of the state machine.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use andiron_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
+use andiron_protocol::messages::share_group_describe_response::DescribedGroup as DescribedShareGroup;
 use andiron_protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
-    ConsumerGroupHeartbeatResponse, DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest,
-    DescribeGroupsResponse, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse,
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ConsumerGroupDescribeRequest,
+    ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, DeleteGroupsRequest,
+    DeleteGroupsResponse, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, DescribeGroupsRequest,
+    DescribeGroupsResponse, GroupId, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse,
     LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest, ListGroupsResponse, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, SyncGroupRequest, SyncGroupResponse,
-    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, ShareGroupHeartbeatRequest,
+    ShareGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use andiron_replication::machine::{Decision, Ticket};
 use uuid::Uuid;
 
 use crate::events::GroupEvent;
 use crate::record::{EndOfTransaction, Record};
+use crate::share_group::Partitions;
 use crate::topic_filter::TopicFilter;
 
 /// Who asks, and how.
@@ -55,6 +59,23 @@ pub struct GroupOffsets {
     pub require_stable: bool,
 }
 
+/// What the share coordinator is to do with the state of one partition of a share group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StateChange {
+    Initialize { state_epoch: i32, start_offset: i64 },
+    Delete,
+}
+
+/// By topic id and partition.
+pub type StateChanges = BTreeMap<(Uuid, i32), StateChange>;
+
+/// Changes that the broker is to carry out, and then to report by `GroupCoordinator::state_work_done`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct StateWork {
+    pub group: Arc<str>,
+    pub changes: StateChanges,
+}
+
 /// A request to the coordinator. The broker splits requests that name several groups, so each holds only groups of this
 /// coordinator's partition.
 #[derive(Clone, Debug)]
@@ -74,7 +95,14 @@ pub enum Request {
     EndOfTransaction(EndOfTransaction),
     DescribeGroups(DescribeGroupsRequest),
     ListGroups(ListGroupsRequest),
+    /// A share group must be the only group of its request.
     DeleteGroups(DeleteGroupsRequest),
+    ShareGroupHeartbeat(ShareGroupHeartbeatRequest),
+    ShareGroupDescribe(GroupId),
+    /// The partitions for which a share group has share state.
+    SharePartitions(GroupId),
+    AlterShareGroupOffsets(AlterShareGroupOffsetsRequest),
+    DeleteShareGroupOffsets(DeleteShareGroupOffsetsRequest),
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest),
     ConsumerGroupDescribe(ConsumerGroupDescribeRequest),
 }
@@ -94,6 +122,13 @@ pub enum Response {
     DescribeGroups(DescribeGroupsResponse),
     ListGroups(ListGroupsResponse),
     DeleteGroups(DeleteGroupsResponse),
+    ShareGroupHeartbeat(ShareGroupHeartbeatResponse),
+    ShareGroupDescribe(DescribedShareGroup),
+    SharePartitions(Partitions),
+    AlterShareGroupOffsets(AlterShareGroupOffsetsResponse),
+    DeleteShareGroupOffsets(DeleteShareGroupOffsetsResponse),
+    /// Belongs to no request.
+    StateWork(StateWork),
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
     ConsumerGroupDescribe(ConsumerGroupDescribeResponse),
 }
@@ -130,7 +165,9 @@ impl Response {
                     .for_each(|partition| partition.error_code = code);
                 Self::TxnOffsetCommit(answer)
             }
-            Self::EndOfTransaction => Self::EndOfTransaction,
+            Self::EndOfTransaction | Self::ShareGroupDescribe(_) | Self::SharePartitions(_) | Self::StateWork(_) => {
+                self
+            }
             Self::DescribeGroups(mut answer) => {
                 answer.groups.iter_mut().for_each(|group| group.error_code = code);
                 Self::DescribeGroups(answer)
@@ -141,6 +178,19 @@ impl Response {
                 deleted.for_each(|result| result.error_code = code);
                 Self::DeleteGroups(answer)
             }
+            Self::ShareGroupHeartbeat(_) => {
+                Self::ShareGroupHeartbeat(ShareGroupHeartbeatResponse::default().with_error_code(code))
+            }
+            Self::AlterShareGroupOffsets(_) => Self::AlterShareGroupOffsets(
+                AlterShareGroupOffsetsResponse::default()
+                    .with_error_code(code)
+                    .with_error_message(Some(text(&error.message()))),
+            ),
+            Self::DeleteShareGroupOffsets(_) => Self::DeleteShareGroupOffsets(
+                DeleteShareGroupOffsetsResponse::default()
+                    .with_error_code(code)
+                    .with_error_message(Some(text(&error.message()))),
+            ),
             Self::ConsumerGroupHeartbeat(_) => {
                 Self::ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse::default().with_error_code(code))
             }

@@ -197,6 +197,9 @@ pub enum GroupError {
     /// A member still reads the topic.
     #[error("the group is subscribed to the topic")]
     Subscribed,
+    /// The deletion of a share group waits for other brokers, and so needs a request of its own.
+    #[error("a share group is named beside other groups")]
+    NotAlone,
 }
 
 impl GroupError {
@@ -206,6 +209,7 @@ impl GroupError {
             Self::InvalidGroupId => ErrorCode::InvalidGroupId,
             Self::NotFound => ErrorCode::GroupIdNotFound,
             Self::NotEmpty => ErrorCode::NonEmptyGroup,
+            Self::NotAlone => ErrorCode::InvalidRequest,
             Self::Subscribed => ErrorCode::GroupSubscribedToTopic,
         }
     }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use andiron_protocol::ErrorCode;
+
 /// A change of one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupEvent {
@@ -38,6 +40,17 @@ pub enum GroupEventKind {
     },
     OffsetsExpired {
         partitions: usize,
+    },
+    ShareOffsetsAltered {
+        partitions: usize,
+    },
+    ShareOffsetsDeleted {
+        partitions: usize,
+    },
+    /// The share coordinator did not initialize or delete the state of these partitions; `error` is that of the first.
+    ShareStateFailed {
+        partitions: usize,
+        error: ErrorCode,
     },
     /// An empty group without offsets was removed.
     Expired,
@@ -82,6 +95,9 @@ pub enum RebalanceReason {
     MemberRemoved(RemovalReason),
     SubscriptionChanged,
     TopicsChanged,
+    /// Partitions of a share group have got their share state.
+    PartitionsInitialized,
+    InitializationRetried,
     GroupTooLarge,
     Migration,
     AppendFailed,

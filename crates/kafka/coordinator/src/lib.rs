@@ -26,6 +26,7 @@ mod java_order;
 mod machine;
 mod modern;
 mod offsets;
+mod share_group;
 mod timers;
 mod topic_filter;
 mod topics;
@@ -36,4 +37,5 @@ pub use effects::{Call, Effects, GroupOffsets, Reply, Request, RequestContext, R
 pub use machine::GroupCoordinator;
 pub use modern::GroupKind;
 pub use record::{EndOfTransaction, Record};
+pub use share_group::ASSIGNOR as SHARE_ASSIGNOR;
 pub use topic_filter::TopicFilter;

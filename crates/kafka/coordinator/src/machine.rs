@@ -5,6 +5,8 @@ mod consumer_groups;
 mod groups;
 mod kinds;
 mod member;
+mod share_groups;
+mod share_states;
 mod transactional;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +25,7 @@ use crate::events::{GroupEvent, RebalanceReason};
 use crate::limits::{DEADLINES_PER_CALL_MAX, EXPIRED_OFFSETS_PER_CALL_MAX};
 use crate::offsets::Offsets;
 use crate::record::Record;
+use crate::share_group;
 use crate::timers::{Timer, Timers};
 use crate::topics::Topics;
 
@@ -39,6 +42,9 @@ pub struct GroupCoordinator {
     /// What consumer groups become when the records that are on their way are replayed: a classic group with deadlines and
     /// all that its record does not hold.
     converted: BTreeMap<Arc<str>, Group>,
+    share_groups: BTreeMap<Arc<str>, share_group::Group>,
+    /// By share group.
+    state_work: BTreeMap<Arc<str>, share_states::PendingWork>,
     topics: Topics,
     offsets: Offsets,
     timers: Timers,
@@ -54,6 +60,8 @@ impl GroupCoordinator {
             groups: BTreeMap::new(),
             consumer_groups: BTreeMap::new(),
             converted: BTreeMap::new(),
+            share_groups: BTreeMap::new(),
+            state_work: BTreeMap::new(),
             topics: Topics::default(),
             offsets: Offsets::default(),
             timers: Timers::default(),
@@ -126,11 +134,14 @@ impl GroupCoordinator {
         Effects { records: tombstones.take(EXPIRED_OFFSETS_PER_CALL_MAX).collect(), ..Effects::default() }
     }
 
-    /// Clears the state and fails pending JoinGroup and SyncGroup requests with NOT_COORDINATOR.
+    /// Clears the state and fails the pending requests with NOT_COORDINATOR.
     pub fn unload(&mut self) -> Vec<Reply> {
         let mut replies = Vec::new();
         for group in std::mem::take(&mut self.groups).into_values() {
             replies.extend(group.outstanding(JoinError::NotCoordinator.code(), SyncError::NotCoordinator.code()));
+        }
+        while let Some(id) = self.state_work.keys().next().cloned() {
+            replies.extend(self.drop_state_work(&id, ErrorCode::NotCoordinator));
         }
         self.clear_modern_groups();
         self.converted.clear();
@@ -172,6 +183,7 @@ impl GroupCoordinator {
             Timer::MemberSession(..) | Timer::MemberRebalance(..) | Timer::MemberJoin(..) | Timer::MemberSync(..) => {
                 self.member_due(&timer, now, out);
             }
+            Timer::ShareSession(group, member) => self.share_session_due(&group, &member, now, out),
             Timer::Join(group) => self.classic_due(&group, now, out, Group::join_timed_out),
             Timer::Sync(group) => self.classic_due(&group, now, out, Group::sync_timed_out),
             Timer::Session(group, member) => {
@@ -227,6 +239,17 @@ impl StateMachine for GroupCoordinator {
             Request::DescribeGroups(request) => self.describe_groups(ticket, &context, &request, &mut out),
             Request::ListGroups(request) => self.list_groups(ticket, &context, &request, &mut out),
             Request::DeleteGroups(request) => self.delete_groups(ticket, &request, &mut out),
+            Request::ShareGroupHeartbeat(request) => {
+                self.share_group_heartbeat(now, ticket, &context, &request, &mut out)
+            }
+            Request::ShareGroupDescribe(id) => {
+                out.parked.push((ticket, Response::ShareGroupDescribe(self.describe_share_group(id))))
+            }
+            Request::SharePartitions(id) => {
+                out.parked.push((ticket, Response::SharePartitions(self.share_partitions(&id))))
+            }
+            Request::AlterShareGroupOffsets(request) => self.alter_share_offsets(ticket, &request, &mut out),
+            Request::DeleteShareGroupOffsets(request) => self.delete_share_offsets(ticket, &request, &mut out),
             Request::ConsumerGroupHeartbeat(request) => {
                 self.consumer_group_heartbeat(now, ticket, &context, &request, &mut out);
             }
@@ -256,6 +279,7 @@ impl StateMachine for GroupCoordinator {
             Record::EndOfTransaction(end) => self.replay_end_of_transaction(end.producer_id, end.committed),
             Record::GroupMetadata { group, value } => self.replay_group(group, value.as_ref()),
             Record::ConsumerGroup(change) => self.replay_consumer_group(change),
+            Record::ShareGroup(change) => self.replay_share_group(change),
             Record::Other { .. } => self.foreign_records += 1,
         }
     }
@@ -263,9 +287,14 @@ impl StateMachine for GroupCoordinator {
     fn append_failed(&mut self, now: i64, effects: Effects, error: ErrorCode) -> Vec<Reply> {
         let code = of_failed_append(error);
         let mut out = Effects::default();
-        // Who wrote a marker is told by the error itself.
-        let asked = effects.parked.into_iter().filter(|(_, response)| *response != Response::EndOfTransaction);
-        out.replies.extend(asked.map(|(ticket, response)| (ticket, response.failed(code))));
+        for (ticket, response) in effects.parked {
+            match response {
+                // Who wrote a marker is told by the error itself.
+                Response::EndOfTransaction => {}
+                Response::StateWork(work) => out.replies.extend(self.drop_state_work(&work.group, code)),
+                response => out.replies.push((ticket, response.failed(code))),
+            }
+        }
         let restored: BTreeSet<&str> = effects.records.iter().filter_map(Record::modern_group).collect();
         for id in restored {
             // What was prepared for the group is dropped, and its members have their time again.

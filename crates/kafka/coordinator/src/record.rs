@@ -1,8 +1,7 @@
 //! The records of `__consumer_offsets`. The key starts with the type and the value with the version, two bytes each; a
 //! null value is a tombstone.
 //!
-//! Groups of both protocols and committed offsets are understood. The records of other kinds of groups (share, streams)
-//! are told apart and otherwise left alone: they stay in the log for the program that wrote them.
+//! Records of an unknown type are left alone: they stay in the log for the program that wrote them.
 
 mod changes;
 pub mod classic;
@@ -70,6 +69,8 @@ pub enum Record {
     },
     /// Key types 3 to 8 and 16: a consumer group.
     ConsumerGroup(GroupChange),
+    /// Key types 10 to 15: a share group.
+    ShareGroup(share::GroupChange),
     /// Any other key type, as it lies in the log.
     Other {
         /// The first two bytes of the key.
@@ -134,6 +135,7 @@ impl Record {
     pub(crate) fn modern_group(&self) -> Option<&str> {
         match self {
             Self::ConsumerGroup(change) => Some(&change.group),
+            Self::ShareGroup(change) => Some(&change.group),
             _ => None,
         }
     }
@@ -160,6 +162,7 @@ impl Record {
                 (with_type(GROUP_METADATA, &key)?, value.transpose()?.map(Bytes::from))
             }
             Self::ConsumerGroup(change) => change.encode()?,
+            Self::ShareGroup(change) => change.encode()?,
             Self::Other { key, value, .. } => (key.clone(), value.clone()),
         })
     }
@@ -200,6 +203,7 @@ impl Record {
                 Ok(Self::GroupMetadata { group: key.group, value: value.map(|(_, value)| value) })
             }
             _ if let Some(change) = GroupChange::decode(key_type, rest, value) => change.map(Self::ConsumerGroup),
+            _ if let Some(change) = share::GroupChange::decode(key_type, rest, value) => change.map(Self::ShareGroup),
             _ => Ok(Self::Other {
                 key_type,
                 key: Bytes::copy_from_slice(whole_key),

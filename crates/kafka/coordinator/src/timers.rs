@@ -24,6 +24,8 @@ pub(crate) enum Timer {
     MemberSync(Arc<str>, Arc<str>),
     /// The topics of a consumer group's patterns are to be looked up.
     Patterns(Arc<str>),
+    /// The session timeout of a member of a share group.
+    ShareSession(Arc<str>, Arc<str>),
     /// Expired offsets and empty groups are looked for.
     Cleanup,
 }

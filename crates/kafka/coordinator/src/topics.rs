@@ -60,6 +60,11 @@ impl Topics {
         Some(i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX))
     }
 
+    /// The partitions of a topic; none if it does not exist.
+    pub fn partitions(&self, id: Uuid) -> impl Iterator<Item = (Uuid, i32)> + use<> {
+        (0..self.partition_count(id).unwrap_or(0)).map(move |index| (id, index))
+    }
+
     /// The hash over those of these topics that exist; 0 if none does. Kafka's own: another program that takes the log over
     /// sees no change where there is none. The names come in their order.
     pub fn hash<'a>(&self, names: impl Iterator<Item = &'a str>) -> i64 {

@@ -114,6 +114,8 @@ pub const BROKER: &[SupportedApi] = &[
     SupportedApi::of::<crate::messages::PushTelemetryRequest>(ApiKey::PushTelemetry),
     SupportedApi::of::<ListConfigResourcesRequest>(ApiKey::ListConfigResources),
     SupportedApi::of::<DescribeTopicPartitionsRequest>(ApiKey::DescribeTopicPartitions),
+    SupportedApi::of::<crate::messages::ShareGroupHeartbeatRequest>(ApiKey::ShareGroupHeartbeat),
+    SupportedApi::of::<crate::messages::ShareGroupDescribeRequest>(ApiKey::ShareGroupDescribe),
     SupportedApi::of::<ShareFetchRequest>(ApiKey::ShareFetch),
     SupportedApi::of::<ShareAcknowledgeRequest>(ApiKey::ShareAcknowledge),
     SupportedApi::of::<AddRaftVoterRequest>(ApiKey::AddRaftVoter),
@@ -123,6 +125,9 @@ pub const BROKER: &[SupportedApi] = &[
     SupportedApi::of::<crate::messages::WriteShareGroupStateRequest>(ApiKey::WriteShareGroupState),
     SupportedApi::of::<crate::messages::DeleteShareGroupStateRequest>(ApiKey::DeleteShareGroupState),
     SupportedApi::of::<crate::messages::ReadShareGroupStateSummaryRequest>(ApiKey::ReadShareGroupStateSummary),
+    SupportedApi::of::<crate::messages::DescribeShareGroupOffsetsRequest>(ApiKey::DescribeShareGroupOffsets),
+    SupportedApi::of::<crate::messages::AlterShareGroupOffsetsRequest>(ApiKey::AlterShareGroupOffsets),
+    SupportedApi::of::<crate::messages::DeleteShareGroupOffsetsRequest>(ApiKey::DeleteShareGroupOffsets),
     SupportedApi::of::<UnregisterControllerRequest>(ApiKey::UnregisterController),
 ];
 

@@ -356,7 +356,7 @@ func main() {
 	bootstrap = os.Args[2]
 	ctx, cancel := context.WithTimeout(context.Background(), 120*time.Second)
 	defer cancel()
-	stories := map[string]func(context.Context){"admin": administer, "producer": produce, "groups": groups, "transactions": transactions, "registry": registry, "logins": logins}
+	stories := map[string]func(context.Context){"admin": administer, "producer": produce, "groups": groups, "transactions": transactions, "registry": registry, "logins": logins, "share": share}
 	stories[os.Args[1]](ctx)
 	fmt.Println("held: " + os.Args[1])
 }

@@ -18,6 +18,9 @@ use andiron_protocol::messages::{
 };
 use andiron_storage::TransactionProof;
 
+pub(crate) const DENIED_TOPICS: &str =
+    "The group has described topic(s) that the client is not authorized to describe.";
+
 /// Every coordinator lists its own groups.
 pub(crate) fn list(call: &Call<'_>, request: ListGroupsRequest, responder: Responder) {
     if call.groups().runtimes.is_loading() {
@@ -103,8 +106,10 @@ pub(crate) fn consumer_describe(call: &Call<'_>, request: ConsumerGroupDescribeR
         let permissions = call.permissions.clone();
         let on_response = move |result: CoordinatorResult| match result {
             Ok(Response::ConsumerGroupDescribe(response)) if has_denied_topic(&response, &permissions) => {
-                let message = "The group has described topic(s) that the client is not authorized to describe.";
-                gather.put(slot, refused(ErrorCode::TopicAuthorizationFailed).with_error_message(Some(message.into())));
+                gather.put(
+                    slot,
+                    refused(ErrorCode::TopicAuthorizationFailed).with_error_message(Some(DENIED_TOPICS.into())),
+                );
             }
             Ok(Response::ConsumerGroupDescribe(mut response)) => {
                 let described = response.groups.pop().unwrap_or_else(|| refused(ErrorCode::UnknownServerError));
@@ -127,7 +132,7 @@ fn has_denied_topic(response: &ConsumerGroupDescribeResponse, permissions: &Perm
     topics.any(|topic| permissions.check(Operation::Describe, Resource::Topic(&topic.topic_name)).is_err())
 }
 
-fn authorized_operations(permissions: &Permissions, group: &str, requested: bool, error_code: i16) -> i32 {
+pub(crate) fn authorized_operations(permissions: &Permissions, group: &str, requested: bool, error_code: i16) -> i32 {
     if requested && error_code == 0 { permissions.operations(Resource::Group(group)) } else { NO_OPERATIONS }
 }
 

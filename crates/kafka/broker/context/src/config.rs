@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use andiron_coordinator::config::{BoundedSetting, Migration, Timing};
 use andiron_coordinator::transactions::TransactionConfig;
-use andiron_coordinator::{Assignor, GroupConfig};
+use andiron_coordinator::{Assignor, GroupConfig, SHARE_ASSIGNOR};
 use andiron_metadata::config::{self, Effective, properties};
 use andiron_metadata::image::{Image, Resource, ResourceKind};
 use andiron_protocol::batch::TimestampType;
@@ -164,6 +164,12 @@ impl BrokerConfig {
         warnings.extend(unknown.map(|name| {
             format!("{name} in group.consumer.assignors is ignored: only uniform and range are supported")
         }));
+        let simple = [SHARE_ASSIGNOR, "org.apache.kafka.coordinator.group.assignor.SimpleAssignor"];
+        let unknown =
+            settings.list("group.share.assignors").into_iter().filter(|name| !simple.contains(&name.as_str()));
+        warnings.extend(
+            unknown.map(|name| format!("{name} in group.share.assignors is ignored: only simple is supported")),
+        );
 
         Ok(BrokerConfig {
             node_id: settings.node_id(),
@@ -367,14 +373,10 @@ impl BrokerConfig {
     /// The settings of group coordinators.
     pub fn group_config(&self) -> GroupConfig {
         let int = |key: &str| self.settings.int(key);
-        let bounded = |kind: &str, name: &str| {
-            let [default, min, max] = ["", "min.", "max."].map(|bound| int(&format!("group.{kind}.{bound}{name}")));
-            BoundedSetting { default, min, max }
-        };
-        let timing = |kind| Timing {
-            session_timeout: bounded(kind, "session.timeout.ms"),
-            heartbeat_interval: bounded(kind, "heartbeat.interval.ms"),
-            assignment_interval: bounded(kind, "assignment.interval.ms"),
+        let timing = |keys: [[&str; 3]; 3]| {
+            let [session_timeout, heartbeat_interval, assignment_interval] =
+                keys.map(|keys| keys.map(int)).map(|[default, min, max]| BoundedSetting { default, min, max });
+            Timing { session_timeout, heartbeat_interval, assignment_interval }
         };
         GroupConfig {
             node_id: self.node_id,
@@ -386,9 +388,10 @@ impl BrokerConfig {
             offsets_retention_ms: self.settings.long("offsets.retention.minutes").saturating_mul(60_000),
             offsets_retention_check_interval_ms: self.settings.long("offsets.retention.check.interval.ms"),
             consumer_max_size: int("group.consumer.max.size"),
-            consumer_timing: timing("consumer"),
-            share_timing: timing("share"),
-            streams_timing: timing("streams"),
+            consumer_timing: timing(CONSUMER_TIMING),
+            share_timing: timing(SHARE_TIMING),
+            share_max_size: int("group.share.max.size"),
+            streams_timing: timing(STREAMS_TIMING),
             consumer_assignors: self
                 .settings
                 .list("group.consumer.assignors")
@@ -402,6 +405,55 @@ impl BrokerConfig {
         }
     }
 }
+
+/// The keys of the fields of a [`Timing`], each with those of its bounds.
+const CONSUMER_TIMING: [[&str; 3]; 3] = [
+    [
+        "group.consumer.session.timeout.ms",
+        "group.consumer.min.session.timeout.ms",
+        "group.consumer.max.session.timeout.ms",
+    ],
+    [
+        "group.consumer.heartbeat.interval.ms",
+        "group.consumer.min.heartbeat.interval.ms",
+        "group.consumer.max.heartbeat.interval.ms",
+    ],
+    [
+        "group.consumer.assignment.interval.ms",
+        "group.consumer.min.assignment.interval.ms",
+        "group.consumer.max.assignment.interval.ms",
+    ],
+];
+const SHARE_TIMING: [[&str; 3]; 3] = [
+    ["group.share.session.timeout.ms", "group.share.min.session.timeout.ms", "group.share.max.session.timeout.ms"],
+    [
+        "group.share.heartbeat.interval.ms",
+        "group.share.min.heartbeat.interval.ms",
+        "group.share.max.heartbeat.interval.ms",
+    ],
+    [
+        "group.share.assignment.interval.ms",
+        "group.share.min.assignment.interval.ms",
+        "group.share.max.assignment.interval.ms",
+    ],
+];
+const STREAMS_TIMING: [[&str; 3]; 3] = [
+    [
+        "group.streams.session.timeout.ms",
+        "group.streams.min.session.timeout.ms",
+        "group.streams.max.session.timeout.ms",
+    ],
+    [
+        "group.streams.heartbeat.interval.ms",
+        "group.streams.min.heartbeat.interval.ms",
+        "group.streams.max.heartbeat.interval.ms",
+    ],
+    [
+        "group.streams.assignment.interval.ms",
+        "group.streams.min.assignment.interval.ms",
+        "group.streams.max.assignment.interval.ms",
+    ],
+];
 
 /// An element of `group.consumer.assignors`: the name of one of Kafka's assignors, or its class.
 fn assignor(name: &str) -> Option<Assignor> {

@@ -74,6 +74,15 @@ impl LogEvent for GroupEvent {
             GroupEventKind::OffsetsExpired { partitions } => {
                 info!(target: TARGET, group, partitions, "committed offsets expired")
             }
+            GroupEventKind::ShareOffsetsAltered { partitions } => {
+                info!(target: TARGET, group, partitions, "share offsets altered")
+            }
+            GroupEventKind::ShareOffsetsDeleted { partitions } => {
+                info!(target: TARGET, group, partitions, "share offsets deleted")
+            }
+            GroupEventKind::ShareStateFailed { partitions, error } => {
+                warn!(target: TARGET, group, partitions, error = error.name(), "share state not changed")
+            }
             GroupEventKind::Expired => info!(target: TARGET, group, "empty group expired"),
             GroupEventKind::Deleted => info!(target: TARGET, group, "group deleted"),
         }
@@ -99,6 +108,8 @@ fn trigger(reason: &RebalanceReason) -> &'static str {
         RebalanceReason::MemberRemoved(reason) => removal(*reason).0,
         RebalanceReason::SubscriptionChanged => "subscription changed",
         RebalanceReason::TopicsChanged => "subscribed topics changed",
+        RebalanceReason::PartitionsInitialized => "share state initialized",
+        RebalanceReason::InitializationRetried => "initialization of share state retried",
         RebalanceReason::GroupTooLarge => "group.max.size exceeded",
         RebalanceReason::Migration => "group protocol changed",
         RebalanceReason::AppendFailed => "assignment could not be stored",

@@ -36,7 +36,7 @@ impl Coordinators {
         let producer_ids = ProducerIdManager::new(Arc::clone(quorum));
         let share_states = ShareStates::new(Arc::clone(&quorum.replicas));
         let persister = Persister::new(Arc::clone(&share_states), Arc::clone(&auto_topics));
-        let groups = Groups::new(quorum);
+        let groups = Groups::new(quorum, Arc::clone(&persister));
         let transactions = Transactions::new(quorum, Arc::clone(&groups), Arc::clone(&producer_ids));
         let schemas = Schemas::new(quorum, Arc::clone(&auto_topics));
         let jobs = Jobs::new(quorum, Arc::clone(&auto_topics));

@@ -1,6 +1,9 @@
 //! The group coordinators of this node: one machine for each partition of `__consumer_offsets`, found by the group's name.
 
 mod deferred;
+mod share;
+
+pub use share::ShareProgress;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -21,6 +24,7 @@ use andiron_storage::TransactionProof;
 use self::deferred::DeferredRequests;
 use crate::loader::{CoordinatorService, Replayed};
 use crate::machine_runtime::{MachineLog, MachineRuntime, MachineRuntimes, batch, read_log};
+use crate::share_state::Persister;
 
 /// A coordinator's response, or the error that prevented one.
 pub type CoordinatorResult = Result<Response, ErrorCode>;
@@ -30,17 +34,19 @@ pub struct Groups {
     me: Weak<Groups>,
     pub replicas: Arc<ReplicaManager>,
     quorum: Arc<Quorum>,
+    persister: Arc<Persister>,
     /// The coordinators by partition.
     pub runtimes: MachineRuntimes<GroupCoordinator>,
     deferred: DeferredRequests,
 }
 
 impl Groups {
-    pub(crate) fn new(quorum: &Arc<Quorum>) -> Arc<Groups> {
+    pub(crate) fn new(quorum: &Arc<Quorum>, persister: Arc<Persister>) -> Arc<Groups> {
         Arc::new_cyclic(|me| Groups {
             me: me.clone(),
             replicas: Arc::clone(&quorum.replicas),
             quorum: Arc::clone(quorum),
+            persister,
             runtimes: MachineRuntimes::default(),
             deferred: DeferredRequests::default(),
         })
@@ -96,11 +102,15 @@ impl Groups {
         let partitions =
             deleted.iter().flat_map(|topic| (0..).zip(&topic.partitions).map(|(index, _)| (&*topic.name, index)));
         let partitions: Vec<(&str, i32)> = partitions.collect();
+        let deleted_ids: Vec<_> = deleted.iter().map(|topic| topic.id).collect();
         for coordinator in coordinators.into_values() {
             coordinator.decide(now, |machine| {
                 machine.set_image(image.clone(), &changed, any_created);
                 machine.partitions_deleted(&partitions)
             });
+            if !deleted_ids.is_empty() {
+                coordinator.decide(now, |machine| machine.topics_deleted(&deleted_ids));
+            }
         }
     }
 
@@ -147,8 +157,14 @@ impl CoordinatorService for Groups {
     fn start(&self, log: MachineLog, mut machine: GroupCoordinator, end: i64, now: i64) {
         machine.set_image(self.replicas.image(), &BTreeSet::new(), false);
         let loaded = machine.loaded(now);
-        let runtime =
-            MachineRuntime::new(log, ReplicatedMachine::with_uncommitted(machine, end, (), 0), encode, None, None);
+        let (me, partition, leader_epoch) = (self.weak(), log.partition.index, log.leader_epoch);
+        let unsolicited = move |response| {
+            if let (Response::StateWork(work), Some(me)) = (response, me.upgrade()) {
+                me.change_share_state(partition, leader_epoch, work);
+            }
+        };
+        let replicated = ReplicatedMachine::with_uncommitted(machine, end, (), 0);
+        let runtime = MachineRuntime::new(log, replicated, encode, None, Some(Box::new(unsolicited)));
         runtime.decide(now, |_| loaded);
         loop {
             let before = runtime.end();

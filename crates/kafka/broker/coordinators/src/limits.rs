@@ -92,3 +92,6 @@ pub(crate) const MARKER_RETRY_MS: i64 = 100;
 
 /// The segments and batches of the topic of jobs. A new leader reads the active segment, which heartbeats fill.
 pub(crate) const JOBS_SEGMENT_BYTES: i32 = 8 << 20;
+
+/// How long the lag of a share group waits for the end offsets of another broker.
+pub(crate) const END_OFFSETS_WAIT_MS: i64 = 5_000;

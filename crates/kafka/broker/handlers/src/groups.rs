@@ -1,4 +1,4 @@
-//! The APIs of group members, of both protocols. Each passes the request to the group's coordinator and sends its
+//! The APIs of group members. Each passes the request to the group's coordinator and sends its
 //! response, which for JoinGroup may wait until the last member has joined.
 
 use andiron_broker_context::authorize::{Operation, Resource};
@@ -14,7 +14,8 @@ use andiron_protocol::messages::offset_fetch_response::OffsetFetchResponseTopics
 use andiron_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupId, HeartbeatRequest, HeartbeatResponse,
     JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetFetchRequest, SyncGroupRequest, SyncGroupResponse,
+    OffsetCommitResponse, OffsetFetchRequest, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+    SyncGroupRequest, SyncGroupResponse, TopicName,
 };
 
 use crate::call::Call;
@@ -26,6 +27,8 @@ const NULLABLE_PROTOCOL_NAME_FROM: i16 = 7;
 const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
 /// The first version of OffsetCommit and OffsetFetch with topic ids in the place of names.
 const OFFSETS_BY_TOPIC_ID_FROM: i16 = 10;
+/// The length of a UUID as text, which the id of a member of a share group may not exceed.
+const SHARE_MEMBER_ID_LENGTH_MAX: usize = 36;
 
 /// Passes a request to its group's coordinator. `refuse` makes the response for an error.
 fn forward<A>(
@@ -54,11 +57,18 @@ fn forward<A>(
 /// The checks that need no coordinator, in Apache Kafka's order.
 fn check_member_request(call: &Call<'_>, group: &str, request: &Request) -> Result<(), ErrorCode> {
     call.permissions.check(Operation::Read, Resource::Group(group))?;
+    let check_topics = |topics: &Option<Vec<TopicName>>| {
+        topics
+            .iter()
+            .flatten()
+            .try_for_each(|topic| call.permissions.check(Operation::Describe, Resource::Topic(topic)))
+    };
     match request {
-        Request::ConsumerGroupHeartbeat(heartbeat) => {
-            let mut topics = heartbeat.subscribed_topic_names.iter().flatten();
-            topics.try_for_each(|topic| call.permissions.check(Operation::Describe, Resource::Topic(topic)))
+        Request::ConsumerGroupHeartbeat(heartbeat) => check_topics(&heartbeat.subscribed_topic_names),
+        Request::ShareGroupHeartbeat(heartbeat) if !is_share_member_id(&heartbeat.member_id) => {
+            Err(ErrorCode::InvalidRequest)
         }
+        Request::ShareGroupHeartbeat(heartbeat) => check_topics(&heartbeat.subscribed_topic_names),
         _ if group.is_empty() => Err(ErrorCode::InvalidGroupId),
         Request::JoinGroup(join) => {
             let config = call.config().group_config();
@@ -233,4 +243,26 @@ pub(crate) fn consumer_heartbeat(call: &Call<'_>, request: ConsumerGroupHeartbea
         extract!(ConsumerGroupHeartbeat),
         refuse,
     );
+}
+
+/// Refuses the APIs of share groups until `share.version` enables them.
+pub fn check_share_groups_enabled(call: &Call<'_>) -> Result<(), ErrorCode> {
+    if call.snapshot().image.feature(features::SHARE_VERSION) >= 1 {
+        Ok(())
+    } else {
+        Err(ErrorCode::UnsupportedVersion)
+    }
+}
+
+pub(crate) fn is_share_member_id(id: &str) -> bool {
+    (1..=SHARE_MEMBER_ID_LENGTH_MAX).contains(&id.encode_utf16().count())
+}
+
+pub(crate) fn share_heartbeat(call: &Call<'_>, request: ShareGroupHeartbeatRequest, responder: Responder) {
+    let refuse = |error: ErrorCode| ShareGroupHeartbeatResponse::default().with_error_code(error.code());
+    if let Err(error) = check_share_groups_enabled(call) {
+        return responder.send(&refuse(error));
+    }
+    let group = request.group_id.clone();
+    forward(call, &group, Request::ShareGroupHeartbeat(request), responder, extract!(ShareGroupHeartbeat), refuse);
 }

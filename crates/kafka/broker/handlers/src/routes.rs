@@ -49,6 +49,9 @@ fn coordinators(key: ApiKey, request: Incoming<'_, '_>, admin: Route) -> Result<
         ApiKey::SyncGroup => request.per_resource(&[(Read, Group)], groups::sync),
         ApiKey::Heartbeat => request.per_resource(&[(Read, Group)], groups::heartbeat),
         ApiKey::LeaveGroup => request.per_resource(&[(Read, Group)], groups::leave),
+        ApiKey::ShareGroupHeartbeat => {
+            request.per_resource(&[(Read, Group), (Describe, Topic)], groups::share_heartbeat)
+        }
         ApiKey::ConsumerGroupHeartbeat => {
             request.per_resource(&[(Read, Group), (Describe, Topic)], groups::consumer_heartbeat)
         }

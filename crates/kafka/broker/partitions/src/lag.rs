@@ -89,15 +89,20 @@ fn request(image: &Image, positions: &[Position]) -> ListOffsetsRequest {
         field.put_i64(*offset);
     }
 
+    let request = latest_offsets_request(image, positions.iter().map(|position| position.partition));
+    request.with_unknown_tagged_field(BACKLOG_TAG, field.into())
+}
+
+/// A consumer's request for the latest offsets of these sorted partitions.
+pub fn latest_offsets_request(image: &Image, partitions: impl Iterator<Item = PartitionId>) -> ListOffsetsRequest {
     let latest = |index| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(LATEST_TIMESTAMP);
-    let topics = by_topic(positions.iter().map(|position| position.partition)).filter_map(|(id, mut indexes)| {
+    let topics = by_topic(partitions).filter_map(|(id, mut indexes)| {
         let name = StrBytes::from_string(image.topic_by_id(id)?.name.to_string());
         indexes.dedup();
         let partitions = indexes.into_iter().map(latest).collect();
         Some(ListOffsetsTopic::default().with_name(name.into()).with_partitions(partitions))
     });
-    let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect());
-    request.with_unknown_tagged_field(BACKLOG_TAG, field.into())
+    ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect())
 }
 
 /// The positions of which a request asks the backlogs, if it is that of a scrape.

@@ -105,12 +105,18 @@ impl GroupCoordinator {
     }
 
     pub(super) fn delete_groups(&mut self, ticket: Ticket, request: &DeleteGroupsRequest, out: &mut Effects) {
+        if let [id] = &request.groups_names[..]
+            && self.kind_of(id) == Some(GroupKind::Share)
+        {
+            return self.delete_share_group(ticket, id, out);
+        }
         let mut results = Vec::with_capacity(request.groups_names.len());
         for id in &request.groups_names {
             let outcome = match (self.groups.get(&***id), self.modern(id)) {
                 (None, None) => Err(GroupError::NotFound),
                 (Some(group), _) if group.state != State::Empty => Err(GroupError::NotEmpty),
                 (_, Some(group)) if group.member_count() > 0 => Err(GroupError::NotEmpty),
+                (_, Some(group)) if group.kind() == GroupKind::Share => Err(GroupError::NotAlone),
                 (classic, modern) => {
                     self.offsets.tombstones_of_group(id, &mut out.records);
                     modern.inspect(|group| group.delete(&mut out.records));

@@ -6,10 +6,11 @@ use super::GroupCoordinator;
 use crate::modern::{GroupKind, ModernGroup};
 use crate::record::Record;
 
-/// All groups of the coordinator that are not classic, borrowed by `$iter` as `$as`. Its other fields stay free.
+/// All groups of the coordinator that are not classic, borrowed by `$iter` as `$as`.
 macro_rules! modern_groups {
     ($coordinator:expr, $iter:ident, $as:ty) => {
-        $coordinator.consumer_groups.$iter().map(|group| group as $as)
+        ($coordinator.consumer_groups.$iter().map(|group| group as $as))
+            .chain($coordinator.share_groups.$iter().map(|group| group as $as))
     };
 }
 
@@ -21,7 +22,8 @@ impl GroupCoordinator {
 
     /// The group with this id, unless it is a classic one.
     pub(super) fn modern(&self, id: &str) -> Option<&dyn ModernGroup> {
-        self.consumer_groups.get(id).map(|group| group as &dyn ModernGroup)
+        (self.consumer_groups.get(id).map(|group| group as &dyn ModernGroup))
+            .or_else(|| Some(self.share_groups.get(id)?))
     }
 
     pub(super) fn modern_groups(&self) -> impl Iterator<Item = &dyn ModernGroup> {
@@ -34,6 +36,7 @@ impl GroupCoordinator {
 
     pub(super) fn clear_modern_groups(&mut self) {
         self.consumer_groups.clear();
+        self.share_groups.clear();
     }
 
     /// Sets the timers of the group with this id, unless it is a classic one.

@@ -1,7 +1,9 @@
-//! The records of share groups (KIP-932). They are read so that a log of Apache Kafka can be understood.
+//! The records of share groups (KIP-932).
 
 use andiron_protocol::message;
 use andiron_protocol::schema::Uuid;
+
+use super::changes::group_changes;
 
 message! {
     /// The key of record type 10.
@@ -120,4 +122,19 @@ message! {
         /// The topic's name.
         topic_name: String [0..],
     }
+}
+
+group_changes! {
+    /// A member and what it wants.
+    10 Member(member_id): ShareGroupMemberMetadataKey => ShareGroupMemberMetadataValue;
+    /// The epoch of the group.
+    11 Epoch: ShareGroupMetadataKey => ShareGroupMetadataValue;
+    /// For which epoch the target assignment was made.
+    12 TargetEpoch: ShareGroupTargetAssignmentMetadataKey => ShareGroupTargetAssignmentMetadataValue;
+    /// What a member is to have.
+    13 Target(member_id): ShareGroupTargetAssignmentMemberKey => ShareGroupTargetAssignmentMemberValue;
+    /// What a member has.
+    14 Current(member_id): ShareGroupCurrentMemberAssignmentKey => ShareGroupCurrentMemberAssignmentValue;
+    /// Which partitions have share state.
+    15 States: ShareGroupStatePartitionMetadataKey => ShareGroupStatePartitionMetadataValue;
 }

@@ -8,10 +8,12 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::{ConsumerGroupDescribeRequest, GroupId};
 use andiron_simulator::Choices;
 
+use crate::share_words;
 use crate::stage::{RequestOutcome, SentRequest, Stage, text};
 use crate::state::{ask, section, state_of};
 
 const LINES_MAX: usize = 400;
+const SHARE_GROUPS: [&str; 2] = ["s", "g"];
 const GROUPS: [&str; 2] = ["g", "h"];
 /// A session, and what a rebalance may take beside the timeout that its members name.
 const TIMEOUT_MS: i64 = 2_000_000;
@@ -41,10 +43,16 @@ pub fn run(bytes: &[u8], believes: bool) -> String {
         scenario.push_str(&format!("{line}\n----\n{said}\n\n"));
         ledger.read(&mut stage, &line);
         assert_exclusive_ownership(stage.replicated.latest_mut());
+        for group in SHARE_GROUPS {
+            stage.share_coordinator.assert_assignments_have_state(stage.replicated.latest_mut(), group);
+        }
     }
     check(&mut stage, &ledger, refused);
     // After all timeouts have passed, every request must have a response.
     stage.act("release");
+    for group in SHARE_GROUPS {
+        stage.act(&format!("share-state {group}"));
+    }
     stage.act(&format!("at {}", stage.now + TIMEOUT_MS + longest_ms.clamp(0, i64::from(i32::MAX))));
     assert_eq!((stage.waiting(), stage.replicated.waiting()), (0, 0), "a request never completed\n{scenario}");
     scenario
@@ -151,6 +159,9 @@ fn timeouts(c: &mut Choices<'_>) -> String {
 
 /// The next line of a scenario.
 fn line(c: &mut Choices<'_>, now: i64) -> String {
+    if c.below(4) == 3 {
+        return share_words::line(c);
+    }
     match c.below(64) {
         0..=4 => join(c, ""),
         5..=10 => {
@@ -393,7 +404,7 @@ fn check(stage: &mut Stage, ledger: &Ledger, refused: bool) {
     let replayed = state_of(&mut again);
     let heads = live.lines().filter(|line| !line.starts_with(' '));
     let settled = heads.filter_map(|line| line.split_once(' ')).filter(|(_, rest)| !rest.contains("Rebalance"));
-    for (group, _) in settled.filter(|(_, rest)| !refused || rest.ends_with("consumer")) {
+    for (group, _) in settled.filter(|(_, rest)| !refused || rest.ends_with("consumer") || *rest == "share") {
         assert_eq!(section(&live, group), section(&replayed, group), "the log says otherwise of {group}");
     }
 }

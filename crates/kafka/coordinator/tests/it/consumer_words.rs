@@ -24,7 +24,7 @@ pub fn topic_id(name: &str) -> Uuid {
     Uuid::from_bytes(bytes)
 }
 
-fn topic_name(id: Uuid) -> String {
+pub fn topic_name(id: Uuid) -> String {
     id.as_bytes()[1..].iter().take_while(|byte| **byte != 0).map(|byte| char::from(*byte)).collect()
 }
 
@@ -91,7 +91,7 @@ pub fn heartbeat(words: &Words<'_>) -> ConsumerGroupHeartbeatRequest {
         .with_topic_partitions(owned)
 }
 
-fn listed<'a>(topics: impl Iterator<Item = (Uuid, &'a [i32])>) -> String {
+pub fn listed<'a>(topics: impl Iterator<Item = (Uuid, &'a [i32])>) -> String {
     let mut said: Vec<String> = topics
         .map(|(id, partitions)| {
             let partitions: Vec<String> = partitions.iter().map(i32::to_string).collect();

@@ -18,3 +18,11 @@ fn a_log_that_lies_is_noticed() {
     let noticed = |seed| std::panic::catch_unwind(|| arbitrary::run(&bytes_of(seed, 500), true)).is_err();
     assert!((0..200).any(noticed), "appends that fail and count as done");
 }
+
+#[test]
+fn share_groups_assign_only_partitions_that_have_state() {
+    let scenarios: Vec<String> = (0..40).map(|seed| arbitrary::run(&bytes_of(seed, 1_500), false)).collect();
+    for reached in ["log s current m1 2->3 t:", "=gone", "log s epoch gone"] {
+        assert!(scenarios.iter().any(|scenario| scenario.contains(reached)), "no scenario reaches {reached}");
+    }
+}

@@ -28,6 +28,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::consumer_words;
+use crate::share_words::{self, ShareCoordinator};
 
 /// What came of a request.
 pub enum RequestOutcome {
@@ -58,6 +59,7 @@ pub struct Stage {
     pub heard: Vec<(SentRequest, RequestOutcome)>,
     /// The events since the last `events` directive.
     pub events: Vec<GroupEvent>,
+    pub share_coordinator: ShareCoordinator,
     ids: u128,
     held: bool,
     next_append: Option<ErrorCode>,
@@ -68,7 +70,7 @@ pub struct Stage {
 
 /// `name key=value word` taken apart.
 pub struct Words<'a> {
-    plain: Vec<&'a str>,
+    pub plain: Vec<&'a str>,
     pub named: BTreeMap<&'a str, &'a str>,
 }
 
@@ -121,7 +123,7 @@ pub fn shorten(line: &str) -> String {
 }
 
 /// `t/0` taken apart.
-fn place(word: &str) -> (&str, i32) {
+pub fn place(word: &str) -> (&str, i32) {
     let (topic, partition) = word.split_once('/').unwrap();
     (topic, partition.parse().unwrap())
 }
@@ -154,6 +156,7 @@ impl Stage {
     pub fn new() -> Self {
         let mut config = GroupConfig { initial_rebalance_delay_ms: 0, ..GroupConfig::default() };
         config.consumer_timing.assignment_interval.default = 0;
+        config.share_timing.assignment_interval.default = 0;
         let mut stage = Self {
             replicated: ReplicatedMachine::new(GroupCoordinator::new(config.clone()), 0),
             log: Vec::new(),
@@ -163,6 +166,7 @@ impl Stage {
             tickets: BTreeMap::new(),
             heard: Vec::new(),
             events: Vec::new(),
+            share_coordinator: ShareCoordinator::default(),
             ids: 0,
             held: false,
             next_append: None,
@@ -212,6 +216,9 @@ impl Stage {
         for (error, ticket) in
             outcome.failed.iter().flat_map(|(error, tickets)| tickets.iter().map(move |t| (error, t)))
         {
+            if *ticket == Ticket::UNSOLICITED {
+                continue;
+            }
             let asked = self.tickets.remove(&ticket.0).unwrap();
             self.told.push(format!("{} failed {}", asked.who, error.name()));
             self.heard.push((asked, RequestOutcome::Failed));
@@ -231,6 +238,10 @@ impl Stage {
 
     fn tell(&mut self, replies: Vec<Reply>) {
         for (ticket, response) in replies {
+            if let Response::StateWork(work) = response {
+                self.told.push(self.share_coordinator.take(work));
+                continue;
+            }
             let asked = self.tickets.remove(&ticket.0).expect("one answer to a request");
             assert_fits(&response, asked.version);
             self.told.extend(answer(&response).iter().map(|line| shorten(&format!("{} {line}", asked.who))));
@@ -272,7 +283,8 @@ impl Stage {
                     ReplicatedMachine::new(GroupCoordinator::new(self.config.clone()), 0),
                 )
                 .resign();
-                for ticket in tickets {
+                self.share_coordinator.work.clear();
+                for ticket in tickets.into_iter().filter(|ticket| *ticket != Ticket::UNSOLICITED) {
                     let asked = self.tickets.remove(&ticket.0).unwrap();
                     self.told.push(format!("{} lost", asked.who));
                     self.heard.push((asked, RequestOutcome::Lost));
@@ -291,13 +303,13 @@ impl Stage {
                 self.next_append = Some(*ErrorCode::ALL.iter().find(named).unwrap());
             }
             "config" => self.configure(&words),
-            "topics" => {
-                let named = words.plain[1..].iter().map(|word| place(word));
-                let topics = named.map(|(name, count)| (name.to_owned(), count)).collect();
-                let (image, changed, grown) = consumer_words::image(&self.image, &topics);
-                self.image = image.clone();
-                let changed = changed.iter().map(String::as_str).collect();
-                self.replicated.latest_mut().set_image(image, &changed, grown);
+            "topics" => self.set_topics(&words),
+            "share-state" => {
+                if let Some(failures) = self.share_coordinator.finish(words.plain[1], &words.list("failing")) {
+                    let (now, effects) =
+                        (self.now, self.replicated.latest_mut().state_work_done(words.plain[1], &failures));
+                    self.carry(|replicated, append| Some(replicated.carry_out(now, effects, append)));
+                }
             }
             "group-config" => {
                 for (name, value) in &words.named {
@@ -323,6 +335,20 @@ impl Stage {
         if told.is_empty() { "nothing".to_owned() } else { told.join("\n") }
     }
 
+    fn set_topics(&mut self, words: &Words<'_>) {
+        let named = words.plain[1..].iter().map(|word| place(word));
+        let topics = named.map(|(name, count)| (name.to_owned(), count)).collect();
+        let (image, changed, grown) = consumer_words::image(&self.image, &topics);
+        let ids = self.image.topics().map(|topic| topic.id);
+        let deleted: Vec<Uuid> = ids.filter(|id| image.topic_by_id(*id).is_none()).collect();
+        self.image = image.clone();
+        self.replicated.latest_mut().set_image(image, &changed.iter().map(String::as_str).collect(), grown);
+        let (now, effects) = (self.now, self.replicated.latest_mut().topics_deleted(&deleted));
+        if !effects.records.is_empty() {
+            self.carry(|replicated, append| Some(replicated.carry_out(now, effects, append)));
+        }
+    }
+
     fn configure(&mut self, words: &Words<'_>) {
         let config = &mut self.config;
         config.initial_rebalance_delay_ms =
@@ -332,6 +358,7 @@ impl Stage {
         config.offsets_retention_ms =
             words.number("offsets.retention.minutes", config.offsets_retention_ms / 60_000) * 60_000;
         config.consumer_max_size = words.number("group.consumer.max.size", config.consumer_max_size);
+        config.share_max_size = words.number("group.share.max.size", config.share_max_size);
         let interval_ms = &mut config.consumer_timing.assignment_interval.default;
         *interval_ms = words.number("group.consumer.assignment.interval.ms", *interval_ms);
         if let Some(policy) = words.named.get("group.consumer.migration.policy") {
@@ -375,6 +402,7 @@ impl Stage {
                 (latest(1), Request::ConsumerGroupDescribe(request))
             }
             "delete" => (2, Request::DeleteGroups(DeleteGroupsRequest::default().with_groups_names(groups(words)))),
+            _ if let Some(request) = share_words::request(verb, words) => request,
             other => panic!("no such directive: {other}"),
         };
         let ticket = Ticket(self.ids as u64 + 1_000_000);
@@ -574,7 +602,11 @@ fn assert_fits(response: &Response, version: i16) {
         }
         Response::OffsetDelete(a) => a.encode(out, version),
         Response::TxnOffsetCommit(a) => a.encode(out, version),
-        Response::EndOfTransaction => Ok(()),
+        Response::EndOfTransaction | Response::SharePartitions(_) | Response::StateWork(_) => Ok(()),
+        Response::ShareGroupHeartbeat(a) => a.encode(out, version),
+        Response::ShareGroupDescribe(a) => a.encode(out, version),
+        Response::AlterShareGroupOffsets(a) => a.encode(out, version),
+        Response::DeleteShareGroupOffsets(a) => a.encode(out, version),
         Response::DescribeGroups(a) => a.encode(out, version),
         Response::ListGroups(a) => a.encode(out, version),
         Response::DeleteGroups(a) => a.encode(out, version),
@@ -606,6 +638,7 @@ fn record(record: &Record) -> String {
             let members = value.members.iter().map(|m| format!(" {}:{}", m.member_id, lossy(&m.assignment)));
             format!("group {group} generation={}{}", value.generation, members.collect::<String>())
         }
+        Record::ShareGroup(said) => share_words::record(said),
         Record::ConsumerGroup(said) => consumer_words::record(said),
         Record::Other { key_type, .. } => format!("type {key_type}"),
     }
@@ -706,6 +739,11 @@ fn answer(response: &Response) -> Vec<String> {
             let each = a.results.iter().map(|r| format!(" {}:{}", &**r.group_id, code(r.error_code)));
             vec![format!("delete{}", each.collect::<String>())]
         }
+        Response::ShareGroupHeartbeat(a) => vec![share_words::heartbeat_response(a)],
+        Response::ShareGroupDescribe(a) => share_words::described(a),
+        Response::AlterShareGroupOffsets(a) => vec![share_words::altered(a)],
+        Response::DeleteShareGroupOffsets(a) => vec![share_words::deleted(a)],
+        Response::SharePartitions(_) | Response::StateWork(_) => panic!("no directive asks for {response:?}"),
         Response::ConsumerGroupHeartbeat(a) => vec![consumer_words::heartbeat_response(a)],
         Response::ConsumerGroupDescribe(a) => consumer_words::described(a),
     }

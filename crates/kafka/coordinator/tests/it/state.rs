@@ -17,6 +17,11 @@ pub fn state_of(machine: &mut GroupCoordinator) -> String {
     let mut out = String::new();
     for listed in list.groups {
         let id = listed.group_id.clone();
+        if listed.group_type == *"share" {
+            let described = ask(machine, Request::ShareGroupDescribe(id.clone()));
+            out.push_str(&format!("{} share\n  {described:?}\n  {:?}\n", &**id, machine.share_partitions(&id)));
+            continue;
+        }
         if listed.group_type == *"consumer" {
             let describe = ConsumerGroupDescribeRequest::default().with_group_ids(vec![id.clone()]);
             let Response::ConsumerGroupDescribe(described) = ask(machine, Request::ConsumerGroupDescribe(describe))

@@ -4,6 +4,7 @@
 mod admin;
 mod cluster;
 mod share_delivery;
+mod share_groups;
 pub(super) mod share_state;
 mod telemetry;
 
@@ -56,6 +57,7 @@ pub(super) fn layout(key: ApiKey) -> Option<&'static Layout> {
         ApiKey::GetTelemetrySubscriptions => &telemetry::GET_SUBSCRIPTIONS,
         ApiKey::PushTelemetry => &telemetry::PUSH,
         ApiKey::DescribeTopicPartitions => &DESCRIBE_TOPIC_PARTITIONS,
+        _ if let Some(layout) = share_groups::layout(key) => layout,
         _ => return admin::layout(key).or_else(|| cluster::layout(key)).or_else(|| share_state::layout(key)),
     })
 }

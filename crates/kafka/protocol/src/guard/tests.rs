@@ -2,6 +2,7 @@
 
 mod cluster;
 mod responses;
+mod share_groups;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
@@ -22,6 +23,7 @@ fn every_offered_request_has_a_layout_that_ends_where_its_encoding_ends() {
         for version in offered.min..=offered.max {
             let mut body = BytesMut::new();
             cluster::sample(offered.key, version)
+                .or_else(|| share_groups::sample(offered.key))
                 .unwrap_or_else(|| RequestKind::default_of(offered.key))
                 .encode(&mut body, version)
                 .unwrap();
