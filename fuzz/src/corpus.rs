@@ -160,6 +160,11 @@ fn sql() {
     replay("sql", crate::sql::sql);
 }
 
+#[test]
+fn telemetry() {
+    replay("telemetry", crate::telemetry::telemetry);
+}
+
 /// How many scenarios are told to find those that say something new, and how many bytes each is made of.
 const SCENARIOS: u64 = 400;
 const SCENARIO_BYTES: usize = 260;

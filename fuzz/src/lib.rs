@@ -11,6 +11,7 @@ pub mod recovery;
 pub mod schemas;
 pub mod security;
 pub mod sql;
+pub mod telemetry;
 pub mod transactions;
 
 #[cfg(test)]

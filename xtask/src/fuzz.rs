@@ -14,7 +14,7 @@ use clap::Args;
 const TOOLCHAIN: &str = "nightly";
 const CARGO_FUZZ: &str = "0.13.2";
 /// (target, bytes of its largest input).
-const TARGETS: [(&str, usize); 11] = [
+const TARGETS: [(&str, usize); 12] = [
     ("frame", 4_096),
     ("batches", 8_192),
     ("recovery", 16_384),
@@ -26,6 +26,7 @@ const TARGETS: [(&str, usize); 11] = [
     ("login", 1_024),
     ("security", 2_048),
     ("sql", 2_048),
+    ("telemetry", 4_096),
 ];
 /// What one input may take; walking half a gigabyte of records, the most that a batch may unfold to, takes some.
 const INPUT_SECONDS_MAX: u32 = 25;

@@ -79,6 +79,12 @@ def commit(bootstrap, group, topic, *offsets):
         wait_for("the commit", lambda: consumer.commit(offsets=commits, asynchronous=False))
 
 
+def subscribe(binary, bootstrap):
+    """Asks every client for all its metrics."""
+    words = ["--bootstrap-server", bootstrap, "--alter", "--name", "all", "--metrics", "org.apache.kafka.", "--interval", "200"]
+    subprocess.run([binary, "kafka-client-metrics", *words], check=True)
+
+
 def lag_hours(values, **labels):
     return [round(seconds / HOUR, 1) for seconds in values("kafka_consumergroup_group_lag_seconds", **labels)]
 
