@@ -95,7 +95,9 @@ export interface DeadLetter {
   offset: Int64;
   reason: string;
   message: string;
-  batch: Int64;
+  batch: Int64 | null;
+  group: string | null;
+  deliveryCount: number | null;
 }
 
 export interface TopicRecord {
@@ -117,11 +119,18 @@ export interface Scan {
   stop: "end" | "limit" | "budget";
 }
 
-export interface Group {
+export interface InFlight {
+  inFlight: Int64 | null;
+  acquired: Int64 | null;
+  deliveryCounts: number[] | null;
+}
+
+export interface Group extends InFlight {
   id: string;
   state: string;
   type: string;
   members: number;
+  membersHidden: boolean;
   topics: string[];
   lag: Int64 | null;
 }
@@ -137,12 +146,15 @@ export interface Member {
   clientId: string;
   host: string;
   partitions: number;
+  assignment: { topic: string; partition: number }[];
+  tasks: Record<"active" | "standby" | "warmup", string[]> | null;
 }
 
-export interface GroupOffset extends Committed {
+export interface GroupOffset extends Committed, InFlight {
   end: Int64 | null;
   lag: Int64 | null;
   member: string | null;
+  members: number;
 }
 
 export interface GroupDetail {
@@ -286,6 +298,7 @@ export interface DeadLetterTopic {
   name: string;
   records: Int64 | null;
   queries: Pick<Query, "runId" | "name">[];
+  groups: string[];
 }
 
 export interface ReasonCount {

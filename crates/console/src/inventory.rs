@@ -1,10 +1,11 @@
 //! Topics, offsets and groups as far as a user may see them. The number of requests does not grow with the partitions,
 //! and a broker that does not answer leaves only its own offsets unknown.
 
+mod groups;
+
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use andiron_client::admin::{GroupListing, GroupMember};
 use andiron_client::{Isolation, OffsetSpec, TopicInfo, TopicPartition, Topics};
 use andiron_metadata::acl::{Operation, Resource};
 use futures::future::join_all;
@@ -12,6 +13,8 @@ use futures::future::join_all;
 use crate::call::Call;
 use crate::rates::Counter;
 use crate::{ApiError, Code};
+
+pub(crate) use groups::{Group, dead_letter_topics, groups};
 
 pub(crate) async fn topics(call: &Call<'_>) -> Result<Vec<Arc<TopicInfo>>, ApiError> {
     let mut topics = call.client.topics(&Topics::All).await?;
@@ -96,55 +99,4 @@ pub(crate) fn lag(positions: &[(TopicPartition, i64)], ends: &PerPartition) -> O
     let lags =
         positions.iter().filter_map(|(partition, offset)| Some(ends.get(partition)?.saturating_sub(*offset).max(0)));
     lags.reduce(i64::saturating_add)
-}
-
-pub(crate) struct Group {
-    pub(crate) listing: GroupListing,
-    pub(crate) members: Vec<GroupMember>,
-    /// Sorted.
-    pub(crate) committed: Vec<(TopicPartition, i64)>,
-}
-
-impl Group {
-    /// The topics with an assignment or a committed offset, and those offsets.
-    pub(crate) fn topics(&self) -> BTreeMap<&str, &[(TopicPartition, i64)]> {
-        let assigned = self.members.iter().flat_map(|member| &member.assignment);
-        let mut topics: BTreeMap<_, _> = assigned.map(|partition| (&*partition.topic, &[][..])).collect();
-        topics.extend(
-            self.committed.chunk_by(|a, b| a.0.topic == b.0.topic).map(|offsets| (&*offsets[0].0.topic, offsets)),
-        );
-        topics
-    }
-}
-
-/// All consumer groups or `only` one, sorted by id.
-pub(crate) async fn groups(call: &Call<'_>, only: Option<&str>) -> Result<Vec<Group>, ApiError> {
-    let mut listings = call.client.admin().list_groups(&[], &[]).await?;
-    listings.retain(|listing| {
-        matches!(&*listing.protocol, "" | "consumer")
-            && only.is_none_or(|id| id == listing.group)
-            && call.may(Operation::Describe, Resource::Group(&listing.group))
-    });
-    listings.sort_by(|a, b| a.group.cmp(&b.group));
-
-    let groups = join_all(listings.into_iter().map(|listing| group(call, listing))).await;
-    // A group may have been deleted since it was listed.
-    groups.into_iter().filter(|group| !matches!(group, Err(ApiError { code: Code::NotFound, .. }))).collect()
-}
-
-async fn group(call: &Call<'_>, listing: GroupListing) -> Result<Group, ApiError> {
-    let (admin, mut members) = (call.client.admin(), Vec::new());
-    if listing.state != "Empty"
-        && let Some(described) = admin.describe_groups(std::slice::from_ref(&listing.group)).await?.pop()
-    {
-        members = described?.members;
-    }
-    let committed = admin.group_offsets(&listing.group).await??;
-
-    let is_visible = |partition: &TopicPartition| call.may(Operation::Describe, Resource::Topic(&partition.topic));
-    members.iter_mut().for_each(|member| member.assignment.retain(is_visible));
-    let committed = committed.into_iter().filter(|(partition, _)| is_visible(partition));
-    let mut committed: Vec<_> = committed.map(|(partition, committed)| (partition, committed.offset)).collect();
-    committed.sort_unstable();
-    Ok(Group { listing, members, committed })
 }

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { Code } from "../components/code";
 import { Page, Section } from "../components/layout";
-import { linkColumn, listed, queryLink } from "../components/links";
+import { link, linkColumn, listed, queryLink } from "../components/links";
 import { Empty, Loaded } from "../components/status";
 import { type Column, numberColumn, Table, textColumn } from "../components/table";
 import { count, plural } from "../format";
@@ -14,7 +14,10 @@ import { ReplayDialog } from "./replay";
 
 const TOPIC_COLUMNS: Column<DeadLetterTopic>[] = [
   linkColumn("Topic", "dead-letters", (row) => row.name),
-  { title: "Written by", cell: (row) => listed(row.queries.map(queryLink)) },
+  {
+    title: "Written by",
+    cell: (row) => listed([...row.queries.map(queryLink), ...row.groups.map((id) => link("groups", id))]),
+  },
   numberColumn("Records", (row) => row.records),
 ];
 
@@ -32,11 +35,12 @@ export function DeadLettersPage() {
   const empty = (
     <Empty title="No dead letters">
       A query keeps such records if its Kafka source has this option:
-      <Code text={'.option("deadLetterTopic", "orders.dead-letters")'} />
+      <Code text={'.option("deadLetterTopic", "orders.dead-letters")'} />A share group keeps them if it has the setting{" "}
+      <code>errors.deadletterqueue.topic.name</code>.
     </Empty>
   );
   return (
-    <Page title="Dead letters" hint="Records that a query could not decode, with their bytes unchanged.">
+    <Page title="Dead letters" hint="Records that a query could not decode, or that a share group has given up.">
       <Loaded from={useGet("dead-letters")}>
         {({ topics }) => (
           <Table name="topics" rows={topics} order="Topic" filterable empty={empty} columns={TOPIC_COLUMNS} />

@@ -99,7 +99,7 @@ export function GraphPage() {
   return (
     <Page
       title="Graph"
-      hint="How records flow between topics, jobs, queries, tables and consumer groups. Lag counts the records not yet read."
+      hint="How records flow between topics, jobs, queries, tables and groups. Lag counts the records not yet read."
     >
       {(spark === "token_required" || spark === "forbidden") && (
         <Notice tone="neutral">

@@ -59,7 +59,7 @@ function Result({ replay, onExecute }: { replay: Replay; onExecute(): void }) {
         </Notice>
       )}
       {otherRecords !== "0" && (
-        <p class="muted">Skipped: {plural(otherRecords, "record")} without the headers of a dead letter.</p>
+        <p class="muted">Skipped: {plural(otherRecords, "record")} without the headers of a query's dead letter.</p>
       )}
       {!executed && total > 0 && (
         <button type="button" class="danger" onClick={onExecute}>

@@ -40,7 +40,7 @@ const VALUE: Column<TopicRecord> = {
   class: "value",
   cell: (row) => (
     <a href={opening(row)} tabIndex={-1}>
-      {preview(row.value, "tombstone")}
+      {preview(row.value, row.deadLetter?.group == null ? "tombstone" : "none")}
     </a>
   ),
 };

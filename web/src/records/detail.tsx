@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import { Code, HexDump } from "../components/code";
 import { Checkbox } from "../components/forms";
 import { Dialog, Facts, Section } from "../components/layout";
-import { originLink } from "../components/links";
+import { link, originLink } from "../components/links";
 import { Empty, Loaded, Notice } from "../components/status";
 import { Table } from "../components/table";
 import { bytes, time } from "../format";
@@ -50,12 +50,14 @@ function RecordDetail({ record, onCopy }: { record: TopicRecord; onCopy(): void 
         values={{
           Time: `${time(record.timestamp)} (${record.timestamp})`,
           Key: !key && "none",
-          Value: !value && "none: the record is a tombstone",
+          Value: !value && (deadLetter?.group == null ? "none: the record is a tombstone" : "none: see the origin"),
           ...(deadLetter && {
             Reason: deadLetter.reason,
             Message: deadLetter.message,
             Origin: originLink(deadLetter),
-            Batch: deadLetter.batch,
+            Batch: deadLetter.batch ?? false,
+            Group: deadLetter.group != null && link("groups", deadLetter.group),
+            Deliveries: deadLetter.deliveryCount ?? false,
           }),
         }}
       />

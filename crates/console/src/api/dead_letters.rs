@@ -3,18 +3,17 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use andiron_client::dead_letter::DeadLetter;
-use andiron_metadata::acl::Operation;
+use andiron_metadata::acl::{Operation, Resource};
 use serde_json::{Value, json};
 
 use super::{NoParameters, OfTopic};
 use crate::call::Call;
 use crate::limits::{PAGE, REASON_BYTES_MAX, REASONS_MAX};
-use crate::records::{Scan, Start};
+use crate::records::{Origin, Scan, Start};
 use crate::reply::{Outcome, object};
 use crate::{Exact, inventory};
 
-/// Nothing marks such a topic, so after its query has ended it is found by these words in its name.
+/// Nothing marks such a topic, so after its query or group has ended it is found by these words in its name.
 const NAME_PARTS: [&str; 4] = ["dead", "deadletters", "dlq", "dlt"];
 
 pub(super) async fn topics(call: &Call<'_>, _: NoParameters) -> Outcome {
@@ -25,14 +24,26 @@ pub(super) async fn topics(call: &Call<'_>, _: NoParameters) -> Outcome {
         }
     }
 
+    // Groups cannot be listed while a broker is down, and the topics are shown all the same.
+    let mut listings = call.client.admin().list_groups(&[], &[]).await.unwrap_or_default();
+    listings.retain(|listing| call.may(Operation::Describe, Resource::Group(&listing.group)));
+    let mut groups = BTreeMap::<String, Vec<String>>::new();
+    for (group, topic) in inventory::dead_letter_topics(call, listings.iter()).await? {
+        groups.entry(topic).or_default().push(group);
+    }
+
     let has_such_name = |name: &str| name.to_lowercase().split(['.', '-', '_']).any(|part| NAME_PARTS.contains(&part));
     let mut topics = inventory::topics(call).await?;
-    topics.retain(|topic| writers.contains_key(&*topic.name) || has_such_name(&topic.name));
+    topics.retain(|topic| {
+        writers.contains_key(&*topic.name) || groups.contains_key(&*topic.name) || has_such_name(&topic.name)
+    });
     let (starts, ends) = inventory::bounds(call, &topics).await;
 
     let rows = topics.iter().map(|topic| {
         let records = inventory::record_count(topic, &starts, &ends).map(Exact);
-        json!({"name": *topic.name, "records": records, "queries": writers.remove(&*topic.name).unwrap_or_default()})
+        let queries = writers.remove(&*topic.name).unwrap_or_default();
+        let groups = groups.remove(&*topic.name).unwrap_or_default();
+        json!({"name": *topic.name, "records": records, "queries": queries, "groups": groups})
     });
     object! {"topics": rows.collect::<Vec<_>>()}
 }
@@ -45,7 +56,7 @@ pub(super) async fn reasons(call: &Call<'_>, OfTopic { topic }: OfTopic) -> Outc
         && let Some(record) = scan.next().await?
     {
         if let Some(letter) =
-            DeadLetter::of(&record).filter(|letter| letter.reason.len() + letter.topic.len() <= REASON_BYTES_MAX)
+            Origin::of(&record).filter(|letter| letter.reason.len() + letter.topic.len() <= REASON_BYTES_MAX)
         {
             *counts.entry((letter.reason, letter.topic)).or_default() += 1;
         }

@@ -1,4 +1,4 @@
-//! The graph of topics, queries, jobs, tables and consumer groups.
+//! The graph of topics, queries, jobs, tables and groups.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
@@ -141,13 +141,17 @@ impl<'a> Graph<'a> {
         }
     }
 
-    fn add_group(&mut self, group: &'a Group, ends: &PerPartition) {
+    fn add_group(&mut self, group: &'a Group, dead_letter_topic: Option<&'a String>, ends: &PerPartition) {
         for (topic, committed) in group.topics() {
             let node = self.node(Kind::Group, &group.listing.group, &group.listing.group);
             node.state = Some(&group.listing.state);
             let (to, from) = (node.id.clone(), self.topic(topic).id.clone());
-            let lag = inventory::lag(committed, ends).map(Exact);
+            let lag = group.lag(committed, ends).map(Exact);
             self.edges.push(Edge { from, to, kind: "read", records_per_second: None, lag });
+        }
+        let id = node_id(Kind::Group, &group.listing.group);
+        if let Some(topic) = dead_letter_topic.filter(|_| self.nodes.contains_key(&id)) {
+            self.connect_dead_letters(&id, std::slice::from_ref(topic));
         }
     }
 }
@@ -174,6 +178,8 @@ pub(super) async fn draw(call: &Call<'_>, _: NoParameters) -> Outcome {
     let jobs: Vec<_> = jobs.iter().flatten().map(|job| (job, queries_of(job, &runs, node))).collect();
 
     let mut names: HashSet<&str> = groups.iter().flat_map(|group| group.topics().into_keys()).collect();
+    let dead_letters = inventory::dead_letter_topics(call, groups.iter().map(|group| &group.listing)).await?;
+    names.extend(dead_letters.values().map(String::as_str));
     for query in &runs {
         names.extend(topic_names(&query.sources, &query.sinks, &query.dead_letter_topics));
     }
@@ -186,7 +192,7 @@ pub(super) async fn draw(call: &Call<'_>, _: NoParameters) -> Outcome {
     let mut graph = Graph::default();
     queries.iter().for_each(|query| graph.add_query(query, &ends));
     jobs.iter().for_each(|(job, queries)| graph.add_job(job, queries, &ends));
-    groups.iter().for_each(|group| graph.add_group(group, &ends));
+    groups.iter().for_each(|group| graph.add_group(group, dead_letters.get(&group.listing.group), &ends));
     for topic in &topics {
         if let Some(node) = graph.nodes.get_mut(&node_id(Kind::Topic, &topic.name)) {
             node.records_per_second = inventory::records_per_second(call, topic, &ends);

@@ -1,7 +1,8 @@
-//! Consumer groups: their lag, and the reset of their offsets.
+//! Groups: their members and lag, and the reset of their offsets.
 
 use std::collections::BTreeMap;
 
+use andiron_client::admin::{GroupMember, RecordsInFlight, Tasks};
 use andiron_client::{Isolation, OffsetSpec, TopicPartition};
 use andiron_metadata::acl::{Operation, Resource};
 use serde::{Deserialize, Serialize};
@@ -19,25 +20,53 @@ pub(super) struct OfGroup {
     group: String,
 }
 
+/// Only a share group has these.
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct InFlight {
+    in_flight: Option<Exact>,
+    acquired: Option<Exact>,
+    delivery_counts: Option<Vec<i64>>,
+}
+
+impl InFlight {
+    fn of<'a>(partitions: impl IntoIterator<Item = &'a RecordsInFlight>) -> InFlight {
+        let total = RecordsInFlight::total(partitions);
+        InFlight {
+            in_flight: total.as_ref().map(|total| Exact(total.records)),
+            acquired: total.as_ref().map(|total| Exact(total.acquired)),
+            delivery_counts: total.map(|total| total.by_delivery_count),
+        }
+    }
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct GroupRow<'a> {
     id: &'a str,
     state: &'a str,
     r#type: &'a str,
     members: usize,
+    members_hidden: bool,
     topics: Vec<&'a str>,
     lag: Option<Exact>,
+    #[serde(flatten)]
+    in_flight: InFlight,
 }
 
 impl<'a> GroupRow<'a> {
+    /// The figures cover the partitions of `ends`.
     pub(super) fn new(group: &'a Group, ends: &PerPartition) -> Self {
+        let in_flight = group.in_flight.iter().filter_map(|(at, records)| ends.get(at).map(|_| records));
         GroupRow {
             id: &group.listing.group,
             state: &group.listing.state,
             r#type: &group.listing.group_type,
-            members: group.members.len(),
+            members: group.members().len(),
+            members_hidden: group.are_members_hidden(),
             topics: group.topics().into_keys().collect(),
-            lag: inventory::lag(&group.committed, ends).map(Exact),
+            lag: group.lag(&group.committed, ends).map(Exact),
+            in_flight: InFlight::of(in_flight),
         }
     }
 }
@@ -50,6 +79,19 @@ struct OffsetRow<'a> {
     end: Option<Exact>,
     lag: Option<Exact>,
     member: Option<&'a str>,
+    /// In a share group, several members can have a partition.
+    members: usize,
+    #[serde(flatten)]
+    in_flight: InFlight,
+}
+
+fn member_row((member, tasks): &(GroupMember, Option<Tasks>)) -> Value {
+    let assignment = member.assignment.iter().map(|at| json!({"topic": *at.topic, "partition": at.partition}));
+    let tasks = tasks.as_ref().map(|Tasks { active, standby, warmup, .. }| {
+        json!({"active": Tasks::ids(active), "standby": Tasks::ids(standby), "warmup": Tasks::ids(warmup)})
+    });
+    json!({"id": member.member_id, "clientId": member.client_id, "host": member.client_host.trim_start_matches('/'),
+        "partitions": member.assignment.len(), "assignment": assignment.collect::<Vec<_>>(), "tasks": tasks})
 }
 
 async fn ends(call: &Call<'_>, groups: &[Group]) -> Result<PerPartition, ApiError> {
@@ -73,27 +115,25 @@ pub(super) async fn describe(call: &Call<'_>, OfGroup { group }: OfGroup) -> Out
     let ends = ends(call, std::slice::from_ref(&group)).await?;
 
     let mut partitions: BTreeMap<_, _> =
-        group.committed.iter().map(|(at, offset)| (at, (Some(*offset), None))).collect();
-    for member in &group.members {
+        group.committed.iter().map(|(at, offset)| (at, (Some(*offset), Vec::new()))).collect();
+    for (member, _) in group.members() {
         for partition in &member.assignment {
-            partitions.entry(partition).or_default().1 = Some(member.member_id.as_str());
+            partitions.entry(partition).or_default().1.push(member.member_id.as_str());
         }
     }
-    let offsets = partitions.into_iter().map(|(at, (committed, member))| OffsetRow {
+    let offsets = partitions.into_iter().map(|(at, (committed, members))| OffsetRow {
         topic: &at.topic,
         partition: at.partition,
         committed: committed.map(Exact),
         end: ends.get(at).map(Exact),
-        lag: committed.and_then(|offset| inventory::lag(&[(at.clone(), offset)], &ends)).map(Exact),
-        member,
-    });
-    let members = group.members.iter().map(|member| {
-        let host = member.client_host.trim_start_matches('/');
-        json!({"id": member.member_id, "clientId": member.client_id, "host": host, "partitions": member.assignment.len()})
+        lag: committed.and_then(|offset| group.lag(&[(at.clone(), offset)], &ends)).map(Exact),
+        member: members.last().copied().filter(|_| !group.listing.is_share_group()),
+        members: members.len(),
+        in_flight: InFlight::of(group.in_flight.get(at)),
     });
     object! {
         "group": GroupRow::new(&group, &ends),
-        "members": members.collect::<Vec<_>>(),
+        "members": group.members().iter().map(member_row).collect::<Vec<_>>(),
         "offsets": offsets.collect::<Vec<_>>(),
     }
 }
@@ -181,16 +221,16 @@ pub(super) async fn reset(call: &Call<'_>, reset: Reset) -> Outcome {
         call.require_writable()?.require(Operation::Read, Resource::Group(&reset.group))?;
     }
     let group = find(call, Operation::Describe, &reset.group).await?;
-    if !group.members.is_empty() {
+    if !group.members().is_empty() || group.are_members_hidden() {
         return Err(Code::Conflict.with("offsets can be reset only while the group has no members; stop its consumers"));
     }
 
     let scope = reset.scope(call, &group).await?;
-    let committed = PerPartition(group.committed.into_iter().collect());
+    let committed = PerPartition(group.committed.iter().cloned().collect());
     let targets = reset.targets(call, &scope, &committed).await?;
     let plan: Vec<_> = scope.into_iter().zip(targets).collect();
     if reset.execute {
-        commit(call, &reset.group, &plan).await?;
+        commit(call, &group, &plan).await?;
     }
 
     let offsets = plan.iter().map(|(at, target)| {
@@ -200,11 +240,17 @@ pub(super) async fn reset(call: &Call<'_>, reset: Reset) -> Outcome {
     object! {"executed": reset.execute, "offsets": offsets.collect::<Vec<_>>()}
 }
 
-async fn commit(call: &Call<'_>, group: &str, plan: &[(TopicPartition, i64)]) -> Result<(), ApiError> {
+async fn commit(call: &Call<'_>, group: &Group, plan: &[(TopicPartition, i64)]) -> Result<(), ApiError> {
     // The coordinator would commit the permitted part.
     plan.iter().try_for_each(|(partition, _)| call.require(Operation::Read, Resource::Topic(&partition.topic)))?;
-    let outcomes = call.client.admin().alter_group_offsets(group, plan).await??;
-    call.log_change("reset offsets", group);
+    let (admin, id) = (call.client.admin(), &group.listing.group);
+    let outcomes = if group.listing.is_share_group() {
+        let outcomes = admin.alter_share_group_offsets(id, plan).await??.into_iter();
+        outcomes.filter_map(|outcome| Some((outcome.resource, outcome.result.err()?.0))).collect()
+    } else {
+        admin.alter_group_offsets(id, plan).await??
+    };
+    call.log_change("reset offsets", id);
 
     match outcomes.into_iter().find(|(_, code)| !code.is_none()) {
         Some((partition, code)) => Err((code, format!("{partition} was not reset: {}", code.message())).into()),

@@ -3,7 +3,6 @@
 use std::fmt::Write as _;
 
 use andiron_client::ConsumerRecord;
-use andiron_client::dead_letter::DeadLetter;
 use andiron_client::schema_registry::SchemaId;
 use andiron_registry::SchemaType;
 use andiron_serdes::{Decoded, Part, RecordDecoder};
@@ -12,6 +11,7 @@ use bytes::Bytes;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize, Serializer};
 
+use super::Origin;
 use crate::Exact;
 
 /// Where a search looks.
@@ -112,33 +112,6 @@ fn escaped(bytes: &[u8]) -> String {
 pub(crate) struct Header {
     pub(crate) key: String,
     pub(crate) value: Option<Data>,
-}
-
-/// Where a dead letter came from, and why.
-#[derive(Serialize)]
-struct Origin {
-    topic: String,
-    partition: i32,
-    offset: Exact,
-    reason: String,
-    message: String,
-    batch: Exact,
-    query: String,
-}
-
-impl Origin {
-    fn of(record: &ConsumerRecord) -> Option<Origin> {
-        let DeadLetter { topic, partition, offset, reason, message, query_id, batch_id, .. } = DeadLetter::of(record)?;
-        Some(Origin {
-            topic,
-            partition,
-            offset: Exact(offset),
-            reason,
-            message,
-            batch: Exact(batch_id),
-            query: query_id,
-        })
-    }
 }
 
 #[derive(Serialize)]

@@ -42,6 +42,18 @@ pub struct GroupListing {
     pub group_type: String,
 }
 
+impl GroupListing {
+    /// Whether it is a share group (KIP-932).
+    pub fn is_share_group(&self) -> bool {
+        self.group_type.eq_ignore_ascii_case("share")
+    }
+
+    /// Whether it is a streams group (KIP-1071).
+    pub fn is_streams_group(&self) -> bool {
+        self.group_type.eq_ignore_ascii_case("streams")
+    }
+}
+
 /// A member of a described group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupMember {

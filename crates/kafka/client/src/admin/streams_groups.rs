@@ -73,6 +73,13 @@ pub struct Tasks {
     pub warmup: Vec<(String, Vec<i32>)>,
 }
 
+impl Tasks {
+    /// The ids of one of these lists as Kafka Streams writes them, such as `0_1`.
+    pub fn ids(tasks: &[(String, Vec<i32>)]) -> Vec<String> {
+        tasks.iter().flat_map(|(id, partitions)| partitions.iter().map(move |index| format!("{id}_{index}"))).collect()
+    }
+}
+
 /// The processors of a topology, which only a broker with a plug-in for them stores (KIP-1331).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]

@@ -1,6 +1,7 @@
-//! The Kafka part of `andiron status`: the quorum, log directories, topics and consumer groups, as text or JSON.
+//! The Kafka part of `andiron status`: the quorum, log directories, topics and groups, as text or JSON.
 
 mod describe;
+mod groups;
 
 use andiron_client::Admin;
 use andiron_client::admin::{Quorum, QuorumReplica};
@@ -11,6 +12,7 @@ use crate::print::print_line;
 use crate::print::table::{Cell, bytes, table};
 use describe::Topic;
 pub use describe::{Kafka, admin};
+use groups::Group;
 
 /// The unhealthy partitions that are listed; `--json` has all.
 const LISTED_PARTITIONS_MAX: usize = 20;
@@ -65,21 +67,10 @@ pub fn print(kafka: &Kafka) {
     }
 
     print_line("");
-    if !kafka.unreachable.is_empty() {
-        print_line("Consumer groups cannot be listed while a broker is unreachable");
-    } else if kafka.groups.is_empty() {
-        print_line("No consumer groups");
+    if kafka.unreachable.is_empty() {
+        kafka.groups.print();
     } else {
-        let row = |group: &describe::Group| {
-            let lag = group.lag.map_or_else(|| "-".to_owned(), |lag| lag.to_string());
-            vec![
-                Cell::text(&group.name),
-                Cell::text(&group.state),
-                Cell::number(lag),
-                Cell::text(group.topics.join(", ")),
-            ]
-        };
-        table(&["GROUP", "STATE", "LAG", "TOPICS"], &kafka.groups.iter().map(row).collect::<Vec<_>>());
+        print_line("Consumer groups cannot be listed while a broker is unreachable");
     }
 }
 
@@ -150,7 +141,6 @@ impl Kafka {
                 "size": self.is_authorized.then_some(topic.size),
                 "partitions": topic.partitions.iter().map(partition).collect::<Vec<_>>()})
         };
-        let group = |group: &describe::Group| json!({"group": group.name, "state": group.state, "lag": group.lag, "topics": group.topics});
         let unhealthy = |(topic, p): (&Topic, &describe::Partition)| {
             json!({"topic": topic.name, "partition": p.number, "leader": p.leader, "replicas": p.replicas,
                 "isr": p.isr})
@@ -162,7 +152,9 @@ impl Kafka {
             "quorum": self.quorum.as_ref().map(quorum_to_json),
             "logDirs": self.dirs.iter().map(dir).collect::<Vec<_>>(),
             "topics": self.topics.iter().map(topic).collect::<Vec<_>>(),
-            "groups": self.groups.iter().map(group).collect::<Vec<_>>(),
+            "groups": self.groups.consumer.iter().map(Group::to_json).collect::<Vec<_>>(),
+            "shareGroups": self.groups.share.iter().map(Group::share_to_json).collect::<Vec<_>>(),
+            "streamsGroups": self.groups.streams.iter().map(Group::with_members_to_json).collect::<Vec<_>>(),
             "unhealthyPartitions": self.unhealthy().map(unhealthy).collect::<Vec<_>>(),
             "underReplicatedPartitions": under_replicated,
             "offlinePartitions": offline,

@@ -1,6 +1,6 @@
-//! Collects a cluster's brokers, quorum, log directories, topics and consumer groups.
+//! Collects a cluster's brokers, quorum, log directories, topics and groups.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::path::Path;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use andiron_client::{Admin, AdminError, Client, ClientConfig, OffsetSpec, TopicP
 use andiron_protocol::ErrorCode;
 use anyhow::{Context as _, bail};
 
+use super::groups::Groups;
 use crate::clients::session::PARTITIONS_PER_RESPONSE;
 use crate::load_properties;
 use crate::scripts::get_offsets;
@@ -33,7 +34,7 @@ pub struct Kafka {
     pub(super) is_authorized: bool,
     pub(super) dirs: Vec<Dir>,
     pub(super) topics: Vec<Topic>,
-    pub(super) groups: Vec<Group>,
+    pub(super) groups: Groups,
 }
 
 /// A log directory of a broker.
@@ -64,14 +65,6 @@ pub(super) struct Partition {
     pub(super) leader: Option<i32>,
     pub(super) replicas: Vec<i32>,
     pub(super) isr: Vec<i32>,
-}
-
-pub(super) struct Group {
-    pub(super) name: String,
-    pub(super) state: String,
-    /// `None` if the group has no committed offsets.
-    pub(super) lag: Option<i64>,
-    pub(super) topics: Vec<String>,
 }
 
 impl Partition {
@@ -139,7 +132,7 @@ impl Kafka {
             described => (true, described?),
         };
         let topics = topics(admin, &sizes, &unreachable).await?;
-        let groups = if unreachable.is_empty() { groups(admin, &topics).await? } else { Vec::new() };
+        let groups = if unreachable.is_empty() { Groups::ask(admin, &topics).await? } else { Groups::default() };
         let brokers = cluster.brokers.iter().map(|(broker, _)| (broker.id, broker.address.to_string())).collect();
         Ok(Kafka { cluster_id: cluster.cluster_id, brokers, unreachable, quorum, is_authorized, dirs, topics, groups })
     }
@@ -208,29 +201,4 @@ async fn known_offsets(admin: &Admin, partitions: &[TopicPartition], spec: Offse
     }
     let listed = get_offsets::list(admin, partitions, spec).await;
     listed.into_iter().filter_map(|(partition, offset)| Some((partition, offset.ok()??))).collect()
-}
-
-async fn groups(admin: &Admin, topics: &[Topic]) -> anyhow::Result<Vec<Group>> {
-    let end = |key: &TopicPartition| {
-        let topic = topics.iter().find(|topic| *topic.name == *key.topic)?;
-        topic.partitions.iter().find(|partition| partition.number == key.partition)?.end
-    };
-    let mut groups = Vec::new();
-    for group in admin.list_groups(&[], &[]).await? {
-        if !(group.protocol.is_empty() || group.protocol == "consumer") {
-            continue;
-        }
-        // A group that is deleted meanwhile has no offsets.
-        let committed = admin.group_offsets(&group.group).await?.unwrap_or_default();
-        let lags: Vec<i64> = committed.iter().filter_map(|(key, offset)| Some(end(key)? - offset.offset)).collect();
-        let topics: BTreeSet<String> = committed.keys().map(|key| key.topic.to_string()).collect();
-        groups.push(Group {
-            name: group.group,
-            state: group.state,
-            lag: (!lags.is_empty()).then(|| lags.iter().sum()),
-            topics: topics.into_iter().collect(),
-        });
-    }
-    groups.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(groups)
 }
