@@ -24,7 +24,7 @@ use invariants::Invariants;
 use jobs::Engines;
 use machine::{Machine, MachineEvent};
 use network::{NetworkEvent, SimNetwork};
-pub use plan::{JOBS, ORDERS, Plan, Topology};
+pub use plan::{JOBS, ORDERS, Plan, ShareGroup, Topology};
 pub use search::{Search, Summary, new_seed, run_seed};
 use trace::trace;
 

@@ -7,6 +7,7 @@ mod member;
 mod operator;
 mod producer;
 mod schemas;
+mod share_member;
 mod transactional;
 
 use std::cell::{Cell, RefCell};
@@ -92,6 +93,11 @@ impl Clients {
                 self.spawn(queue, "schemas", schemas::run);
             }
         }
+        if self.shared.plan.faults.contains(&FaultKind::ShareGroup) {
+            for _ in 0..3 {
+                self.spawn(queue, "worker", share_member::run);
+            }
+        }
         if self.shared.plan.operator {
             self.spawn(queue, "operator", operator::move_partitions);
             self.spawn(queue, "operator", operator::recreate_topic);
@@ -99,6 +105,10 @@ impl Clients {
                 self.spawn(queue, "operator", operator::change_voters);
             }
         }
+    }
+
+    pub(super) fn spawn_last_share_member(&mut self, queue: &mut EventQueue) {
+        self.spawn(queue, "worker", share_member::drain);
     }
 
     pub(super) fn spawn_voter_replacement(&mut self, queue: &mut EventQueue, id: i32, directory_id: Uuid) {

@@ -80,6 +80,8 @@ pub enum FaultKind {
     SchemaRegistry,
     /// Not a fault: the brokers run jobs, which an operator changes
     Jobs,
+    /// Not a fault: a share group works off the records
+    ShareGroup,
 }
 
 impl FaultKind {
@@ -172,7 +174,7 @@ impl Cluster {
             }
             FaultKind::CorruptMetadata => is_intact && may_stop && self.may_lose_metadata(id),
             FaultKind::ClockSetBack => machine.wall_clock_lag_ms() < CLOCK_LAG_MS_MAX,
-            FaultKind::SchemaRegistry | FaultKind::Jobs => false,
+            FaultKind::SchemaRegistry | FaultKind::Jobs | FaultKind::ShareGroup => false,
             _ => true,
         }
     }
@@ -253,7 +255,7 @@ impl Cluster {
             FaultKind::MessageLoss => self.network.faults.loss_until = until,
             FaultKind::MessageDelay => self.network.faults.delay_until = until,
             FaultKind::Duplication => self.network.faults.duplication_until = until,
-            FaultKind::SchemaRegistry | FaultKind::Jobs => {}
+            FaultKind::SchemaRegistry | FaultKind::Jobs | FaultKind::ShareGroup => {}
         }
         Ok(())
     }

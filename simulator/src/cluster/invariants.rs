@@ -5,15 +5,19 @@ mod acknowledged_records;
 mod atomic_transactions;
 mod committed_offsets;
 mod committed_records;
+mod deliveries;
 mod history;
 mod no_duplicates;
 mod recovery;
 mod registered_schemas;
+mod settled_records;
+mod single_holder;
 mod single_job_owner;
 mod single_leader;
 mod single_metadata_log;
 mod single_owner;
 mod stable_reads;
+mod stored_acknowledgements;
 
 use std::collections::BTreeMap;
 
@@ -24,10 +28,12 @@ use andiron_protocol::Uuid;
 use anyhow::{Context as _, Result};
 
 use super::Counts;
-use super::plan::{OFFSETS, SCHEMAS};
+use super::plan::{BALANCES, OFFSETS, ORDERS, SCHEMAS};
 use super::trace::trace;
 use atomic_transactions::{AtomicTransactions, TransactionId};
 use committed_offsets::CommittedOffsets;
+use deliveries::Deliveries;
+pub(super) use deliveries::{Acknowledge, Delivery, ShareEvent};
 use history::History;
 pub(super) use history::RecordId;
 use no_duplicates::NoDuplicates;
@@ -82,6 +88,7 @@ pub(super) enum Observation {
         broker: i32,
         sent_at: i64,
     },
+    Share(ShareEvent),
     Schema(Registration),
     /// The status 404 for an acknowledged registration.
     SchemaMissing {
@@ -119,6 +126,7 @@ pub(super) struct Invariants {
     job_owners: SingleJobOwner,
     offsets: CommittedOffsets,
     schemas: RegisteredSchemas,
+    deliveries: Deliveries,
     checked: Counts,
 }
 
@@ -145,6 +153,7 @@ impl Invariants {
     pub(super) fn forget_node(&mut self, id: i32) {
         self.replicas.retain(|(node, _), _| *node != id);
         self.metadata.forget_node(id);
+        self.deliveries.loads.remove(&id);
     }
 
     pub(super) fn check_node(&mut self, node: &Node, now: i64) -> Result<()> {
@@ -153,6 +162,7 @@ impl Invariants {
             self.leaders.check(METADATA, quorum.epoch, id).context("single_leader: the quorum")?;
         }
         self.metadata.check(id, quorum, &image).with_context(|| format!("single_metadata_log: node{id}"))?;
+        self.deliveries.note_loads(id, node.share_state_loads(), now);
         for topic in image.topics() {
             for index in 0..topic.partitions.len() as i32 {
                 let partition = (topic.id, index);
@@ -163,13 +173,14 @@ impl Invariants {
                 let before = self.replicas.insert((id, partition), status);
                 if before != Some(status) {
                     trace!("node{id} {}-{index} {status:?}", topic.name);
-                    self.check_replica(node, &topic.name, partition, before, status)
+                    self.check_replica(node, &topic.name, partition, before, status, now)
                         .with_context(|| format!("{}-{index} on node{id}", topic.name))?;
                 }
                 let is_deposed = || status.leader_epoch.is_some_and(|epoch| self.leaders.is_deposed(partition, epoch));
                 match &*topic.name {
                     OFFSETS if is_deposed() => self.offsets.note_deposed(id, now),
                     SCHEMAS if is_deposed() => self.schemas.note_deposed(now),
+                    ORDERS | BALANCES if is_deposed() => self.deliveries.note_deposed(id, partition, now),
                     _ => {}
                 }
             }
@@ -184,6 +195,7 @@ impl Invariants {
         partition: PartitionId,
         before: Option<ReplicaStatus>,
         status: ReplicaStatus,
+        now: i64,
     ) -> Result<()> {
         let id = node.config().node_id;
         let history = self.histories.entry(partition).or_insert_with(|| History::new(topic, partition.1));
@@ -203,7 +215,7 @@ impl Invariants {
             before.map_or(0, |before| before.high_watermark).max(corruption.map_or(0, |corruption| corruption.end));
         for entry in committed_records::check_replica(history, node, from, status).context("committed_records")? {
             self.duplicates.check_record(partition, &entry).context("no_duplicates")?;
-            for (record, committed) in history.append(entry) {
+            for (record, committed) in history.append(entry, now) {
                 self.transactions
                     .check_outcome((record.producer, record.transaction), committed)
                     .context("atomic_transactions")?;
@@ -251,6 +263,10 @@ impl Invariants {
                     .check_fetch(group, *partition, *offset, *broker, *sent_at)
                     .context("committed_offsets");
             }
+            Observation::Share(event) => match self.deliveries.check(event, now)? {
+                Some(name) => (name, 1),
+                None => return Ok(()),
+            },
             Observation::Schema(registration) => {
                 self.schemas.check(*registration).context("registered_schemas")?;
                 ("schemas", 1)

@@ -230,6 +230,7 @@ impl Request {
         match self.api {
             _ if self.port == REGISTRY_PORT => false,
             ApiKey::OffsetCommit | ApiKey::ConsumerGroupHeartbeat | ApiKey::AddOffsetsToTxn => false,
+            ApiKey::ShareGroupHeartbeat | ApiKey::ShareFetch | ApiKey::ShareAcknowledge => false,
             ApiKey::EndTxn | ApiKey::TxnOffsetCommit => self.version >= 5,
             ApiKey::AddPartitionsToTxn => self.version >= 4,
             ApiKey::WriteTxnMarkers => {

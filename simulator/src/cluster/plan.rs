@@ -17,12 +17,18 @@ pub(super) const BALANCES: &str = "balances";
 /// The topic that is truncated, deleted and created again.
 pub(super) const SCRATCH: &str = "scratch";
 pub(super) const OFFSETS: &str = "__consumer_offsets";
+pub(super) const SHARE_STATE: &str = "__share_group_state";
+pub(super) const DEAD_LETTERS: &str = "dlq.workers";
 pub(super) const SCHEMAS: &str = andiron_registry::TOPIC;
 /// The topic whose leader coordinates jobs.
 pub const JOBS: &str = andiron_protocol::topic::JOBS_TOPIC;
 pub(super) const ORDERS_PARTITIONS: i32 = 2;
 /// The partitions that producers and consumers share.
 pub(super) const PARTITIONS: [(&str, i32); 3] = [(ORDERS, 0), (ORDERS, 1), (BALANCES, 0)];
+
+pub(super) const SHARE_GROUP: &str = "workers";
+/// How long a member of the share group holds a record.
+pub(super) const LOCK_MS: i64 = 3_000;
 
 pub(super) const CLUSTER_ID: &str = "c2ltdWxhdGVkY2x1c3RlcQ";
 pub(super) const BROKER_PORT: u16 = 9092;
@@ -45,6 +51,17 @@ group.consumer.min.session.timeout.ms=1000
 group.consumer.session.timeout.ms=4000
 group.consumer.min.heartbeat.interval.ms=100
 group.consumer.heartbeat.interval.ms=500
+group.share.min.session.timeout.ms=1000
+group.share.session.timeout.ms=4000
+group.share.min.heartbeat.interval.ms=100
+group.share.heartbeat.interval.ms=500
+group.share.min.record.lock.duration.ms=1000
+group.share.partition.max.record.locks=100
+group.share.initialize.retry.interval.ms=5000
+share.coordinator.state.topic.num.partitions=2
+share.coordinator.snapshot.update.records.per.snapshot=20
+share.coordinator.state.topic.prune.interval.ms=5000
+share.coordinator.cold.partition.snapshot.interval.ms=8000
 andiron.journal.bytes=8000
 log.message.timestamp.after.max.ms=86400000
 log.index.interval.bytes=300
@@ -104,6 +121,17 @@ impl Topology {
     }
 }
 
+/// The settings of the share group.
+#[derive(Clone, Copy, Debug)]
+pub struct ShareGroup {
+    /// `share.isolation.level`
+    pub read_committed: bool,
+    /// `share.delivery.count.limit`
+    pub delivery_limit: i16,
+    /// Whether it has a topic for dead letters.
+    pub has_dead_letters: bool,
+}
+
 /// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -133,6 +161,8 @@ pub struct Plan {
     pub two_log_dirs: bool,
     /// `controller.quorum.auto.join.enable`, in place of an operator who replaces voters.
     pub auto_join: bool,
+    /// For runs with [`FaultKind::ShareGroup`].
+    pub share_group: ShareGroup,
 }
 
 impl Plan {
@@ -152,6 +182,7 @@ impl Plan {
             fetchers: 1,
             two_log_dirs: false,
             auto_join: false,
+            share_group: ShareGroup { read_committed: true, delivery_limit: 5, has_dead_letters: true },
         }
     }
 
@@ -159,7 +190,7 @@ impl Plan {
     pub fn random(seed: u64, enabled: &BTreeSet<FaultKind>) -> Plan {
         use Topology::{Combined, Dynamic, Separate};
         let mut random = Random::new(seed);
-        let kinds = FaultKind::value_variants().iter().copied().filter(|kind| *kind != FaultKind::Jobs);
+        let kinds = FaultKind::value_variants().iter().copied().filter(|kind| *kind < FaultKind::Jobs);
         let mut plan = Plan {
             seed,
             topology: random.pick(&[Combined(3), Combined(3), Combined(5), Separate(1), Separate(3), Dynamic]),
@@ -174,8 +205,14 @@ impl Plan {
             fetchers: random.pick(&[1, 1, 3]),
             two_log_dirs: random.one_in(3),
             auto_join: false,
+            share_group: ShareGroup {
+                read_committed: random.one_in(2),
+                delivery_limit: random.pick(&[2, 5, 10]),
+                has_dead_letters: random.one_in(2),
+            },
         };
         plan.faults.extend((random.one_in(2) && enabled.contains(&FaultKind::Jobs)).then_some(FaultKind::Jobs));
+        plan.faults.extend(enabled.get(&FaultKind::ShareGroup));
         plan
     }
 

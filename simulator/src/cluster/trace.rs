@@ -104,6 +104,10 @@ pub(super) fn describe_response(api: ApiKey, version: i16, frame: &Bytes) -> Str
             let partitions = fetch.responses.iter_mut().flat_map(|topic| &mut topic.partitions);
             partitions.for_each(|partition| summarize(&mut partition.records));
         }
+        if let ResponseKind::ShareFetch(fetch) = &mut response {
+            let partitions = fetch.responses.iter_mut().flat_map(|topic| &mut topic.partitions);
+            partitions.for_each(|partition| summarize(&mut partition.records));
+        }
         Ok(condense(&response))
     };
     decode().unwrap_or_else(|error| format!("{api:?}({error})"))

@@ -14,7 +14,7 @@ fn a_minute_of_new_seeds_violates_no_invariant() {
     let summary = Search { first_seed, duration, seeds: u64::MAX, jobs: 1, faults, keep_going: false }.run();
     println!("{summary}");
     assert!(summary.failures.is_empty(), "failed seeds: {:?}", summary.failures);
-    for name in ["acknowledged records", "fetched records", "transactions"] {
+    for name in ["acknowledged records", "fetched records", "transactions", "share acknowledgements"] {
         assert!(summary.checked[name] > 0, "no {name}");
     }
 }

@@ -5,11 +5,12 @@ use andiron_protocol::messages::create_topics_request::{CreatableTopic, Creatabl
 use andiron_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use andiron_protocol::messages::delete_topics_request::DeleteTopicState;
 use andiron_protocol::messages::elect_leaders_request::TopicPartitions;
+use andiron_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use andiron_protocol::messages::{
     AddRaftVoterRequest, AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, BrokerId,
     CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeQuorumRequest, DescribeQuorumResponse,
-    ElectLeadersRequest, ElectLeadersResponse, ProduceRequest, RemoveRaftVoterRequest, add_raft_voter_request,
-    describe_quorum_request, describe_quorum_response,
+    ElectLeadersRequest, ElectLeadersResponse, IncrementalAlterConfigsRequest, ProduceRequest, RemoveRaftVoterRequest,
+    add_raft_voter_request, describe_quorum_request, describe_quorum_response,
 };
 use andiron_protocol::{ErrorCode, Uuid};
 use anyhow::Result;
@@ -19,18 +20,24 @@ use super::connection::{Client, Route, TIMEOUT_MS, check_error};
 use super::producer::Producer;
 use crate::cluster::invariants::Observation;
 use crate::cluster::plan::{
-    BALANCES, CLUSTER_ID, CONTROLLER_PORT, JOBS, OFFSETS, ORDERS, ORDERS_PARTITIONS, PARTITIONS, SCHEMAS, SCRATCH,
-    host_name,
+    BALANCES, CLUSTER_ID, CONTROLLER_PORT, DEAD_LETTERS, JOBS, LOCK_MS, OFFSETS, ORDERS, ORDERS_PARTITIONS, PARTITIONS,
+    SCHEMAS, SCRATCH, SHARE_GROUP, SHARE_STATE, host_name,
 };
 use crate::cluster::{FaultKind, Topology};
 use crate::wire;
 
 const UNCLEAN_ELECTION: i8 = 1;
+const GROUP_RESOURCE: i8 = 32;
+const DELETE: (&str, &str) = ("cleanup.policy", "delete");
 
 /// Creates the topics, including the internal ones, and grows a dynamic quorum to three voters.
 pub(super) async fn set_up(mut client: Client) -> Result<()> {
-    create_topic(&mut client, ORDERS, ORDERS_PARTITIONS, "delete").await?;
-    create_topic(&mut client, BALANCES, 1, "compact").await?;
+    // A broker that has a partition has applied the group's settings, which are earlier in the metadata log.
+    if client.plan().faults.contains(&FaultKind::ShareGroup) {
+        configure_share_group(&mut client).await?;
+    }
+    create_topic(&mut client, ORDERS, ORDERS_PARTITIONS, DELETE).await?;
+    create_topic(&mut client, BALANCES, 1, ("cleanup.policy", "compact")).await?;
     for route in [Route::Group(client.name.clone()), Route::Transaction(client.name.clone())] {
         while client.find(&route).await?.is_none() {
             client.back_off(&route).await;
@@ -43,14 +50,37 @@ pub(super) async fn set_up(mut client: Client) -> Result<()> {
     Ok(())
 }
 
-async fn create_topic(client: &mut Client, name: &str, partitions: i32, policy: &str) -> Result<()> {
-    let policy =
-        CreatableTopicConfig::default().with_name(wire::text("cleanup.policy")).with_value(Some(wire::text(policy)));
+async fn configure_share_group(client: &mut Client) -> Result<()> {
+    let group = client.plan().share_group;
+    let mut settings = vec![
+        ("share.auto.offset.reset", "earliest".to_owned()),
+        ("share.record.lock.duration.ms", LOCK_MS.to_string()),
+        ("share.delivery.count.limit", group.delivery_limit.to_string()),
+    ];
+    settings.extend(group.read_committed.then(|| ("share.isolation.level", "read_committed".to_owned())));
+    if group.has_dead_letters {
+        create_topic(client, DEAD_LETTERS, 1, ("errors.deadletterqueue.group.enable", "true")).await?;
+        settings.push(("errors.deadletterqueue.topic.name", DEAD_LETTERS.to_owned()));
+    }
+    let setting = |(key, value): &(&str, String)| {
+        AlterableConfig::default().with_name(wire::text(key)).with_value(Some(wire::text(value)))
+    };
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(GROUP_RESOURCE)
+        .with_resource_name(wire::text(SHARE_GROUP))
+        .with_configs(settings.iter().map(setting).collect());
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    client.call(&Route::Any, 1, &request, &[], |response| response.responses[0].error_code).await?;
+    Ok(())
+}
+
+async fn create_topic(client: &mut Client, name: &str, partitions: i32, (key, value): (&str, &str)) -> Result<()> {
+    let setting = CreatableTopicConfig::default().with_name(wire::text(key)).with_value(Some(wire::text(value)));
     let topic = CreatableTopic::default()
         .with_name(wire::topic(name))
         .with_num_partitions(partitions)
         .with_replication_factor(3)
-        .with_configs(vec![policy]);
+        .with_configs(vec![setting]);
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
     let expected = [ErrorCode::TopicAlreadyExists, ErrorCode::InvalidReplicationFactor];
     client.call(&Route::Any, 7, &request, &expected, |response| response.topics[0].error_code).await?;
@@ -61,7 +91,7 @@ async fn create_topic(client: &mut Client, name: &str, partitions: i32, policy: 
 pub(super) async fn recreate_topic(mut client: Client) -> Result<()> {
     let (mut producer, route) = (Producer::new(13), Route::Leader((SCRATCH, 0)));
     while client.phase() == Phase::Faults {
-        create_topic(&mut client, SCRATCH, 1, "delete").await?;
+        create_topic(&mut client, SCRATCH, 1, DELETE).await?;
         for _ in 0..client.random.between(2, 40) {
             client.back_off(&route).await;
             if client.phase() > Phase::Faults {
@@ -110,6 +140,9 @@ pub(super) async fn move_partitions(mut client: Client) -> Result<()> {
     }
     if client.plan().faults.contains(&FaultKind::Jobs) {
         partitions.extend([(JOBS, 0); 2]);
+    }
+    if client.plan().faults.contains(&FaultKind::ShareGroup) {
+        partitions.extend([(SHARE_STATE, 0), (SHARE_STATE, 1)]);
     }
     while client.phase() == Phase::Faults {
         let partition = client.random.pick(&partitions);

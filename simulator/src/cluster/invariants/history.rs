@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use andiron_protocol::batch::{BatchHeader, ControlType, Record};
 
-use crate::cluster::plan::{ORDERS, SCRATCH};
+use crate::cluster::plan::{DEAD_LETTERS, ORDERS, SCRATCH, SHARE_STATE};
 
 /// The value of a client's record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +75,8 @@ pub(super) struct History {
     pub(super) index: i32,
     /// Indexed by offset.
     entries: Vec<Entry>,
+    /// When each entry was added.
+    times: Vec<i64>,
     /// The offsets of each producer's open transaction.
     open: BTreeMap<i64, Vec<i64>>,
     /// For each record of an ended transaction, whether it was committed.
@@ -96,6 +98,10 @@ impl History {
         self.entries.get(usize::try_from(offset).ok()?)
     }
 
+    pub(super) fn committed_at(&self, offset: i64) -> i64 {
+        self.times[offset as usize]
+    }
+
     pub(super) fn last_stable_offset(&self) -> i64 {
         self.open.values().map(|offsets| offsets[0]).min().unwrap_or(self.end())
     }
@@ -107,11 +113,12 @@ impl History {
     /// Whether compaction may have removed a record. Runs are shorter than `delete.retention.ms`, so markers stay.
     pub(super) fn is_obsolete(&self, entry: &Entry) -> bool {
         let is_superseded = self.latest.get(&entry.key).is_some_and(|latest| *latest > entry.offset);
-        ![ORDERS, SCRATCH].contains(&self.topic.as_str()) && (is_superseded || self.is_aborted(entry.offset))
+        let is_compacted = ![ORDERS, SCRATCH, SHARE_STATE, DEAD_LETTERS].contains(&self.topic.as_str());
+        is_compacted && (is_superseded || self.is_aborted(entry.offset))
     }
 
     /// Adds the next entry. For a marker, returns the clients' records that it ends, and whether it commits them.
-    pub(super) fn append(&mut self, entry: Entry) -> Vec<(RecordId, bool)> {
+    pub(super) fn append(&mut self, entry: Entry, now: i64) -> Vec<(RecordId, bool)> {
         let mut ended = Vec::new();
         if entry.is_marker {
             let committed = ControlType::from_key(&entry.key) == Some(ControlType::Commit);
@@ -130,6 +137,7 @@ impl History {
             self.latest.insert(entry.key.clone(), entry.offset);
         }
         self.entries.push(entry);
+        self.times.push(now);
         ended
     }
 }

@@ -6,10 +6,11 @@ use andiron_broker::NodeStatus;
 use andiron_metadata::image::{DATA_LOSS_DIRECTORY, NO_LEADER};
 use anyhow::{Context as _, Result, ensure};
 
-use super::{Corruption, committed_records};
+use super::{Corruption, Invariants, committed_records, settled_records};
 use crate::Loss;
 use crate::cluster::clients::Phase;
-use crate::cluster::{Cluster, Summary};
+use crate::cluster::plan::PARTITIONS;
+use crate::cluster::{Cluster, FaultKind, Summary};
 
 /// The bound for each step. A request that was lost just before the faults stopped takes 30 seconds to time out.
 const RECOVERY_MS_MAX: i64 = 60_000;
@@ -37,6 +38,9 @@ impl Cluster {
         // Heartbeats append records, so replicas would seldom have the same end.
         self.engines.end_all();
         self.run_until(RECOVERY_MS_MAX, Cluster::check_converged).context("recovery")?;
+        if self.plan.faults.contains(&FaultKind::ShareGroup) {
+            self.drain_share_group()?;
+        }
         for id in self.plan.topology.nodes() {
             self.invariants.forget_node(id);
             self.run_on(id, |_, _| ())?;
@@ -55,6 +59,20 @@ impl Cluster {
             checked,
             failures: Vec::new(),
         })
+    }
+
+    /// Lets one member accept all that is left, now that no record is added and no transaction is open.
+    fn drain_share_group(&mut self) -> Result<()> {
+        self.clients.spawn_last_share_member(&mut self.queue);
+        self.run_until(RECOVERY_MS_MAX, |cluster| cluster.clients.check_finished()).context("settled_records")?;
+        for (topic, index) in PARTITIONS {
+            let partition = (self.image().topic(topic).context("a missing topic")?.id, index);
+            let Invariants { deliveries, histories, checked, .. } = &mut self.invariants;
+            let archived = settled_records::check(deliveries, partition, &histories[&partition], self.plan.share_group);
+            *checked.entry("records at the delivery limit".to_owned()).or_default() +=
+                archived.context("settled_records")?;
+        }
+        Ok(())
     }
 
     /// The partitions that have committed nothing, and whose only in-sync replica has no log. The controller cannot know the
