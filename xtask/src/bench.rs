@@ -31,6 +31,8 @@ enum Benchmark {
     Produce,
     /// Records of three sizes, memory and recovery; TLS; SASL with 10,000 ACLs; in turns with Apache Kafka
     Broker,
+    /// share-consumer-perf-test with 1 and 50 consumers on one partition, in turns with Apache Kafka
+    Share,
     /// From sending a record to reading it and to its acknowledgement, at steady rates, in turns with Apache Kafka
     Latency,
     /// Three brokers with replication: CPU per record, latency, failover, reassignment; in turns with Apache Kafka
@@ -88,6 +90,7 @@ impl Benchmark {
             self,
             Self::Report
                 | Self::Broker
+                | Self::Share
                 | Self::Latency
                 | Self::Cluster
                 | Self::Formats
