@@ -31,20 +31,31 @@ impl GroupSettings {
         let effective = Effective::new(&backend.replicas.config().settings, &snapshot.image);
         let text = |name: &str| effective.group(group, name).unwrap_or_default().to_ascii_lowercase();
         // A group's own value is kept within the broker's bounds, which may have changed since it was set.
-        let number = |name: &str| {
-            let of_broker = |bound: &str| effective.broker_long(&format!("group.share.{bound}{name}"));
-            let own = snapshot.image.config(&Resource::new(ResourceKind::GROUP, group), &format!("share.{name}"));
-            match own.and_then(|own| own.trim().parse::<i64>().ok()) {
-                Some(own) => own.min(of_broker("max.")).max(of_broker("min.")),
-                None => of_broker(""),
+        let number = |name: &str, min: &str, max: &str| {
+            let value = text(name).parse::<i64>().unwrap_or(0);
+            match snapshot.image.config(&Resource::new(ResourceKind::GROUP, group), name) {
+                Some(_) => value.min(effective.broker_long(max)).max(effective.broker_long(min)),
+                None => value,
             }
         };
         let reset = text("share.auto.offset.reset");
         GroupSettings {
             delivery: DeliverySettings {
-                lock_duration_ms: number("record.lock.duration.ms"),
-                delivery_count_limit: number("delivery.count.limit") as i16,
-                record_locks_max: number("partition.max.record.locks") as usize,
+                lock_duration_ms: number(
+                    "share.record.lock.duration.ms",
+                    "group.share.min.record.lock.duration.ms",
+                    "group.share.max.record.lock.duration.ms",
+                ),
+                delivery_count_limit: number(
+                    "share.delivery.count.limit",
+                    "group.share.min.delivery.count.limit",
+                    "group.share.max.delivery.count.limit",
+                ) as i16,
+                record_locks_max: number(
+                    "share.partition.max.record.locks",
+                    "group.share.min.partition.max.record.locks",
+                    "group.share.max.partition.max.record.locks",
+                ) as usize,
                 allows_renewal: text("share.renew.acknowledge.enable") != "false",
                 has_dead_letters: backend.dead_letters.is_enabled(group),
             },

@@ -17,6 +17,7 @@ mod produce_and_fetch;
 mod refusals;
 mod replication;
 mod settings;
+mod share_delivery;
 mod stale_names;
 mod telemetry;
 mod topics;

@@ -172,6 +172,7 @@ fn try_version(f: &Fixture, key: ApiKey, v: i16) {
             let request = DescribeTopicPartitionsRequest::default().with_response_partition_limit(100);
             assert!(!f.ask(v, &request.with_cursor(None)).topics.is_empty());
         }
+        _ if crate::share_delivery::try_version(key, v) => {}
         _ if crate::admin::try_version(f, key, v) => {}
         _ => try_group_version(f, key, v),
     }
