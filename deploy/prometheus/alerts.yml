@@ -84,6 +84,19 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind"
 
+      - alert: AndironShareGroupBehind
+        expr: max by (cluster, group) (andiron_share_group_lag_seconds) > 600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Share group {{ $labels.group }} has not finished a record of {{ $value | humanizeDuration }} ago"
+
+      - alert: AndironShareDeliveryLimit
+        expr: sum by (cluster) (increase(andiron_share_records_total{event="archived"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Share groups of {{ $labels.cluster }} have given up records at the limit of deliveries"
+
       - alert: AndironGroupsNotReported
         expr: andiron_metrics_omitted_groups > 0
         for: 10m

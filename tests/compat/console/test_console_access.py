@@ -2,7 +2,9 @@
 import json
 import pathlib
 import re
+import subprocess
 
+import busy_groups as busy
 import pytest
 from nodes import wait_for
 from secured import AUTHORIZER, Broker, SecuredCluster, password, sasl_settings
@@ -57,7 +59,7 @@ def add_secrets(bootstrap, registry):
 def broker(binary, tmp_path_factory):
     """alice may do everything and bob nothing. The console is on loopback at `local`, and on all addresses at `url`."""
     local, url, registry = new_url(), new_url(), new_url()
-    settings = {**AUTHORIZER, "super.users": "User:ANONYMOUS;User:alice", LISTENERS: f"{local},{on_all_addresses(url)}",
+    settings = {**AUTHORIZER, **busy.SETTINGS, "super.users": "User:ANONYMOUS;User:alice", LISTENERS: f"{local},{on_all_addresses(url)}",
                 "schema.registry.listeners": registry, "spark.connect.grpc.binding.port": 0, "offsets.topic.num.partitions": 1}
     with Broker(binary, tmp_path_factory.mktemp("console"), settings=settings) as broker:
         broker.listen("USERS", "SASL_PLAINTEXT", sasl_settings())
@@ -113,6 +115,28 @@ def test_acls_and_passwords_count_at_once(broker):
     assert len(api.read_all(**TOPIC)) == len(api.get("subjects")["subjects"]) == 1 and outcomes(api, WRITES) == {"forbidden"}
     set_password("another")
     assert (api.get("subjects"), api.get("session")["user"]) == ("login_required", None)
+
+
+def test_members_and_records_in_flight_need_rights_on_the_group_and_the_topic(binary, broker, tmp_path):
+    def allow(*options):
+        broker.tool("kafka-acls", "--add", "--allow-principal=User:dave", "--operation=Describe", *options)
+
+    def shown():
+        """`andiron status` shows what the broker has sent, whereas the console filters it again."""
+        status = json.loads(subprocess.check_output([binary, "status", "--json", "--command-config", client, "--bootstrap-server", broker.addresses["USERS"]]))
+        return column(api.get("groups")["groups"], "id", "membersHidden", "topics", "inFlight"), column(status["shareGroups"], "inFlight")
+
+    broker.tool("kafka-configs", "--alter", "--user=dave", f"--add-config=SCRAM-SHA-512=[password={password('dave')}]")
+    api, client = logged_in(broker.url, "dave"), tmp_path / "client.properties"
+    client.write_text("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.jaas.config="
+                      f'org.apache.kafka.common.security.scram.ScramLoginModule required username=dave password="{password("dave")}";')
+    with busy.busy_groups(broker.bootstrap):
+        assert shown() == ([], [])
+        allow(f"--group={busy.SHARE}", f"--group={busy.STREAMS}")
+        assert shown() == ([(busy.STREAMS, True, [], None), (busy.SHARE, True, [], None)], [None])
+        allow(f"--topic={busy.TOPIC}", f"--topic={busy.DEAD}")
+        assert shown() == ([(busy.STREAMS, False, [busy.TOPIC], None), (busy.SHARE, False, [busy.TOPIC], "5")], [5])
+        assert column(api.get("dead-letters")["topics"], "name", "groups") == [(busy.DEAD, [])]
 
 
 @pytest.mark.spark

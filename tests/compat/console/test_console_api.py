@@ -9,6 +9,7 @@ import urllib.parse
 import urllib.request
 
 import pytest
+from busy_groups import DEAD, OVERRIDES, SHARE, STREAMS, TOPIC, busy_groups
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from nodes import wait_for
@@ -225,6 +226,32 @@ def test_a_reset_is_a_dry_run_until_it_is_executed(andiron, api):
     assert reset(to="offset", value="5", topic="numbers", partitions=[1], execute=True) == [5]
     assert column(api.get("group", group=ODD_GROUP)["offsets"], "committed", "lag") == [("10", "90"), ("5", "95")]
     assert (api.post("group/delete", group=ODD_GROUP), api.get("group", group=ODD_GROUP)) == ({}, "not_found")
+
+
+def test_share_groups_and_streams_groups_are_shown_with_their_dead_letters(start):
+    api, figures = Api(new_url()), ("lag", "inFlight", "acquired", "deliveryCounts")
+    server = start(overrides=[f"{LISTENERS}={api.url}", "offsets.topic.num.partitions=1", *OVERRIDES])
+    with busy_groups(server.bootstrap, 2) as groups:
+        wait_for("the lag", lambda: api.get("group", group=SHARE)["group"]["lag"] == "14")
+        for listed in api.get("groups"), api.get("topic", topic=TOPIC):
+            assert column(listed["groups"], "id", "type", "state", "members", *figures) == [
+                (STREAMS, "streams", "Stable", 1, "8", None, None, None), (SHARE, "share", "Stable", 1, "14", "10", "6", [4, 2])]
+        share, streams = api.get("group", group=SHARE), api.get("group", group=STREAMS)
+        assert column(share["offsets"], "committed", "member", "members", *figures) == [("1", None, 1, "7", "5", "3", [2, 1])] * 2
+        assert column(share["members"][0]["assignment"], "topic", "partition") == [(TOPIC, 0), (TOPIC, 1)]
+        assert (streams["members"][0]["tasks"]["active"], column(streams["offsets"], "member", "lag")) == (["0_0", "0_1"], [("thread", "4")] * 2)
+        assert {(f"Topic:{TOPIC}", f"Group:{SHARE}", "14"), (f"Group:{SHARE}", f"Topic:{DEAD}", None)} < set(column(api.get("graph")["edges"], "from", "to", "lag"))
+        assert api.post("group/reset", group=SHARE, to="latest", execute=True) == api.post("group/delete", group=SHARE) == "conflict"
+        groups.call("ShareGroupHeartbeat", 1, {"GroupId": SHARE, "MemberId": "member-0", "MemberEpoch": -1})
+
+    assert column(api.get("dead-letters")["topics"], "name", "records", "groups") == [(DEAD, "2", [SHARE])]
+    assert api.get("dead-letters/reasons", topic=DEAD)["reasons"] == [{"reason": "rejected", "topic": TOPIC, "count": 2}]
+    letters = column(api.read_all(topic=DEAD, search="rejected", in_="headers"), "deadLetter")
+    assert sorted(column(letters, "partition", "offset", "group", "deliveryCount", "batch")) == [(index, "3", SHARE, 1, None) for index in (0, 1)]
+
+    assert column(api.post("group/reset", group=SHARE, to="shift", value=7, execute=True)["offsets"], "target") == ["8", "8"]
+    assert column(api.get("group", group=SHARE)["offsets"], "committed", "lag") == [("8", "2")] * 2
+    assert (api.post("group/delete", group=SHARE), api.get("group", group=SHARE)) == ({}, "not_found")
 
 
 def test_a_group_with_members_is_not_changed(andiron, api):

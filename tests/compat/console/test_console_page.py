@@ -8,6 +8,7 @@ import urllib.parse
 
 import pytest
 from browser import chromium, playwright
+from busy_groups import DEAD, OVERRIDES, SHARE, STREAMS, TOPIC, busy_groups
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroSerializer
@@ -306,6 +307,26 @@ def test_an_export_has_the_searched_records_and_no_formula(page):
     with page.expect_download() as download:
         click(page, "Export CSV")
     assert [row["key"] for row in csv.DictReader(download.value.path().read_text().splitlines())] == ["'=1+1"]
+
+
+def test_a_share_group_a_streams_group_and_dead_letters_are_shown(open_page, start):
+    url = f"http://127.0.0.1:{free_port()}"
+    server = start(overrides=[f"andiron.http.listeners={url}", "offsets.topic.num.partitions=1", *OVERRIDES])
+    server.url = url
+    page = open_page(server)
+    with busy_groups(server.bootstrap, 2):
+        visit(page, "groups")
+        expect(column(page, "groups", 2)).to_have_text(["streams", "share"])
+        click(page, SHARE, "link")
+        expect(column(page, "offsets", 8)).to_have_text(["1×: 2, 2×: 1"] * 2)
+        picture(page, "share-group")
+        visit(page, "groups", id=STREAMS, tab="members")
+        expect(column(page, "members", 5)).to_have_text(["0_0, 0_1"])
+
+        wait_for("a letter", lambda: Api(url).read_all(topic=DEAD))
+        visit(page, "dead-letters", id=DEAD, record="0-0")
+        expect(page.get_by_role("dialog")).to_contain_text(re.compile(f"see the origin.*rejected.*{TOPIC}, partition ., offset 3.*{SHARE}"))
+        picture(page, "share-dead-letter")
 
 
 def test_offsets_are_reset_only_after_a_dry_run_and_a_group_is_deleted(page, andiron):

@@ -12,6 +12,7 @@ import urllib.parse
 import urllib.request
 
 import pytest
+from busy_groups import SETTINGS, SHARE, STREAMS, busy_groups
 from certificates import Authority
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -239,6 +240,24 @@ def test_a_controller_of_its_own_reports_offline_partitions_and_unclean_election
     wait_for("the election", lambda: scrape(urls[0])("kafka_controller_controllerstats_uncleanleaderelections_total") == [1])
 
 
+def check_busy_groups(cluster, urls):
+    """The coordinators and the three leaders each report their part, and `andiron status` collects it."""
+    wait_for("the lag", lambda: scrape(*urls)("andiron_share_group_lag", group=SHARE) == [7] * 3)
+    values = scrape(*urls)
+    expected = {"group_members": [1], "group_start_offset": [1] * 3, "partition_in_flight_records": [5] * 3, "partition_acquired_records": [3] * 3}
+    assert {name: values(f"andiron_share_{name}", group=SHARE) for name in expected} == expected
+    assert [values("andiron_share_partition_pending_records", delivery_count=count) for count in (1, 2, 3)] == [[2] * 3, [1] * 3, []]
+    for event, count in {"delivered": 7, "accepted": 2, "released": 1, "rejected": 1, "expired": 0}.items():
+        assert values("andiron_share_partition_records_total", event=event) == [count] * 3
+        assert sum(values("andiron_share_records_total", event=event)) == 3 * count
+    assert [sum(values(f"andiron_share_{name}")) for name in ("sessions", "dead_letters_total")] == [3, 3]
+    assert [round(seconds / HOUR) for seconds in values("andiron_share_group_lag_seconds")] == [1] * 3
+
+    assert [values("kafka_consumergroup_members", consumergroup=group) for group in (STREAMS, SHARE)] == [[1], []]
+    assert values("kafka_consumergroup_lag", consumergroup=STREAMS) == [4] * 3
+    assert re.search(rf"^{SHARE} +Stable +21 +1 +15 +9  1:6 2:3 ", cluster.tool("status"), re.MULTILINE)
+
+
 @contextlib.contextmanager
 def prometheus(programs, folder, targets):
     """Runs the shipped configuration with other targets and shorter intervals. Yields a function that evaluates an expression."""
@@ -258,14 +277,19 @@ def prometheus(programs, folder, targets):
             process.kill()
 
 
-def test_prometheus_scrapes_three_nodes_and_alerts_when_one_stops(new_cluster, tmp_path):
-    programs, cluster = debian_packages("prometheus", "prometheus") / "usr/bin", new_cluster()
+def test_prometheus_scrapes_three_nodes_and_alerts_when_one_stops(binary, new_cluster, tmp_path):
+    programs, cluster = debian_packages("prometheus", "prometheus") / "usr/bin", new_cluster(settings=SETTINGS)
     urls = with_http(cluster)
-    with prometheus(programs, tmp_path, urls) as query:
+    with prometheus(programs, tmp_path, urls) as query, contextlib.ExitStack() as members:
         cluster.start().create("orders", 3)
+        subscribe(binary, cluster.bootstrap)
         write_hourly(cluster.bootstrap, "orders", 3)
         commit(cluster.bootstrap, ODD_GROUP, "orders", 0, 1, 2)
         assert lag_hours(scrape(*urls)) == [3, 2, 1]
+        members.enter_context(busy_groups(cluster.bootstrap, 3))
+        check_busy_groups(cluster, urls)
+        client = AdminClient({"bootstrap.servers": cluster.bootstrap, "client.id": ODD_GROUP})
+        wait_for("a push", lambda: client.list_topics(timeout=60) and any(scrape(*urls)("andiron_client_metrics_series")))
 
         subprocess.run([programs / "promtool", "check", "config", SHIPPED / "prometheus.yml"], check=True)
         for url in urls:
@@ -278,7 +302,7 @@ def test_prometheus_scrapes_three_nodes_and_alerts_when_one_stops(new_cluster, t
         wait_for("the sums", lambda: all(query(f"sum({series})") == [total] for series, total in sums.items()))
         assert query("kafka_server_raftmetrics_current_vote and on (instance) {current_state='leader'}") == [cluster.active_controller().id]
         for name in re.findall(r"\b(?:kafka|andiron)_(?!query|job|retention)\w+", (SHIPPED / "alerts.yml").read_text()):
-            assert query(name), f"an alert reads {name}, which no node reports"
+            wait_for(f"{name}, which an alert reads", lambda name=name: query(name))
 
         alert = 'ALERTS{alertname="AndironUnderReplicatedPartitions", alertstate="firing"}'
         assert query(alert) == []

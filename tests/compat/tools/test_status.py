@@ -10,6 +10,8 @@ import subprocess
 import sys
 
 import pytest
+from busy_groups import OVERRIDES, SHARE, STREAMS, TOPIC, busy_groups
+from nodes import wait_for
 from server import free_port
 
 pytestmark = pytest.mark.kafka
@@ -132,6 +134,23 @@ def test_status_shows_topics_groups_and_disk(binary, tmp_path):
         assert (orders["records"], len(orders["partitions"]), orders["internal"]) == (4, 3, False)
         assert told["groups"] == [{"group": "billing", "state": "Empty", "lag": 1, "topics": ["orders"]}]
         assert 0 < told["logDirs"][0]["free"] < told["logDirs"][0]["total"]
+        assert "SHARE" not in out and told["shareGroups"] == told["streamsGroups"] == []
+
+
+def test_status_shows_share_groups_and_streams_groups(binary, start):
+    bootstrap = start(overrides=[*OVERRIDES, "offsets.topic.num.partitions=1"]).bootstrap
+    status = [binary, "status", "--bootstrap-server", bootstrap]
+    with busy_groups(bootstrap, 2):
+        wait_for("the lag", lambda: re.search(rf"^{SHARE} +Stable +14 +1 +10 +6  1:4 2:2 +{TOPIC}$", run(*status)[1], re.M))
+        assert re.search(rf"^{STREAMS} +Stable +8 +1 +2 +0  {TOPIC}$", run(*status)[1], re.M)
+        told = json.loads(run(*status, "--json")[1])
+
+    [share], [streams], partitions = told["shareGroups"], told["streamsGroups"], [{"topic": TOPIC, "partition": index} for index in (0, 1)]
+    assert (told["groups"], share["lag"], share["inFlight"], share["acquired"], share["deliveryCounts"]) == ([], 14, 10, 6, [4, 2])
+    assert share["members"] == [{"id": "member-0", "clientId": "differential", "host": "127.0.0.1", "partitions": partitions}]
+    assert streams["members"][0]["tasks"] == {"active": ["0_0", "0_1"], "standby": [], "warmup": []}
+    # The sessions have ended with their connections.
+    wait_for("the release", lambda: re.search(rf"^{SHARE} +Stable +14 +1 +- +-  - ", run(*status)[1], re.M))
 
 
 LEFT_BEHIND = """

@@ -13,6 +13,7 @@ pub mod error_response;
 mod fetch;
 mod find_coordinator;
 pub mod groups;
+mod in_flight;
 pub mod incoming;
 mod init_producer_id;
 mod limits;

@@ -13,13 +13,14 @@ use andiron_broker_partitions::partition::{LogOffsetSnapshot, Partition, Pending
 use andiron_broker_partitions::topics::{MetadataCache, TopicEntry};
 use andiron_broker_partitions::{errors, lag};
 use andiron_protocol::ErrorCode;
+use andiron_protocol::in_flight::IN_FLIGHT_TAG;
 use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use andiron_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use andiron_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use andiron_protocol::time_bound::{TIME_BOUND_TAG, TimeBoundRequest};
 
 use crate::call::Call;
-use crate::duplicates;
+use crate::{duplicates, in_flight};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -53,6 +54,9 @@ pub(crate) fn handle(call: &Call<'_>, mut request: ListOffsetsRequest, responder
         && call.permissions.allows(Operation::ClusterAction, Resource::Cluster)
     {
         return lag::respond(&call.services.replicas, positions, responder);
+    }
+    if request.unknown_tagged_fields.contains_key(&IN_FLIGHT_TAG) {
+        return in_flight::respond(call, responder);
     }
     if let Some((partition, request)) = time_bound_request(call, &request) {
         return call.services.replicas.spawn_disk_job(move |_, _| {

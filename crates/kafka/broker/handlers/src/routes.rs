@@ -22,9 +22,8 @@ pub(crate) fn broker(key: ApiKey, request: Incoming<'_, '_>, admin: Route) -> Re
         ApiKey::Fetch => request.per_resource(&[(Read, Topic), (ClusterAction, Cluster)], fetch::handle),
         ApiKey::ShareFetch => request.per_resource(&[(Read, Group), (Read, Topic)], share_fetch::handle),
         ApiKey::ShareAcknowledge => request.per_resource(&[(Read, Group), (Read, Topic)], share_acknowledge::handle),
-        ApiKey::ListOffsets => {
-            request.per_resource(&[(Describe, Topic), (ClusterAction, Cluster)], list_offsets::handle)
-        }
+        ApiKey::ListOffsets => request
+            .per_resource(&[(Describe, Topic), (Describe, Group), (ClusterAction, Cluster)], list_offsets::handle),
         ApiKey::Metadata => {
             request.per_resource(&[(Describe, Topic), (Create, Topic), (Create, Cluster)], metadata::handle)
         }

@@ -5,6 +5,7 @@ mod cluster;
 mod groups;
 mod jobs;
 mod partitions;
+mod share_groups;
 mod topics;
 
 use andiron_broker_partitions::replicas::ReplicaManager;
@@ -71,13 +72,7 @@ impl Node {
         jobs::write_holds(&snapshot, out);
         self.services.telemetry.write_metrics(out, now);
         if state == BrokerState::Running {
-            groups::write(
-                &self.services.coordinators.groups,
-                &self.replicas,
-                &snapshot,
-                out,
-                self.wall_clock().at(now),
-            );
+            groups::write(&self.services, &snapshot, out, now, self.wall_clock().at(now));
             write_registry(self, out);
             jobs::write(&self.services.coordinators.jobs.local_statuses(now), out);
         }
