@@ -3,6 +3,7 @@
 use andiron_metadata::image::{Image, Resource, ResourceKind};
 
 use crate::modern::GroupKind;
+use crate::streams::StreamsConfig;
 
 /// A server-side assignor (`group.consumer.assignors`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -118,6 +119,7 @@ pub struct GroupConfig {
     /// `group.share.max.size`.
     pub share_max_size: i32,
     pub streams_timing: Timing,
+    pub streams: StreamsConfig,
     /// `group.consumer.assignors`, the default first.
     pub consumer_assignors: Vec<Assignor>,
     /// `group.consumer.regex.refresh.interval.ms`.
@@ -191,6 +193,7 @@ impl Default for GroupConfig {
             share_timing: Timing::default(),
             share_max_size: 200,
             streams_timing: Timing::default(),
+            streams: StreamsConfig::default(),
             consumer_assignors: vec![Assignor::Uniform, Assignor::Range],
             consumer_regex_refresh_interval_ms: 600_000,
             consumer_migration: Migration { upgrade: true, downgrade: true },

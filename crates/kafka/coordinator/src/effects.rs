@@ -15,7 +15,8 @@ use andiron_protocol::messages::{
     DescribeGroupsResponse, GroupId, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse,
     LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest, ListGroupsResponse, OffsetCommitRequest,
     OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, ShareGroupHeartbeatRequest,
-    ShareGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    ShareGroupHeartbeatResponse, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+    StreamsGroupHeartbeatRequest, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use andiron_replication::machine::{Decision, Ticket};
 use uuid::Uuid;
@@ -23,6 +24,7 @@ use uuid::Uuid;
 use crate::events::GroupEvent;
 use crate::record::{EndOfTransaction, Record};
 use crate::share_group::Partitions;
+use crate::streams::StreamsHeartbeat;
 use crate::topic_filter::TopicFilter;
 
 /// Who asks, and how.
@@ -93,6 +95,8 @@ pub enum Request {
     TxnOffsetCommit(TxnOffsetCommitRequest),
     /// WriteTxnMarkers for this coordinator's partition.
     EndOfTransaction(EndOfTransaction),
+    StreamsGroupHeartbeat(Box<StreamsGroupHeartbeatRequest>),
+    StreamsGroupDescribe(StreamsGroupDescribeRequest),
     DescribeGroups(DescribeGroupsRequest),
     ListGroups(ListGroupsRequest),
     /// A share group must be the only group of its request.
@@ -119,6 +123,8 @@ pub enum Response {
     OffsetDelete(OffsetDeleteResponse),
     TxnOffsetCommit(TxnOffsetCommitResponse),
     EndOfTransaction,
+    StreamsGroupHeartbeat(Box<StreamsHeartbeat>),
+    StreamsGroupDescribe(StreamsGroupDescribeResponse),
     DescribeGroups(DescribeGroupsResponse),
     ListGroups(ListGroupsResponse),
     DeleteGroups(DeleteGroupsResponse),
@@ -167,6 +173,13 @@ impl Response {
             }
             Self::EndOfTransaction | Self::ShareGroupDescribe(_) | Self::SharePartitions(_) | Self::StateWork(_) => {
                 self
+            }
+            Self::StreamsGroupHeartbeat(_) => {
+                Self::StreamsGroupHeartbeat(Box::new(StreamsHeartbeat::failed(error, None)))
+            }
+            Self::StreamsGroupDescribe(mut answer) => {
+                answer.groups.iter_mut().for_each(|group| group.error_code = code);
+                Self::StreamsGroupDescribe(answer)
             }
             Self::DescribeGroups(mut answer) => {
                 answer.groups.iter_mut().for_each(|group| group.error_code = code);

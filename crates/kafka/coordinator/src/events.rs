@@ -34,7 +34,7 @@ pub enum GroupEventKind {
         members: usize,
         assignor: Option<Arc<str>>,
     },
-    /// The group changed to the protocol `classic` or `consumer`.
+    /// The group changed to the protocol `classic`, `consumer` or `streams`.
     Migrated {
         protocol: &'static str,
     },
@@ -98,6 +98,7 @@ pub enum RebalanceReason {
     /// Partitions of a share group have got their share state.
     PartitionsInitialized,
     InitializationRetried,
+    SettingsChanged,
     GroupTooLarge,
     Migration,
     AppendFailed,

@@ -34,3 +34,9 @@ pub const PATTERN_PROGRAM_BYTES_MAX: usize = 1 << 20;
 /// The minimum extension of a rebalance in which only absent static members remain. Their rebalance timeout may be 0,
 /// and the deadline would be due at once, again and again.
 pub const REBALANCE_REST_MS: i64 = 1_000;
+
+/// How often the topology of a streams group may name a topic. Sizing its repartition topics takes the square of it.
+pub const STREAMS_TOPOLOGY_TOPICS_MAX: usize = 10_000;
+
+/// Tasks of one streams group. The records of their first assignment are above the default `message.max.bytes` sooner.
+pub const STREAMS_TASKS_MAX: i64 = 250_000;

@@ -7,6 +7,7 @@ mod kinds;
 mod member;
 mod share_groups;
 mod share_states;
+mod streams_groups;
 mod transactional;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,11 +22,12 @@ use crate::config::GroupConfig;
 use crate::consumer;
 use crate::effects::{Call, Effects, Reply, Request, Response};
 use crate::error::{JoinError, SyncError, of_failed_append};
-use crate::events::{GroupEvent, RebalanceReason};
+use crate::events::{GroupEvent, RebalanceReason, RemovalReason};
 use crate::limits::{DEADLINES_PER_CALL_MAX, EXPIRED_OFFSETS_PER_CALL_MAX};
 use crate::offsets::Offsets;
 use crate::record::Record;
 use crate::share_group;
+use crate::streams;
 use crate::timers::{Timer, Timers};
 use crate::topics::Topics;
 
@@ -45,6 +47,7 @@ pub struct GroupCoordinator {
     share_groups: BTreeMap<Arc<str>, share_group::Group>,
     /// By share group.
     state_work: BTreeMap<Arc<str>, share_states::PendingWork>,
+    streams_groups: BTreeMap<Arc<str>, streams::Group>,
     topics: Topics,
     offsets: Offsets,
     timers: Timers,
@@ -62,6 +65,7 @@ impl GroupCoordinator {
             converted: BTreeMap::new(),
             share_groups: BTreeMap::new(),
             state_work: BTreeMap::new(),
+            streams_groups: BTreeMap::new(),
             topics: Topics::default(),
             offsets: Offsets::default(),
             timers: Timers::default(),
@@ -184,6 +188,17 @@ impl GroupCoordinator {
                 self.member_due(&timer, now, out);
             }
             Timer::ShareSession(group, member) => self.share_session_due(&group, &member, now, out),
+            Timer::StreamsSession(group, member) => {
+                self.streams_due(&group, now, out, |group, cx| {
+                    group.time_out(&member, RemovalReason::SessionTimeout, cx)
+                });
+            }
+            Timer::StreamsRevocation(group, member) => {
+                self.streams_due(&group, now, out, |group, cx| {
+                    group.time_out(&member, RemovalReason::RebalanceTimeout, cx)
+                });
+            }
+            Timer::StreamsInitialDelay(group) => self.streams_due(&group, now, out, streams::Group::end_initial_delay),
             Timer::Join(group) => self.classic_due(&group, now, out, Group::join_timed_out),
             Timer::Sync(group) => self.classic_due(&group, now, out, Group::sync_timed_out),
             Timer::Session(group, member) => {
@@ -236,6 +251,12 @@ impl StateMachine for GroupCoordinator {
                 self.commit_offsets_in_transaction(now, ticket, context.api_version, &request, &mut out);
             }
             Request::EndOfTransaction(end) => Self::end_transaction(ticket, end, &mut out),
+            Request::StreamsGroupHeartbeat(request) => {
+                self.streams_group_heartbeat(now, ticket, &context, &request, &mut out)
+            }
+            Request::StreamsGroupDescribe(request) => {
+                self.describe_streams_groups(ticket, &context, &request, &mut out)
+            }
             Request::DescribeGroups(request) => self.describe_groups(ticket, &context, &request, &mut out),
             Request::ListGroups(request) => self.list_groups(ticket, &context, &request, &mut out),
             Request::DeleteGroups(request) => self.delete_groups(ticket, &request, &mut out),
@@ -280,6 +301,7 @@ impl StateMachine for GroupCoordinator {
             Record::GroupMetadata { group, value } => self.replay_group(group, value.as_ref()),
             Record::ConsumerGroup(change) => self.replay_consumer_group(change),
             Record::ShareGroup(change) => self.replay_share_group(change),
+            Record::StreamsGroup(change) => self.replay_streams_group(change),
             Record::Other { .. } => self.foreign_records += 1,
         }
     }

@@ -71,6 +71,8 @@ pub enum Record {
     ConsumerGroup(GroupChange),
     /// Key types 10 to 15: a share group.
     ShareGroup(share::GroupChange),
+    /// Key types 17 and 19 to 23: a streams group.
+    StreamsGroup(streams::GroupChange),
     /// Any other key type, as it lies in the log.
     Other {
         /// The first two bytes of the key.
@@ -136,6 +138,7 @@ impl Record {
         match self {
             Self::ConsumerGroup(change) => Some(&change.group),
             Self::ShareGroup(change) => Some(&change.group),
+            Self::StreamsGroup(change) => Some(&change.group),
             _ => None,
         }
     }
@@ -163,6 +166,7 @@ impl Record {
             }
             Self::ConsumerGroup(change) => change.encode()?,
             Self::ShareGroup(change) => change.encode()?,
+            Self::StreamsGroup(change) => change.encode()?,
             Self::Other { key, value, .. } => (key.clone(), value.clone()),
         })
     }
@@ -204,6 +208,9 @@ impl Record {
             }
             _ if let Some(change) = GroupChange::decode(key_type, rest, value) => change.map(Self::ConsumerGroup),
             _ if let Some(change) = share::GroupChange::decode(key_type, rest, value) => change.map(Self::ShareGroup),
+            _ if let Some(change) = streams::GroupChange::decode(key_type, rest, value) => {
+                change.map(Self::StreamsGroup)
+            }
             _ => Ok(Self::Other {
                 key_type,
                 key: Bytes::copy_from_slice(whole_key),

@@ -26,6 +26,12 @@ pub(crate) enum Timer {
     Patterns(Arc<str>),
     /// The session timeout of a member of a share group.
     ShareSession(Arc<str>, Arc<str>),
+    /// The session timeout of a member of a streams group.
+    StreamsSession(Arc<str>, Arc<str>),
+    /// It should have given up its tasks.
+    StreamsRevocation(Arc<str>, Arc<str>),
+    /// The first members of a streams group wait no longer for others.
+    StreamsInitialDelay(Arc<str>),
     /// Expired offsets and empty groups are looked for.
     Cleanup,
 }

@@ -18,8 +18,9 @@ use crate::messages::{
     ListOffsetsRequest, ListPartitionReassignmentsRequest, ListTransactionsRequest, MetadataRequest,
     OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest,
     RemoveRaftVoterRequest, SaslAuthenticateRequest, SaslHandshakeRequest, ShareAcknowledgeRequest, ShareFetchRequest,
-    SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
-    UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest, WriteTxnMarkersRequest,
+    StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, SyncGroupRequest, TxnOffsetCommitRequest,
+    UnregisterBrokerRequest, UnregisterControllerRequest, UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest,
+    WriteTxnMarkersRequest,
 };
 
 /// An API and the versions of it that are offered.
@@ -125,6 +126,8 @@ pub const BROKER: &[SupportedApi] = &[
     SupportedApi::of::<crate::messages::WriteShareGroupStateRequest>(ApiKey::WriteShareGroupState),
     SupportedApi::of::<crate::messages::DeleteShareGroupStateRequest>(ApiKey::DeleteShareGroupState),
     SupportedApi::of::<crate::messages::ReadShareGroupStateSummaryRequest>(ApiKey::ReadShareGroupStateSummary),
+    SupportedApi::of::<StreamsGroupHeartbeatRequest>(ApiKey::StreamsGroupHeartbeat),
+    SupportedApi::of::<StreamsGroupDescribeRequest>(ApiKey::StreamsGroupDescribe),
     SupportedApi::of::<crate::messages::DescribeShareGroupOffsetsRequest>(ApiKey::DescribeShareGroupOffsets),
     SupportedApi::of::<crate::messages::AlterShareGroupOffsetsRequest>(ApiKey::AlterShareGroupOffsets),
     SupportedApi::of::<crate::messages::DeleteShareGroupOffsetsRequest>(ApiKey::DeleteShareGroupOffsets),

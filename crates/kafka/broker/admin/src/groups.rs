@@ -7,14 +7,12 @@ use andiron_broker_context::gather::Gather;
 use andiron_broker_context::response::Responder;
 use andiron_broker_coordinators::groups::CoordinatorResult;
 use andiron_broker_handlers::call::Call;
-use andiron_broker_handlers::groups::is_consumer_protocol_enabled;
 use andiron_broker_handlers::partition_results::PartitionResults;
 use andiron_coordinator::{Request, Response};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DeleteGroupsRequest, DeleteGroupsResponse,
-    DescribeGroupsRequest, DescribeGroupsResponse, ListGroupsRequest, ListGroupsResponse, OffsetDeleteRequest,
-    OffsetDeleteResponse, consumer_group_describe_response, delete_groups_response, describe_groups_response,
+    DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse, ListGroupsRequest,
+    ListGroupsResponse, OffsetDeleteRequest, OffsetDeleteResponse, delete_groups_response, describe_groups_response,
 };
 use andiron_storage::TransactionProof;
 
@@ -80,56 +78,6 @@ pub(crate) fn describe(call: &Call<'_>, request: DescribeGroupsRequest, responde
             .with_include_authorized_operations(operations);
         call.submit_to_group(&group, Request::DescribeGroups(single), Box::new(on_response));
     }
-}
-
-pub(crate) fn consumer_describe(call: &Call<'_>, request: ConsumerGroupDescribeRequest, responder: Responder) {
-    type ConsumerGroupDescription = consumer_group_describe_response::DescribedGroup;
-    let (is_enabled, operations) = (is_consumer_protocol_enabled(call), request.include_authorized_operations);
-    let gather = Gather::new(request.group_ids.len(), move |groups: Vec<ConsumerGroupDescription>| {
-        responder.send(&ConsumerGroupDescribeResponse::default().with_groups(groups));
-    });
-    for (slot, group) in request.group_ids.into_iter().enumerate() {
-        let (gather, name) = (gather.clone(), group.clone());
-        let refused = move |error: ErrorCode| {
-            ConsumerGroupDescription::default().with_group_id(name).with_error_code(error.code())
-        };
-        let checked = if is_enabled {
-            call.permissions.check(Operation::Describe, Resource::Group(&group))
-        } else {
-            Err(ErrorCode::UnsupportedVersion)
-        };
-        if let Some(error) = checked.err().or(group.is_empty().then_some(ErrorCode::InvalidGroupId)) {
-            gather.put(slot, refused(error));
-            continue;
-        }
-
-        let permissions = call.permissions.clone();
-        let on_response = move |result: CoordinatorResult| match result {
-            Ok(Response::ConsumerGroupDescribe(response)) if has_denied_topic(&response, &permissions) => {
-                gather.put(
-                    slot,
-                    refused(ErrorCode::TopicAuthorizationFailed).with_error_message(Some(DENIED_TOPICS.into())),
-                );
-            }
-            Ok(Response::ConsumerGroupDescribe(mut response)) => {
-                let described = response.groups.pop().unwrap_or_else(|| refused(ErrorCode::UnknownServerError));
-                let operations =
-                    authorized_operations(&permissions, &described.group_id, operations, described.error_code);
-                gather.put(slot, described.with_authorized_operations(operations));
-            }
-            Ok(_) => gather.put(slot, refused(ErrorCode::UnknownServerError)),
-            Err(error) => gather.put(slot, refused(error)),
-        };
-        let single = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group.clone()]);
-        call.submit_to_group(&group, Request::ConsumerGroupDescribe(single), Box::new(on_response));
-    }
-}
-
-fn has_denied_topic(response: &ConsumerGroupDescribeResponse, permissions: &Permissions) -> bool {
-    let members = response.groups.iter().flat_map(|group| &group.members);
-    let assignments = members.flat_map(|member| [&member.assignment, &member.target_assignment]);
-    let mut topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
-    topics.any(|topic| permissions.check(Operation::Describe, Resource::Topic(&topic.topic_name)).is_err())
 }
 
 pub(crate) fn authorized_operations(permissions: &Permissions, group: &str, requested: bool, error_code: i16) -> i32 {

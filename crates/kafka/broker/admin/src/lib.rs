@@ -10,6 +10,7 @@ mod create_partitions;
 mod create_topics;
 mod delete_records;
 mod delete_topics;
+mod describe_modern_groups;
 mod describe_producers;
 mod describe_quorum;
 mod describe_transactions;

@@ -17,8 +17,8 @@ use andiron_protocol::messages::{
 use crate::to_controller::{self, decide};
 use crate::{
     acls, alter_configs, client_quotas, cluster, configs, create_partitions, create_topics, delete_records,
-    delete_topics, describe_producers, describe_quorum, describe_transactions, elect_leaders, groups,
-    list_config_resources, list_transactions, log_dirs, partition_reassignments, quorum, scram_credentials,
+    delete_topics, describe_modern_groups, describe_producers, describe_quorum, describe_transactions, elect_leaders,
+    groups, list_config_resources, list_transactions, log_dirs, partition_reassignments, quorum, scram_credentials,
     share_groups, topic_partitions, unregister, update_features,
 };
 
@@ -42,7 +42,10 @@ fn broker(key: ApiKey, request: Incoming<'_, '_>) -> Result<(), Refusal> {
         ApiKey::DescribeClientQuotas => request.on_cluster(DescribeConfigs, client_quotas::describe),
         ApiKey::ListConfigResources => request.on_cluster(DescribeConfigs, list_config_resources::handle),
         ApiKey::ConsumerGroupDescribe => {
-            request.per_resource(&[(Describe, Group), (Describe, Topic)], groups::consumer_describe)
+            request.per_resource(&[(Describe, Group), (Describe, Topic)], describe_modern_groups::consumer)
+        }
+        ApiKey::StreamsGroupDescribe => {
+            request.per_resource(&[(Describe, Group), (Describe, Topic)], describe_modern_groups::streams)
         }
         ApiKey::DescribeGroups => request.per_resource(&[(Describe, Group)], groups::describe),
         ApiKey::ListGroups => request.per_resource(&[(Describe, Group), (Describe, Cluster)], groups::list),

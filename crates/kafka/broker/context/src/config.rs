@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use andiron_coordinator::config::{BoundedSetting, Migration, Timing};
 use andiron_coordinator::transactions::TransactionConfig;
-use andiron_coordinator::{Assignor, GroupConfig, SHARE_ASSIGNOR};
+use andiron_coordinator::{Assignor, GroupConfig, SHARE_ASSIGNOR, StreamsConfig};
 use andiron_metadata::config::{self, Effective, properties};
 use andiron_metadata::image::{Image, Resource, ResourceKind};
 use andiron_protocol::batch::TimestampType;
@@ -370,6 +370,26 @@ impl BrokerConfig {
         }
     }
 
+    fn streams_config(&self) -> StreamsConfig {
+        let int = |key: &str| self.settings.int(key);
+        StreamsConfig {
+            max_size: int("group.streams.max.size"),
+            num_standby_replicas: BoundedSetting {
+                default: int("group.streams.num.standby.replicas"),
+                min: 0,
+                max: int("group.streams.max.standby.replicas"),
+            },
+            initial_rebalance_delay_ms: int("group.streams.initial.rebalance.delay.ms"),
+            task_offset_interval: BoundedSetting {
+                default: int("group.streams.task.offset.interval.ms"),
+                min: int("group.streams.min.task.offset.interval.ms"),
+                max: i32::MAX,
+            },
+            acceptable_recovery_lag: self.settings.long("group.streams.acceptable.recovery.lag"),
+            rack_aware_assignment_tags: self.settings.list("group.streams.rack.aware.assignment.tags"),
+        }
+    }
+
     /// The settings of group coordinators.
     pub fn group_config(&self) -> GroupConfig {
         let int = |key: &str| self.settings.int(key);
@@ -392,6 +412,7 @@ impl BrokerConfig {
             share_timing: timing(SHARE_TIMING),
             share_max_size: int("group.share.max.size"),
             streams_timing: timing(STREAMS_TIMING),
+            streams: self.streams_config(),
             consumer_assignors: self
                 .settings
                 .list("group.consumer.assignors")

@@ -110,6 +110,7 @@ fn trigger(reason: &RebalanceReason) -> &'static str {
         RebalanceReason::TopicsChanged => "subscribed topics changed",
         RebalanceReason::PartitionsInitialized => "share state initialized",
         RebalanceReason::InitializationRetried => "initialization of share state retried",
+        RebalanceReason::SettingsChanged => "group settings changed",
         RebalanceReason::GroupTooLarge => "group.max.size exceeded",
         RebalanceReason::Migration => "group protocol changed",
         RebalanceReason::AppendFailed => "assignment could not be stored",

@@ -14,6 +14,7 @@ use crate::loader;
 use crate::producer_ids::ProducerIdManager;
 use crate::registry::Schemas;
 use crate::share_state::{Persister, ShareStates};
+use crate::streams_topics::StreamsTopics;
 use crate::transactions::Transactions;
 
 /// The services that keep their state in internal topics, and what they share.
@@ -28,6 +29,7 @@ pub struct Coordinators {
     pub dead_letters: Arc<DeadLetterWriter>,
     pub schemas: Arc<Schemas>,
     pub jobs: Arc<Jobs>,
+    pub streams_topics: Arc<StreamsTopics>,
 }
 
 impl Coordinators {
@@ -44,6 +46,7 @@ impl Coordinators {
             DeadLetterWriter::new(Arc::clone(&quorum.replicas), Arc::clone(&auto_topics), Arc::clone(&schemas));
         Coordinators {
             quorum: Arc::clone(quorum),
+            streams_topics: StreamsTopics::new(quorum),
             auto_topics,
             producer_ids,
             groups,

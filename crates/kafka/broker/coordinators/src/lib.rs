@@ -14,6 +14,7 @@ mod producer_ids;
 pub mod registry;
 pub mod share_delivery;
 pub mod share_state;
+pub mod streams_topics;
 pub mod transactions;
 
 pub use coordinators::Coordinators;

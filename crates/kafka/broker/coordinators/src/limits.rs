@@ -95,3 +95,9 @@ pub(crate) const JOBS_SEGMENT_BYTES: i32 = 8 << 20;
 
 /// How long the lag of a share group waits for the end offsets of another broker.
 pub(crate) const END_OFFSETS_WAIT_MS: i64 = 5_000;
+
+/// The timeout of a request that creates internal topics of a streams group.
+pub(crate) const STREAMS_TOPIC_CREATION_MS: i32 = 30_000;
+
+/// Such topics that are being created or have just failed. Others wait for a later heartbeat.
+pub(crate) const STREAMS_TOPIC_ATTEMPTS_MAX: usize = 20_000;

@@ -30,6 +30,7 @@ mod sasl;
 mod share_acknowledge;
 mod share_fetch;
 mod share_state;
+pub mod streams_heartbeat;
 pub mod telemetry;
 mod txn_offset_commit;
 mod write_txn_markers;

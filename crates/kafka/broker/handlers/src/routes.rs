@@ -12,7 +12,7 @@ use crate::incoming::{Incoming, Route};
 use crate::{
     add_offsets_to_txn, add_partitions_to_txn, api_versions, end_txn, fetch, find_coordinator, groups,
     init_producer_id, list_offsets, metadata, offset_for_leader_epoch, produce, sasl, share_acknowledge, share_fetch,
-    telemetry, txn_offset_commit, write_txn_markers,
+    streams_heartbeat, telemetry, txn_offset_commit, write_txn_markers,
 };
 
 /// The APIs of a broker's listeners.
@@ -54,6 +54,10 @@ fn coordinators(key: ApiKey, request: Incoming<'_, '_>, admin: Route) -> Result<
         ApiKey::ConsumerGroupHeartbeat => {
             request.per_resource(&[(Read, Group), (Describe, Topic)], groups::consumer_heartbeat)
         }
+        ApiKey::StreamsGroupHeartbeat => request.per_resource(
+            &[(Read, Group), (Describe, Topic), (Create, Topic), (Create, Cluster)],
+            streams_heartbeat::handle,
+        ),
         ApiKey::OffsetCommit => request.per_resource(&[(Read, Group), (Read, Topic)], groups::offset_commit),
         ApiKey::OffsetFetch => request.per_resource(&[(Describe, Group), (Describe, Topic)], groups::offset_fetch),
 

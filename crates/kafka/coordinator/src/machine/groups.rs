@@ -75,7 +75,10 @@ impl GroupCoordinator {
         };
         let states: Vec<_> = request.states_filter.iter().map(|state| text(state.trim())).collect();
         let list = |id: &str, protocol_type: &str, state: &str, kind: &str| {
-            if !among(&states, state) || !among(&request.types_filter, kind) {
+            // Kafka's filter has another spelling of this state of streams groups.
+            if !among(&states, if state == "NotReady" { "not_ready" } else { state })
+                || !among(&request.types_filter, kind)
+            {
                 return None;
             }
             let mut listed =

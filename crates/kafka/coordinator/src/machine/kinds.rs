@@ -11,6 +11,7 @@ macro_rules! modern_groups {
     ($coordinator:expr, $iter:ident, $as:ty) => {
         ($coordinator.consumer_groups.$iter().map(|group| group as $as))
             .chain($coordinator.share_groups.$iter().map(|group| group as $as))
+            .chain($coordinator.streams_groups.$iter().map(|group| group as $as))
     };
 }
 
@@ -24,6 +25,7 @@ impl GroupCoordinator {
     pub(super) fn modern(&self, id: &str) -> Option<&dyn ModernGroup> {
         (self.consumer_groups.get(id).map(|group| group as &dyn ModernGroup))
             .or_else(|| Some(self.share_groups.get(id)?))
+            .or_else(|| Some(self.streams_groups.get(id)?))
     }
 
     pub(super) fn modern_groups(&self) -> impl Iterator<Item = &dyn ModernGroup> {
@@ -37,6 +39,7 @@ impl GroupCoordinator {
     pub(super) fn clear_modern_groups(&mut self) {
         self.consumer_groups.clear();
         self.share_groups.clear();
+        self.streams_groups.clear();
     }
 
     /// Sets the timers of the group with this id, unless it is a classic one.

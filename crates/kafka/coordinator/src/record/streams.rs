@@ -1,6 +1,8 @@
-//! The records of streams groups (KIP-1071). They are read so that a log of Apache Kafka can be understood.
+//! The records of streams groups (KIP-1071).
 
 use andiron_protocol::message;
+
+use super::changes::group_changes;
 
 message! {
     /// The key of record type 17.
@@ -18,6 +20,10 @@ message! {
         validated_topology_epoch: i32 [0.., tag 0] = -1,
         /// Settings that the last assignment was made with.
         last_assignment_configs: Option<Vec<StreamsGroupMetadataLastAssignmentConfig>> [0.., tag 1] = Some(Vec::new()),
+        /// The topology epoch whose description Kafka's plug-in holds (KIP-1331). Only kept here.
+        stored_description_topology_epoch: i32 [0.., tag 2] = -1,
+        /// The one whose description it has refused.
+        failed_description_topology_epoch: i32 [0.., tag 3] = -1,
     }
     /// Part of the value.
     pub struct StreamsGroupMetadataLastAssignmentConfig(part) {
@@ -196,4 +202,19 @@ message! {
         /// Repartition topics it reads; in a copartition group their places in the list above.
         repartition_source_topics: Vec<i16> [0..],
     }
+}
+
+group_changes! {
+    /// The epoch of the group.
+    17 Epoch: StreamsGroupMetadataKey => StreamsGroupMetadataValue;
+    /// A member.
+    19 Member(member_id): StreamsGroupMemberMetadataKey => StreamsGroupMemberMetadataValue;
+    /// For which epoch the target assignment was made.
+    20 TargetEpoch: StreamsGroupTargetAssignmentMetadataKey => StreamsGroupTargetAssignmentMetadataValue;
+    /// What a member is to have.
+    21 Target(member_id): StreamsGroupTargetAssignmentMemberKey => StreamsGroupTargetAssignmentMemberValue;
+    /// What a member has.
+    22 Current(member_id): StreamsGroupCurrentMemberAssignmentKey => StreamsGroupCurrentMemberAssignmentValue;
+    /// The application's topology.
+    23 Topology: StreamsGroupTopologyKey => StreamsGroupTopologyValue;
 }

@@ -82,6 +82,7 @@ fn groups_lie_in_the_partition_that_their_name_says() {
             Record::GroupMetadata { group, .. } => group,
             Record::ConsumerGroup(change) => change.group,
             Record::ShareGroup(change) => change.group,
+            Record::StreamsGroup(change) => change.group,
             Record::Other { .. } | Record::OffsetInTransaction { .. } | Record::EndOfTransaction(_) => continue,
         };
         assert_eq!(partition_for(&group, 3), i32::from(partition), "{group}");

@@ -12,5 +12,7 @@ mod scenarios;
 mod share_words;
 mod stage;
 mod state;
+mod streams_model;
+mod streams_words;
 mod transaction_stage;
 mod transactions;

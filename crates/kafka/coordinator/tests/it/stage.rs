@@ -29,6 +29,7 @@ use uuid::Uuid;
 
 use crate::consumer_words;
 use crate::share_words::{self, ShareCoordinator};
+use crate::streams_words;
 
 /// What came of a request.
 pub enum RequestOutcome {
@@ -388,6 +389,11 @@ impl Stage {
             }
             "fetch" => (latest(9), Request::OffsetFetch(fetch(words))),
             "delete-offsets" => (0, Request::OffsetDelete(delete_offsets(words))),
+            "stream" => (latest(1), Request::StreamsGroupHeartbeat(Box::new(streams_words::heartbeat(words)))),
+            "describe-streams" => {
+                let request = StreamsGroupDescribeRequest::default().with_group_ids(groups(words));
+                (latest(1), Request::StreamsGroupDescribe(request))
+            }
             "describe" => {
                 (latest(6), Request::DescribeGroups(DescribeGroupsRequest::default().with_groups(groups(words))))
             }
@@ -555,7 +561,7 @@ fn commit_in_transaction(words: &Words<'_>) -> TxnOffsetCommitRequest {
         .with_transactional_id(text("tx").into())
         .with_group_id(plain.group_id)
         .with_producer_id(words.number("producer", 7).into())
-        .with_generation_id(plain.generation_id_or_member_epoch)
+        .with_generation_id_or_member_epoch(plain.generation_id_or_member_epoch)
         .with_member_id(plain.member_id)
         .with_group_instance_id(plain.group_instance_id)
         .with_topics(topics.collect())
@@ -607,6 +613,8 @@ fn assert_fits(response: &Response, version: i16) {
         Response::ShareGroupDescribe(a) => a.encode(out, version),
         Response::AlterShareGroupOffsets(a) => a.encode(out, version),
         Response::DeleteShareGroupOffsets(a) => a.encode(out, version),
+        Response::StreamsGroupHeartbeat(a) => a.response.encode(out, version),
+        Response::StreamsGroupDescribe(a) => a.encode(out, version),
         Response::DescribeGroups(a) => a.encode(out, version),
         Response::ListGroups(a) => a.encode(out, version),
         Response::DeleteGroups(a) => a.encode(out, version),
@@ -640,6 +648,7 @@ fn record(record: &Record) -> String {
         }
         Record::ShareGroup(said) => share_words::record(said),
         Record::ConsumerGroup(said) => consumer_words::record(said),
+        Record::StreamsGroup(said) => streams_words::record(said),
         Record::Other { key_type, .. } => format!("type {key_type}"),
     }
 }
@@ -703,6 +712,8 @@ fn answer(response: &Response) -> Vec<String> {
             vec![format!("commit-in-transaction{}", each.collect::<String>())]
         }
         Response::EndOfTransaction => vec!["end-transaction ok".to_owned()],
+        Response::StreamsGroupHeartbeat(a) => streams_words::heartbeat_response(a),
+        Response::StreamsGroupDescribe(a) => streams_words::described(a),
         Response::DescribeGroups(a) => {
             let mut lines = Vec::new();
             for g in &a.groups {

@@ -6,6 +6,7 @@ mod cluster;
 mod share_delivery;
 mod share_groups;
 pub(super) mod share_state;
+mod streams;
 mod telemetry;
 
 use super::Kind::{Array, Bytes, Fixed, Optional, Struct, Text};
@@ -52,6 +53,8 @@ pub(super) fn layout(key: ApiKey) -> Option<&'static Layout> {
         ApiKey::DescribeProducers => &DESCRIBE_PRODUCERS,
         ApiKey::DescribeTransactions => &DESCRIBE_TRANSACTIONS,
         ApiKey::ListTransactions => &LIST_TRANSACTIONS,
+        ApiKey::StreamsGroupHeartbeat => &streams::HEARTBEAT,
+        ApiKey::StreamsGroupDescribe => &streams::DESCRIBE,
         ApiKey::ConsumerGroupHeartbeat => &CONSUMER_GROUP_HEARTBEAT,
         ApiKey::ConsumerGroupDescribe => &CONSUMER_GROUP_DESCRIBE,
         ApiKey::GetTelemetrySubscriptions => &telemetry::GET_SUBSCRIPTIONS,

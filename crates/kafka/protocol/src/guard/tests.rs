@@ -3,6 +3,7 @@
 mod cluster;
 mod responses;
 mod share_groups;
+mod streams;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
@@ -69,6 +70,8 @@ impl RequestKind {
             ApiKey::DeleteGroups => K::DeleteGroups(DeleteGroupsRequest::default()),
             ApiKey::IncrementalAlterConfigs => K::IncrementalAlterConfigs(IncrementalAlterConfigsRequest::default()),
             ApiKey::OffsetDelete => K::OffsetDelete(OffsetDeleteRequest::default()),
+            ApiKey::StreamsGroupHeartbeat => K::StreamsGroupHeartbeat(streams::heartbeat()),
+            ApiKey::StreamsGroupDescribe => K::StreamsGroupDescribe(streams::describe()),
             ApiKey::ConsumerGroupHeartbeat => K::ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest::default()),
             ApiKey::ConsumerGroupDescribe => K::ConsumerGroupDescribe(ConsumerGroupDescribeRequest::default()),
             ApiKey::DescribeCluster => K::DescribeCluster(DescribeClusterRequest::default()),

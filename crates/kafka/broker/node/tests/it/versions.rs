@@ -298,6 +298,23 @@ fn try_group_version(f: &Fixture, key: ApiKey, v: i16) {
             assert_eq!((answer.error_code, answer.member_epoch), (0, 2));
             assert_eq!(answer.assignment.unwrap().topic_partitions[0].partitions, [0]);
         }
+        ApiKey::StreamsGroupHeartbeat => {
+            use streams_group_heartbeat_request::{Subtopology, Topology};
+            let subtopology = Subtopology::default().with_source_topics(vec![name_of("orders")]);
+            let mut request = StreamsGroupHeartbeatRequest::default()
+                .with_group_id(group(&format!("streams-{v}")))
+                .with_member_id(text("m"))
+                .with_rebalance_timeout_ms(10_000)
+                .with_topology(Some(Topology::default().with_subtopologies(vec![subtopology])));
+            [request.active_tasks, request.standby_tasks, request.warmup_tasks] = [(); 3].map(|()| Some(Vec::new()));
+            let answer = f.ask(v, &request);
+            assert_eq!((answer.error_code, answer.heartbeat_interval_ms), (0, 5_000));
+        }
+        ApiKey::StreamsGroupDescribe => {
+            let request = StreamsGroupDescribeRequest::default().with_group_ids(vec![group("streams-0")]);
+            let described = &f.ask(v, &request).groups[0];
+            assert_eq!((described.error_code, described.members.len()), (0, 1));
+        }
         ApiKey::ConsumerGroupDescribe => {
             let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group("consumers-0")]);
             let described = &f.ask(v, &request).groups[0];
