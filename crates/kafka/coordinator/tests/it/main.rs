@@ -9,6 +9,7 @@ mod consumer_words;
 mod limits;
 mod replay;
 mod scenarios;
+mod share_state;
 mod share_words;
 mod stage;
 mod state;

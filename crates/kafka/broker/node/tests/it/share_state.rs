@@ -1,0 +1,138 @@
+//! The share coordinator as other brokers see it: durability, failover, trimming and deleted topics.
+
+use andiron_coordinator::share_state::wire::StateRequest;
+use andiron_coordinator::share_state::{Answer, Operation, ShareKey, ShareState, StateBatch, StateWrite};
+use andiron_protocol::messages::{
+    ApiKey, DeleteShareGroupStateRequest, DeleteTopicsRequest, FindCoordinatorRequest, InitializeShareGroupStateRequest,
+    ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
+};
+use andiron_protocol::topic::SHARE_STATE_TOPIC;
+use andiron_protocol::{ErrorCode, Uuid};
+
+use crate::brokers::Brokers;
+use crate::node::{Fixture, decode, name_of, text};
+
+const INITIALIZE: Operation = Operation::Initialize { state_epoch: 1, start_offset: 0 };
+const ACCEPTED: StateBatch = StateBatch { first_offset: 7, last_offset: 9, delivery_state: 2, delivery_count: 1 };
+
+fn request<R: StateRequest>(topic: Uuid, operation: Operation) -> R {
+    R::new("workers", vec![(topic, vec![(0, operation)])])
+}
+
+fn result<R: StateRequest>(response: R::Response) -> Result<Answer, ErrorCode> {
+    R::replies(response).remove(0).1.remove(0).1.map_err(|error| error.code)
+}
+
+fn write(topic: Uuid, start_offset: i64) -> WriteShareGroupStateRequest {
+    let write =
+        StateWrite { state_epoch: 1, leader_epoch: 0, start_offset, delivery_complete_count: 3, batches: vec![ACCEPTED] };
+    request(topic, Operation::Write(write))
+}
+
+fn state(start_offset: i64) -> Result<Answer, ErrorCode> {
+    Ok(Answer::State(ShareState { state_epoch: 1, start_offset, batches: vec![ACCEPTED] }))
+}
+
+fn orders(f: &Fixture) -> Uuid {
+    f.metadata(&["orders"]).topics[0].topic_id
+}
+
+fn ask<R: StateRequest>(f: &Fixture, version: i16, operation: Operation) -> Result<Answer, ErrorCode> {
+    result::<R>(f.ask(version, &request::<R>(orders(f), operation)))
+}
+
+fn read(f: &Fixture) -> Result<Answer, ErrorCode> {
+    ask::<ReadShareGroupStateRequest>(f, 0, Operation::Read { leader_epoch: 0 })
+}
+
+/// Creates the coordinators' topic, and initializes the first partition of `orders`.
+fn initialize(f: &Fixture) {
+    let key = ShareKey { group: "workers".into(), topic_id: orders(f), partition: 0 };
+    let find = FindCoordinatorRequest::default().with_key_type(2).with_coordinator_keys(vec![text(&key.to_string())]);
+    assert_eq!(f.ask(5, &find).coordinators[0].error_code, ErrorCode::InvalidRequest.code());
+    assert_eq!(f.ask(6, &find).coordinators[0].port, 9092);
+    assert_eq!(ask::<InitializeShareGroupStateRequest>(f, 0, INITIALIZE), Ok(Answer::Done));
+}
+
+/// False for an API of another subject.
+pub(crate) fn try_version(f: &Fixture, key: ApiKey, v: i16) -> bool {
+    match key {
+        ApiKey::InitializeShareGroupState => initialize(f),
+        ApiKey::ReadShareGroupState => assert!(matches!(read(f), Ok(Answer::State(_)))),
+        ApiKey::WriteShareGroupState => assert_eq!(f.ask(v, &write(orders(f), 1)).results[0].partitions[0].error_code, 0),
+        ApiKey::DeleteShareGroupState => {
+            assert_eq!(ask::<DeleteShareGroupStateRequest>(f, v, Operation::Delete), Ok(Answer::Done));
+        }
+        ApiKey::ReadShareGroupStateSummary => {
+            let summary = ask::<ReadShareGroupStateSummaryRequest>(f, v, Operation::Summarize);
+            assert!(matches!(summary, Ok(Answer::Summary(summary)) if summary.start_offset == -1));
+        }
+        _ => return false,
+    }
+    true
+}
+
+fn single_node(more: &[(&str, &str)]) -> Fixture {
+    let f = Fixture::with(&[&[("share.coordinator.state.topic.num.partitions", "1")], more].concat());
+    initialize(&f);
+    f
+}
+
+/// The first offset and the end of the coordinator's log, after half an hour.
+fn log_after_upkeep(f: &mut Fixture) -> (i64, i64) {
+    for _ in 0..6 {
+        f.now += 300_000;
+        f.node.tick(f.now);
+        f.node.run_maintenance(f.now);
+    }
+    let status = f.node.replica_status(SHARE_STATE_TOPIC, 0).unwrap();
+    (status.log_start, status.log_end)
+}
+
+#[test]
+fn a_write_is_answered_when_the_disk_has_it() {
+    let mut f = single_node(&[]);
+    f.restart_with(&[("andiron.fsync", "true")]);
+    while f.node.sync_due(f.now) {}
+    let pending = f.send(1, &write(orders(&f), 3));
+    assert!(pending.try_recv().is_err());
+    while f.node.sync_due(f.now) {}
+    let response = decode::<WriteShareGroupStateRequest>(1, pending.try_recv().unwrap());
+    assert_eq!(result::<WriteShareGroupStateRequest>(response), Ok(Answer::Done));
+    f.crash(&[("andiron.fsync", "false")]);
+    assert_eq!(read(&f), state(3));
+}
+
+#[test]
+fn the_log_is_trimmed_by_its_coordinator_and_not_by_retention() {
+    let mut f = single_node(&[("log.retention.bytes", "1"), ("log.retention.check.interval.ms", "1")]);
+    (1..=5).for_each(|start_offset| _ = f.ask(1, &write(orders(&f), start_offset)));
+    assert_eq!(log_after_upkeep(&mut f), (6, 7));
+    f.restart();
+    assert_eq!(read(&f), state(5));
+
+    f.ask(5, &DeleteTopicsRequest::default().with_topic_names(vec![name_of("orders")]).with_timeout_ms(1_000));
+    assert_eq!(log_after_upkeep(&mut f), (8, 8));
+}
+
+#[test]
+fn an_answered_write_survives_its_coordinator_and_one_without_followers_is_not_answered() {
+    let mut brokers = Brokers::new("share.coordinator.write.timeout.ms=500");
+    brokers.create("orders", &[1], &[]);
+    brokers.create(SHARE_STATE_TOPIC, &[2, 3, 1], &[("min.insync.replicas", "2")]);
+    let topic = brokers.nodes[&1].image().topic("orders").unwrap().id;
+    brokers.ask(2, 0, &request::<InitializeShareGroupStateRequest>(topic, INITIALIZE));
+    let write = |brokers: &mut Brokers, broker, start_offset| {
+        result::<WriteShareGroupStateRequest>(brokers.ask(broker, 1, &write(topic, start_offset)))
+    };
+    assert_eq!(write(&mut brokers, 3, 3), Err(ErrorCode::NotCoordinator));
+    assert_eq!(write(&mut brokers, 2, 3), Ok(Answer::Done));
+
+    brokers.isolate(&[1, 3]);
+    assert_eq!(write(&mut brokers, 2, 4), Err(ErrorCode::CoordinatorNotAvailable));
+    brokers.kill(2);
+    brokers.isolate(&[]);
+    let read = brokers.ask(3, 0, &request::<ReadShareGroupStateRequest>(topic, Operation::Read { leader_epoch: 1 }));
+    assert_eq!(result::<ReadShareGroupStateRequest>(read), state(3));
+    assert_eq!(write(&mut brokers, 3, 5), Err(ErrorCode::FencedLeaderEpoch));
+}
