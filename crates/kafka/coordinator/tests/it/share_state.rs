@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use andiron_coordinator::record::share_state::to_json;
 use andiron_coordinator::routing::partition_for;
 use andiron_coordinator::share_state::{
-    Answer, Call, Change, Operation, Reply, ShareCoordinator, ShareCoordinatorConfig, ShareKey, ShareRecord, StateBatch,
-    StateWrite,
+    Answer, Call, Change, Operation, Reply, ShareCoordinator, ShareCoordinatorConfig, ShareKey, ShareRecord,
+    StateBatch, StateWrite,
 };
 use andiron_coordinator::{Decision, StateMachine as _, Ticket};
 use andiron_metadata::image::Image;
@@ -99,7 +99,9 @@ impl Model {
         for (&offset, &(delivery_count, delivery_state)) in self.offsets.range(self.start_offset..) {
             let one = StateBatch { first_offset: offset, last_offset: offset, delivery_state, delivery_count };
             match batches.last_mut() {
-                Some(last) if *last == (StateBatch { first_offset: last.first_offset, last_offset: offset - 1, ..one }) => {
+                Some(last)
+                    if *last == (StateBatch { first_offset: last.first_offset, last_offset: offset - 1, ..one }) =>
+                {
                     last.last_offset = offset;
                 }
                 _ => batches.push(one),
@@ -231,7 +233,10 @@ fn run(seed: u64) {
     assert_eq!(stage.log.len() - stage.log_start, models.len(), "one snapshot of each share partition is left");
     stage.reload();
     let stored = stage.machine.states().map(|(key, state)| (key, state.state_batches.clone()));
-    assert_eq!(stored.collect::<Vec<_>>(), models.iter().map(|(key, model)| (key, model.batches())).collect::<Vec<_>>());
+    assert_eq!(
+        stored.collect::<Vec<_>>(),
+        models.iter().map(|(key, model)| (key, model.batches())).collect::<Vec<_>>()
+    );
 }
 
 #[test]

@@ -65,10 +65,8 @@ fn the_code_reads_the_honoured_keys_and_none_of_the_harmless_ones() {
     let unread: Vec<_> = names(Support::Honoured).into_iter().filter(|name| !is_read(name)).collect();
     assert_eq!(unread, [""; 0], "honoured, but not read");
 
-    // The settings of a node without a file name these two, as Kafka's sample does.
-    let defaults = ["share.coordinator.state.topic.min.isr", "share.coordinator.state.topic.replication.factor"];
     let read: Vec<_> = names(Support::Harmless).into_iter().filter(is_read).collect();
-    assert_eq!(read, defaults, "harmless, but read");
+    assert_eq!(read, [""; 0], "harmless, but read");
 }
 
 /// The keys in the first column of the table under a heading of compatibility-kafka.md. `*` stands for any end of a

@@ -3,8 +3,9 @@
 use andiron_coordinator::share_state::wire::StateRequest;
 use andiron_coordinator::share_state::{Answer, Operation, ShareKey, ShareState, StateBatch, StateWrite};
 use andiron_protocol::messages::{
-    ApiKey, DeleteShareGroupStateRequest, DeleteTopicsRequest, FindCoordinatorRequest, InitializeShareGroupStateRequest,
-    ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
+    ApiKey, DeleteShareGroupStateRequest, DeleteTopicsRequest, FindCoordinatorRequest,
+    InitializeShareGroupStateRequest, ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest,
+    WriteShareGroupStateRequest,
 };
 use andiron_protocol::topic::SHARE_STATE_TOPIC;
 use andiron_protocol::{ErrorCode, Uuid};
@@ -24,8 +25,13 @@ fn result<R: StateRequest>(response: R::Response) -> Result<Answer, ErrorCode> {
 }
 
 fn write(topic: Uuid, start_offset: i64) -> WriteShareGroupStateRequest {
-    let write =
-        StateWrite { state_epoch: 1, leader_epoch: 0, start_offset, delivery_complete_count: 3, batches: vec![ACCEPTED] };
+    let write = StateWrite {
+        state_epoch: 1,
+        leader_epoch: 0,
+        start_offset,
+        delivery_complete_count: 3,
+        batches: vec![ACCEPTED],
+    };
     request(topic, Operation::Write(write))
 }
 
@@ -59,7 +65,9 @@ pub(crate) fn try_version(f: &Fixture, key: ApiKey, v: i16) -> bool {
     match key {
         ApiKey::InitializeShareGroupState => initialize(f),
         ApiKey::ReadShareGroupState => assert!(matches!(read(f), Ok(Answer::State(_)))),
-        ApiKey::WriteShareGroupState => assert_eq!(f.ask(v, &write(orders(f), 1)).results[0].partitions[0].error_code, 0),
+        ApiKey::WriteShareGroupState => {
+            assert_eq!(f.ask(v, &write(orders(f), 1)).results[0].partitions[0].error_code, 0)
+        }
         ApiKey::DeleteShareGroupState => {
             assert_eq!(ask::<DeleteShareGroupStateRequest>(f, v, Operation::Delete), Ok(Answer::Done));
         }
