@@ -6,24 +6,26 @@ use andiron_broker_context::gather::Gather;
 use andiron_broker_context::response::Responder;
 use andiron_broker_coordinators::groups::CoordinatorResult;
 use andiron_broker_handlers::call::Call;
-use andiron_broker_handlers::groups::is_consumer_protocol_enabled;
+use andiron_broker_handlers::groups::{check_share_groups_enabled, is_consumer_protocol_enabled};
 use andiron_broker_handlers::streams_heartbeat;
 use andiron_coordinator::{Request, Response};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::consumer_group_describe_response::DescribedGroup as ConsumerGroup;
+use andiron_protocol::messages::share_group_describe_response::DescribedGroup as ShareGroup;
 use andiron_protocol::messages::streams_group_describe_response::DescribedGroup as StreamsGroup;
 use andiron_protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, StreamsGroupDescribeRequest,
-    StreamsGroupDescribeResponse, TopicName,
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, ShareGroupDescribeRequest,
+    ShareGroupDescribeResponse, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, TopicName,
 };
 
-use crate::groups::{DENIED_TOPICS, authorized_operations};
+use crate::groups::authorized_operations;
 
 /// One group in a response.
 trait Description: Sized + Send + 'static {
     /// Kafka's message if the client may not describe one of its topics.
-    const DENIED_TOPIC: &'static str;
+    const DENIED_TOPIC: &'static str =
+        "The group has described topic(s) that the client is not authorized to describe.";
 
     fn of(response: Response) -> Option<Self>;
 
@@ -37,10 +39,10 @@ trait Description: Sized + Send + 'static {
 
 /// The items of [`Description`] that differ only in their types.
 macro_rules! description {
-    ($response:ident) => {
+    ($response:pat => $group:expr) => {
         fn of(response: Response) -> Option<Self> {
-            let Response::$response(mut response) = response else { return None };
-            response.groups.pop()
+            let $response = response else { return None };
+            $group
         }
 
         fn refused(id: GroupId, error: ErrorCode, message: Option<StrBytes>) -> Self {
@@ -55,9 +57,7 @@ macro_rules! description {
 }
 
 impl Description for ConsumerGroup {
-    const DENIED_TOPIC: &'static str = DENIED_TOPICS;
-
-    description!(ConsumerGroupDescribe);
+    description!(Response::ConsumerGroupDescribe(mut response) => response.groups.pop());
 
     fn topics(&self) -> impl Iterator<Item = &TopicName> {
         let assignments = self.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
@@ -65,10 +65,18 @@ impl Description for ConsumerGroup {
     }
 }
 
+impl Description for ShareGroup {
+    description!(Response::ShareGroupDescribe(group) => Some(group));
+
+    fn topics(&self) -> impl Iterator<Item = &TopicName> {
+        self.members.iter().flat_map(|member| &member.assignment.topic_partitions).map(|topic| &topic.topic_name)
+    }
+}
+
 impl Description for StreamsGroup {
     const DENIED_TOPIC: &'static str = "The described group uses topics that the client is not authorized to describe.";
 
-    description!(StreamsGroupDescribe);
+    description!(Response::StreamsGroupDescribe(mut response) => response.groups.pop());
 
     fn topics(&self) -> impl Iterator<Item = &TopicName> {
         self.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten()).flat_map(|part| {
@@ -83,6 +91,12 @@ pub(crate) fn consumer(call: &Call<'_>, request: ConsumerGroupDescribeRequest, r
     let respond = move |groups| responder.send(&ConsumerGroupDescribeResponse::default().with_groups(groups));
     let operations = request.include_authorized_operations;
     describe(call, is_consumer_protocol_enabled(call), request.group_ids, operations, single, respond);
+}
+
+pub(crate) fn share(call: &Call<'_>, request: ShareGroupDescribeRequest, responder: Responder) {
+    let respond = move |groups| responder.send(&ShareGroupDescribeResponse::default().with_groups(groups));
+    let (is_enabled, operations) = (check_share_groups_enabled(call).is_ok(), request.include_authorized_operations);
+    describe(call, is_enabled, request.group_ids, operations, Request::ShareGroupDescribe, respond);
 }
 
 pub(crate) fn streams(call: &Call<'_>, mut request: StreamsGroupDescribeRequest, responder: Responder) {

@@ -16,9 +16,6 @@ use andiron_protocol::messages::{
 };
 use andiron_storage::TransactionProof;
 
-pub(crate) const DENIED_TOPICS: &str =
-    "The group has described topic(s) that the client is not authorized to describe.";
-
 /// Every coordinator lists its own groups.
 pub(crate) fn list(call: &Call<'_>, request: ListGroupsRequest, responder: Responder) {
     if call.groups().runtimes.is_loading() {

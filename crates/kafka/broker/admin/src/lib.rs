@@ -26,7 +26,7 @@ mod partition_reassignments;
 mod quorum;
 mod routes;
 mod scram_credentials;
-mod share_groups;
+mod share_offsets;
 mod to_controller;
 mod topic_partitions;
 mod unregister;

@@ -19,7 +19,7 @@ use crate::{
     acls, alter_configs, client_quotas, cluster, configs, create_partitions, create_topics, delete_records,
     delete_topics, describe_modern_groups, describe_producers, describe_quorum, describe_transactions, elect_leaders,
     groups, list_config_resources, list_transactions, log_dirs, partition_reassignments, quorum, scram_credentials,
-    share_groups, topic_partitions, unregister, update_features,
+    share_offsets, topic_partitions, unregister, update_features,
 };
 
 /// Passes a request to its handler.
@@ -52,16 +52,16 @@ fn broker(key: ApiKey, request: Incoming<'_, '_>) -> Result<(), Refusal> {
         ApiKey::DeleteGroups => request.per_resource(&[(Delete, Group)], groups::delete),
         ApiKey::OffsetDelete => request.per_resource(&[(Delete, Group), (Read, Topic)], groups::offset_delete),
         ApiKey::ShareGroupDescribe => {
-            request.per_resource(&[(Describe, Group), (Describe, Topic)], share_groups::describe)
+            request.per_resource(&[(Describe, Group), (Describe, Topic)], describe_modern_groups::share)
         }
         ApiKey::DescribeShareGroupOffsets => {
-            request.per_resource(&[(Describe, Group), (Describe, Topic)], share_groups::describe_offsets)
+            request.per_resource(&[(Describe, Group), (Describe, Topic)], share_offsets::describe_offsets)
         }
         ApiKey::AlterShareGroupOffsets => {
-            request.per_resource(&[(Read, Group), (Read, Topic)], share_groups::alter_offsets)
+            request.per_resource(&[(Read, Group), (Read, Topic)], share_offsets::alter_offsets)
         }
         ApiKey::DeleteShareGroupOffsets => {
-            request.per_resource(&[(Delete, Group), (Read, Topic)], share_groups::delete_offsets)
+            request.per_resource(&[(Delete, Group), (Read, Topic)], share_offsets::delete_offsets)
         }
         ApiKey::DescribeTransactions => {
             request.per_resource(&[(Describe, TransactionalId), (Describe, Topic)], describe_transactions::handle)

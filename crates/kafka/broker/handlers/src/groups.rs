@@ -5,6 +5,7 @@ use andiron_broker_context::authorize::{Operation, Resource};
 use andiron_broker_context::gather::Gather;
 use andiron_broker_context::response::Responder;
 use andiron_broker_coordinators::groups::CoordinatorResult;
+use andiron_broker_coordinators::share_delivery::ShareDelivery;
 use andiron_coordinator::{Request, Response, routing};
 use andiron_metadata::features;
 use andiron_protocol::ErrorCode;
@@ -247,11 +248,7 @@ pub(crate) fn consumer_heartbeat(call: &Call<'_>, request: ConsumerGroupHeartbea
 
 /// Refuses the APIs of share groups until `share.version` enables them.
 pub fn check_share_groups_enabled(call: &Call<'_>) -> Result<(), ErrorCode> {
-    if call.snapshot().image.feature(features::SHARE_VERSION) >= 1 {
-        Ok(())
-    } else {
-        Err(ErrorCode::UnsupportedVersion)
-    }
+    if ShareDelivery::is_enabled(&call.snapshot().image) { Ok(()) } else { Err(ErrorCode::UnsupportedVersion) }
 }
 
 pub(crate) fn is_share_member_id(id: &str) -> bool {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use andiron_broker_context::authorize::{Operation, Resource};
 use andiron_broker_context::gather::Gather;
 use andiron_broker_context::response::Responder;
-use andiron_broker_coordinators::share_delivery::{CLOSING_EPOCH, Member, ShareDelivery};
+use andiron_broker_coordinators::share_delivery::{CLOSING_EPOCH, Member};
 use andiron_broker_partitions::partition::{Partition, PartitionId};
 use andiron_broker_partitions::topics::MetadataCache;
 use andiron_coordinator::share_partition::{AcknowledgeType, Acknowledgement};
@@ -20,10 +20,8 @@ use andiron_protocol::messages::share_acknowledge_response::{
 use andiron_protocol::messages::{GroupId, ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 
 use crate::call::Call;
+use crate::groups::{check_share_groups_enabled, is_share_member_id};
 use crate::replica_choice::LeaderHints;
-
-/// The length of a UUID as text.
-const MEMBER_ID_CHARS_MAX: usize = 36;
 
 /// The acknowledgements of a request, by partition; `None` if they are invalid.
 pub(crate) type Acknowledgements = BTreeMap<PartitionId, Option<Vec<Acknowledgement>>>;
@@ -37,12 +35,10 @@ pub(crate) struct Acknowledged {
 
 /// Checks the feature, the right to the group and the member's id.
 pub(crate) fn member(call: &Call<'_>, group: Option<&GroupId>, id: Option<&StrBytes>) -> Result<Member, ErrorCode> {
-    if !ShareDelivery::is_enabled(&call.snapshot().image) {
-        return Err(ErrorCode::UnsupportedVersion);
-    }
+    check_share_groups_enabled(call)?;
     let group = group.ok_or(ErrorCode::InvalidRequest)?.as_str();
     call.permissions.check(Operation::Read, Resource::Group(group))?;
-    let id = id.filter(|id| (1..=MEMBER_ID_CHARS_MAX).contains(&id.encode_utf16().count()));
+    let id = id.filter(|id| is_share_member_id(id));
     Ok(Member { group: group.into(), id: id.ok_or(ErrorCode::InvalidRequest)?.as_str().into() })
 }
 

@@ -18,6 +18,7 @@ mod refusals;
 mod replication;
 mod settings;
 mod share_delivery;
+mod share_groups;
 mod share_state;
 mod stale_names;
 mod telemetry;

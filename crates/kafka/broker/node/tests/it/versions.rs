@@ -174,6 +174,7 @@ fn try_version(f: &Fixture, key: ApiKey, v: i16) {
         }
         _ if crate::share_delivery::try_version(key, v) => {}
         _ if crate::admin::try_version(f, key, v) => {}
+        _ if crate::share_groups::try_version(f, key, v) => {}
         _ if crate::share_state::try_version(f, key, v) => {}
         _ => try_group_version(f, key, v),
     }

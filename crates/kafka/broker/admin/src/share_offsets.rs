@@ -1,6 +1,7 @@
-//! The APIs that describe share groups, and describe, alter and delete their start offsets.
+//! The APIs that describe, alter and delete the start offsets of share groups.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use andiron_broker_context::authorize::{Operation, Resource};
 use andiron_broker_context::gather::Gather;
@@ -23,15 +24,11 @@ use andiron_protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponsePartition as PartitionOffsets,
     DescribeShareGroupOffsetsResponseTopic as TopicOffsets,
 };
-use andiron_protocol::messages::share_group_describe_response::DescribedGroup;
 use andiron_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
     DeleteShareGroupOffsetsResponse, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, GroupId,
-    ShareGroupDescribeRequest, ShareGroupDescribeResponse,
 };
 use andiron_protocol::{ErrorCode, Uuid};
-
-use crate::groups::{DENIED_TOPICS, authorized_operations};
 
 fn message(error: ErrorCode) -> Option<StrBytes> {
     Some(error.message().into())
@@ -45,37 +42,6 @@ fn check_group(call: &Call<'_>, operation: Operation, group: &str) -> Result<(),
 fn check_named_group(call: &Call<'_>, operation: Operation, group: &str) -> Result<(), ErrorCode> {
     check_group(call, operation, group)?;
     if group.is_empty() { Err(ErrorCode::InvalidGroupId) } else { Ok(()) }
-}
-
-pub(crate) fn describe(call: &Call<'_>, request: ShareGroupDescribeRequest, responder: Responder) {
-    let operations = request.include_authorized_operations;
-    let gather = Gather::new(request.group_ids.len(), move |groups| {
-        responder.send(&ShareGroupDescribeResponse::default().with_groups(groups));
-    });
-    for (slot, group) in request.group_ids.into_iter().enumerate() {
-        let (gather, permissions, name) = (gather.clone(), call.permissions.clone(), group.clone());
-        let refused =
-            move |error: ErrorCode| DescribedGroup::default().with_group_id(name).with_error_code(error.code());
-        if let Err(error) = check_named_group(call, Operation::Describe, &group) {
-            gather.put(slot, refused(error));
-            continue;
-        }
-        let on_response = move |result: CoordinatorResult| {
-            let described = match result {
-                Ok(Response::ShareGroupDescribe(described)) => described,
-                Ok(_) => return gather.put(slot, refused(ErrorCode::UnknownServerError)),
-                Err(error) => return gather.put(slot, refused(error).with_error_message(message(error))),
-            };
-            let mut topics = described.members.iter().flat_map(|member| &member.assignment.topic_partitions);
-            if topics.any(|topic| permissions.check(Operation::Describe, Resource::Topic(&topic.topic_name)).is_err()) {
-                let denied = refused(ErrorCode::TopicAuthorizationFailed);
-                return gather.put(slot, denied.with_error_message(Some(DENIED_TOPICS.into())));
-            }
-            let operations = authorized_operations(&permissions, &described.group_id, operations, described.error_code);
-            gather.put(slot, described.with_authorized_operations(operations));
-        };
-        call.submit_to_group(&group, Request::ShareGroupDescribe(group.clone()), Box::new(on_response));
-    }
 }
 
 pub(crate) fn describe_offsets(call: &Call<'_>, request: DescribeShareGroupOffsetsRequest, responder: Responder) {
@@ -105,8 +71,7 @@ fn describe_all_topics(
     group: &GroupId,
     done: impl FnOnce(Result<Vec<TopicOffsets>, ErrorCode>) + Send + 'static,
 ) {
-    let (groups, permissions, name) =
-        (std::sync::Arc::downgrade(call.groups()), call.permissions.clone(), group.clone());
+    let (groups, permissions, name) = (Arc::downgrade(call.groups()), call.permissions.clone(), group.clone());
     let on_response = move |result: CoordinatorResult| match (result, groups.upgrade()) {
         (Ok(Response::SharePartitions(partitions)), Some(groups)) => {
             let image = groups.replicas.image();
