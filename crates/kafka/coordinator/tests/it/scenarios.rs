@@ -35,7 +35,7 @@ fn run(scenario: &str) -> String {
 
 #[test]
 fn every_scenario_gives_its_expected_output() {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("testdata/scenarios");
+    let folder = "testdata/scenarios";
     let mut files: Vec<PathBuf> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     assert!(!files.is_empty(), "no scenario files were found");
     files.sort();
