@@ -261,10 +261,10 @@ def test_apache_kafka_reads_our_transaction_log(java, start):
     out = tool("org.apache.kafka.tools.DumpLogSegments", "--transaction-log-decoder", "--files", log)
     lines = [line for line in out.splitlines() if "payload:" in line]
     assert lines and "isvalid: false" not in out, out
-    of = lambda name: [re.search(r'"transactionStatus":(\d)', line)[1] for line in lines if f'"{name}"' in line]  # noqa: E731
-    # Empty; Ongoing for each AddPartitionsToTxn, PrepareCommit, CompleteCommit; the same with an abort.
-    assert re.fullmatch("01+241+35", "".join(of("logged-writer"))), out
-    assert re.fullmatch("01+24", "".join(of("java-writer"))), out
+    of = lambda name: [re.search(r'"transactionStatus":"(\w+)"', line)[1] for line in lines if f'"{name}"' in line]  # noqa: E731
+    # Ongoing for each AddPartitionsToTxn.
+    assert re.fullmatch("Empty(Ongoing)+PrepareCommitCompleteCommit(Ongoing)+PrepareAbortCompleteAbort", "".join(of("logged-writer"))), out
+    assert re.fullmatch("Empty(Ongoing)+PrepareCommitCompleteCommit", "".join(of("java-writer"))), out
     assert any('"clientTransactionVersion":2' in line for line in lines if '"java-writer"' in line), out
     logs = [p for p in andiron.log_dir.glob("logged-*/*.log")]
     out = tool("org.apache.kafka.tools.DumpLogSegments", "--deep-iteration", "--files", ",".join(map(str, logs)))

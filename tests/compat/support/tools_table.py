@@ -5,6 +5,7 @@ in a line is not either, `words` where that of any words is not, `sets` where th
 where the two brokers have different things to tell, `numbers` where the cluster's own are in it. Other steps prepare: topic name
 partitions, placed topic replicas, produce topic partition count, megabytes topic partition count, commit group topic partition
 offset, transaction id topic, moved plan, file name text."""
+from group_tools_table import GROUP_TABLES
 
 CLASSES = {
     "kafka-acls": "org.apache.kafka.tools.AclCommand",
@@ -22,6 +23,9 @@ CLASSES = {
     "kafka-reassign-partitions": "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
     "kafka-transactions": "org.apache.kafka.tools.TransactionsCommand",
     "kafka-consumer-groups": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
+    "kafka-share-groups": "org.apache.kafka.tools.consumer.group.ShareGroupCommand",
+    "kafka-streams-groups": "org.apache.kafka.tools.streams.StreamsGroupCommand",
+    "kafka-client-metrics": "org.apache.kafka.tools.ClientMetricsCommand",
 }
 
 AT = "--bootstrap-server {server}"
@@ -294,6 +298,9 @@ TABLES = {
         ("ok", "--bootstrap-controller {controller} --describe --broker 1"),
         ("ok", f"{AT} --describe --broker 9"),
         ("ok", f"{AT} --describe --group nope"),
+        ("ok", f"{AT} --alter --group set --add-config share.auto.offset.reset=earliest,streams.num.standby.replicas=1"),
+        ("ok", [f"{AT} --describe --group set", f"{AT} --describe --group set --all"], "brokers"),
+        ("no", f"{AT} --alter --group set --add-config share.auto.offset.reset=never"),
         ("file", "configs.properties", "segment.bytes=1048576\n# a comment\nretention.ms: 5000\n"),
         ("ok", f"{AT} --alter --topic configured --add-config-file {{dir}}/configs.properties"),
         ("ok", f"{AT} --describe --topic configured", "brokers"),
@@ -398,6 +405,8 @@ TABLES = {
         ("no", ""),
         ("no", "cluster-id"),
         ("no", "frobnicate"),
+        ("ok", [f"api-versions {AT}", "api-versions -C {controller}"], "brokers"),
+        ("no", [f"unregister-controller {AT} {words}" for words in ("", "--id 77", "--id 1")]),
         ("no", f"unregister {AT}"),
         ("no", f"unregister {AT} --id x"),
         ("no", f"unregister {AT} --id 77"),
@@ -476,6 +485,8 @@ TABLES = {
         ("no", [f"{AT} remove-controller --controller-id 1 --controller-directory-id {directory}" for directory in (
             "YQ", "AAAAAAAAAAAAAAAAAAAAAAAAAAAA", "AAAAAAAAAAAAAAAAAAAAA+", "AAAAAAAAAAAAAAAAAAAAAA=", "''")]),
         ("ok", f"{AT} remove-controller -i 1 -d AAAAAAAAAAAAAAAAAAAAAQ --dry-run"),
+        ("ok", f"{AT} remove-controller -i 1 -d AAAAAAAAAAAAAAAAAAAAAQ --dry-run --unregister"),
+        ("no", f"{AT} remove-controller -i 7 -d AAAAAAAAAAAAAAAAAAAAAQ --unregister"),
         ("ok", f"{AT} describe --status", "numbers"),
         ("ok", f"{AT} describe --replication", "numbers"),
         ("ok", f"{AT} describe --replication --human-readable", "numbers"),
@@ -583,6 +594,7 @@ TABLES = {
         ("no", f"{AT}"),
         ("no", "list"),
     ],
+    **GROUP_TABLES,
 }
 
 # Over an Apache Kafka with an authorizer: which of several resources or entries comes first Java leaves to chance.

@@ -214,6 +214,8 @@ PERFORMED = [
     ["--record-size", "10", *SERVER], ["--record-size", "20", *SERVER, "--reporting-interval", "100000"],
     ["--payload-file", "PAYLOADS", *SERVER], ["--payload-file", "PAYLOADS", "--payload-delimiter", ";", *SERVER],
     ["--payload-monotonic", *SERVER], ["--record-size", "5", *SERVER, "--warmup-records", "10"],
+    ["--record-size", "5", *SERVER, "--key-distribution", "range", "--record-key-range", "7"],
+    ["--record-size", "5", *SERVER, "--key-distribution", "random", "--record-key-range", "7", "--random-seed", "-3"],
 ]
 
 
@@ -252,6 +254,8 @@ def test_the_consumers_perf_tool_prints_the_same(pairs, filled, case):
     ("kafka-producer-perf-test", ["--topic", "t", "--num-records", "5", "--throughput", "-1", "--record-size", "1",
                                   "--warmup-records", "5", *SERVER]),
     ("kafka-producer-perf-test", ["--topic", "t", "--num-records", "5", "--throughput", "-1", "--payload-file", "/nowhere", *SERVER]),
+    *(("kafka-producer-perf-test", ["--topic", "t", "--num-records", "5", "--throughput", "-1", "--record-size", "1", *keys, *SERVER])
+      for keys in (["--record-key-range", "0"], ["--record-key-range", "1"], ["--key-distribution", "range"], ["--key-distribution", "x"])),
     ("kafka-consumer-perf-test", ["--topic", "t", *SERVER]), ("kafka-consumer-perf-test", ["--num-records", "1", *SERVER]),
     ("kafka-consumer-perf-test", ["--topic", "t", "--num-records", "1", "--messages", "1", *SERVER]),
     ("kafka-e2e-latency", ["--topic", "t", *SERVER]), ("kafka-e2e-latency", ["a", "b"]),

@@ -15,7 +15,9 @@ import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from pairs import FAILURES_MIN, SUCCESSES_MIN, count
+from group_tools_table import GROUP_TABLES
+from idle_members import share_member, streams_member
+from pairs import COMPARED, FAILURES_MIN, SUCCESSES_MIN
 from nodes import wait_for
 from peers import ApacheKafka, Jvm, free_port, tool
 from server import Andiron
@@ -32,6 +34,7 @@ class Side:
         self.controller = f"127.0.0.1:{controller}"
         self.jvm = Jvm() if tools == "original" else None
         self.said = {}
+        self.member = None
 
     def words(self, text):
         text = text.replace("{server}", self.server.bootstrap).replace("{dir}", str(self.folder))
@@ -181,6 +184,12 @@ def prepare(side, step):
                   "--preserve-throttles", "--reassignment-json-file", side.folder / rest[0]]
         wait_for("the end of the move", lambda: not re.search("still in progress|is being moved|rather than",
                                                               subprocess.check_output(verify, text=True, timeout=60)))
+    elif what == "ours":
+        subprocess.run([os.environ["ANDIRON"], rest[0], *side.words(rest[1])], capture_output=True, timeout=120, check=True)
+    elif what in ("share", "streams"):
+        side.member = (share_member if what == "share" else streams_member)(side.server.bootstrap, *rest)
+    elif what == "leave":
+        side.member.leave()
     else:
         raise ValueError(step)
 
@@ -197,9 +206,12 @@ def verdicts(table, tool, sides, pool):
         for line in lines:
             results = list(pool.map(lambda side: side.run(tool, line), sides))
             by = {(side.tools, side.broker): result for side, result in zip(sides, results)}
-            for broker in dict.fromkeys(side.broker for side in sides):
-                theirs, ours = by["original", broker], by["ours", broker]
-                count(tool, kind == "ok")
+            compared = [(("original", broker), ("ours", broker)) for broker in dict.fromkeys(side.broker for side in sides)]
+            COMPARED[tool, "successes" if kind == "ok" else "failures"] += len(compared)
+            if tool in GROUP_TABLES and "brokers" not in flags:
+                compared.append((("original", "kafka"), ("original", "andiron")))
+            for first, second in compared:
+                theirs, ours = by[first], by[second]
                 if "sorted" in flags:
                     theirs, ours = [(r[0], sorted(r[1].splitlines()), r[2]) for r in (theirs, ours)]
                 if "numbers" in flags:
@@ -212,7 +224,7 @@ def verdicts(table, tool, sides, pool):
                 if "sets" in flags:
                     theirs, ours = [(r[0], r[1], sorted(re.split(r"[\s,\[\]]+", r[2]))) for r in (theirs, ours)]
                 if theirs != ours:
-                    wrong.append(f"{tool} {line}\n  over {broker}, theirs: {theirs}\n  over {broker},   ours: {ours}")
+                    wrong.append(f"{tool} {line}\n  {first}: {theirs}\n  {second}: {ours}")
             if "ANDIRON_SHOW_BROKERS" in os.environ and "brokers" not in flags:
                 if by["original", "kafka"] != by.get(("original", "andiron"), by["original", "kafka"]):
                     print(f"{tool} {line}\n  kafka:   {by['original', 'kafka']}\n  andiron: {by['original', 'andiron']}")
