@@ -14,7 +14,7 @@ use crate::print::print_error;
 const UNSUPPORTED_VERSION: &str = "org.apache.kafka.common.errors.UnsupportedVersionException";
 const INVALID_CONFIGURATION: &str = "org.apache.kafka.common.errors.InvalidConfigurationException";
 const INVALID_TOPIC: &str = "org.apache.kafka.common.errors.InvalidTopicException";
-const TYPES: &[&str] = &["topics", "clients", "users", "brokers", "ips", "client-metrics", "groups", "broker-loggers"];
+const TYPES: &[&str] = &["broker-loggers", "topics", "clients", "users", "brokers", "ips", "client-metrics", "groups"];
 /// Options that name an entity, with its type.
 const NAMED: &[(&str, &str)] = &[
     ("topic", "topics"),

@@ -1,9 +1,10 @@
 //! `--alter`: sets and deletes configs, quotas and SCRAM credentials.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use andiron_client::Admin;
 use andiron_client::admin::{ConfigKind, ConfigResource, QuotaEntity, ScramChange};
+use andiron_java::hash::in_hash_order;
 use andiron_protocol::scram::{ITERATIONS_DEFAULT, ITERATIONS_MIN, Mechanism};
 
 use super::describe::{Scope, entries};
@@ -81,7 +82,7 @@ fn added(opts: &ParsedArgs) -> Result<BTreeMap<String, String>, JavaException> {
                 }
                 _ => {
                     return Err(JavaException::illegal_argument(
-                        "requirement failed: Invalid entity config: all configs to be added must be in the format \"key=val\" or \"key=[val1,val2]\" to group values which contain commas.",
+                        "Invalid entity config: all configs to be added must be in the format \"key=val\" or  \"key=[val1,val2]\" to group values which contain commas.",
                     ));
                 }
             }
@@ -136,10 +137,21 @@ async fn resource(
     })
 }
 
-/// A list as Scala prints it.
-fn scala_list<'a>(kind: &str, names: impl Iterator<Item = &'a String>) -> String {
-    let names: Vec<&str> = names.map(String::as_str).collect();
-    format!("{kind}({})", names.join(", "))
+/// Fails if one of the names is not allowed. `message` is the sentence about what is.
+fn check_allowed<'a>(
+    names: impl IntoIterator<Item = &'a String>,
+    is_allowed: impl Fn(&String) -> bool,
+    message: &str,
+    separator: &str,
+) -> Result<(), JavaException> {
+    let unknown: BTreeSet<&String> = names.into_iter().filter(|name| !is_allowed(name)).collect();
+    if unknown.is_empty() {
+        return Ok(());
+    }
+    let names = in_hash_order(unknown.into_iter().map(String::as_str).collect()).join(separator);
+    Err(JavaException::illegal_argument(format!(
+        "{message} using --bootstrap-server. Unexpected config names: {names}"
+    )))
 }
 
 /// What the config names of a user, client or IP refer to.
@@ -156,50 +168,19 @@ fn check_names(
 ) -> Result<AlterKind, JavaException> {
     let is_in = |known: &[&str], name: &String| known.contains(&name.as_str());
     if first_type == "ips" {
-        let unknown: Vec<&str> =
-            added.keys().chain(deleted).filter(|name| !is_in(IP_QUOTAS, name)).map(String::as_str).collect();
-        if !unknown.is_empty() {
-            return Err(JavaException::illegal_argument(format!(
-                "Only connection quota configs can be added for 'ips' using --bootstrap-server. Unexpected config names: {}",
-                unknown.join(",")
-            )));
-        }
+        let message = "Only connection quota configs can be added for 'ips'";
+        check_allowed(added.keys().chain(deleted), |name| is_in(IP_QUOTAS, name), message, ", ")?;
         return Ok(AlterKind::Quotas);
     }
 
-    let scram = |name: &&String| Mechanism::of_name(name).is_some();
-    let known = |name: &&String| is_in(CLIENT_QUOTAS, name) || scram(name);
-    if first_type == "clients" || entities.types.len() == 2 {
-        let is_unknown = |name: &&String| !is_in(CLIENT_QUOTAS, name);
-        if added.keys().any(|name| is_unknown(&name)) {
-            let names = scala_list("Set", added.keys().filter(is_unknown));
-            return Err(JavaException::illegal_argument(format!(
-                "Only quota configs can be added for 'clients' using --bootstrap-server. Unexpected config names: {names}"
-            )));
-        }
-        if deleted.iter().any(|name| is_unknown(&name)) {
-            let names = scala_list("ArrayBuffer", deleted.iter().filter(is_unknown));
-            return Err(JavaException::illegal_argument(format!(
-                "Only quota configs can be deleted for 'clients' using --bootstrap-server. Unexpected config names: {names}"
-            )));
-        }
-        return Ok(AlterKind::Quotas);
-    }
+    let scram = |name: &String| Mechanism::of_name(name).is_some();
+    let is_user = first_type == "users" && entities.types.len() == 1;
+    let is_allowed = |name: &String| is_in(CLIENT_QUOTAS, name) || (is_user && scram(name));
+    let (what, whom) = if is_user { ("quota and SCRAM credential", "users") } else { ("quota", "clients") };
+    check_allowed(added.keys(), is_allowed, &format!("Only {what} configs can be added for '{whom}'"), ",")?;
+    check_allowed(deleted, is_allowed, &format!("Only {what} configs can be deleted for '{whom}'"), ",")?;
 
-    if added.keys().any(|name| !known(&name)) {
-        let names = scala_list("Set", added.keys().filter(|name| !known(name)));
-        return Err(JavaException::illegal_argument(format!(
-            "Only quota and SCRAM credential configs can be added for 'users' using --bootstrap-server. Unexpected config names: {names}"
-        )));
-    }
-    if deleted.iter().any(|name| !known(&name)) {
-        let names = scala_list("ArrayBuffer", deleted.iter().filter(|name| !known(name)));
-        return Err(JavaException::illegal_argument(format!(
-            "Only quota and SCRAM credential configs can be deleted for 'users' using --bootstrap-server. Unexpected config names: {names}"
-        )));
-    }
-
-    if added.keys().chain(deleted).any(|name| scram(&name)) {
+    if added.keys().chain(deleted).any(scram) {
         if entities.names.iter().any(String::is_empty) {
             return Err(JavaException::illegal_argument(
                 "The use of --entity-default or --user-defaults is not allowed with User SCRAM Credentials using --bootstrap-server.",
