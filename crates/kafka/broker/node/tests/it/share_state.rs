@@ -1,11 +1,20 @@
-//! The share coordinator as other brokers see it: durability, failover, trimming and deleted topics.
+//! The share coordinator as other brokers see it: durability, failover, trimming and deleted topics; and a leader
+//! whose coordinator and dead-letter topic are on other brokers.
 
+use std::sync::mpsc::Receiver;
+
+use andiron_broker::ResponseFrame;
 use andiron_coordinator::share_state::wire::StateRequest;
 use andiron_coordinator::share_state::{Answer, Operation, ShareKey, ShareState, StateBatch, StateWrite};
+use andiron_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use andiron_protocol::messages::share_acknowledge_request::{
+    AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
+};
+use andiron_protocol::messages::share_fetch_request::FetchTopic;
 use andiron_protocol::messages::{
-    ApiKey, DeleteShareGroupStateRequest, DeleteTopicsRequest, FindCoordinatorRequest,
+    ApiKey, DeleteShareGroupStateRequest, DeleteTopicsRequest, FindCoordinatorRequest, IncrementalAlterConfigsRequest,
     InitializeShareGroupStateRequest, ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest,
-    WriteShareGroupStateRequest,
+    ShareAcknowledgeRequest, ShareFetchRequest, WriteShareGroupStateRequest,
 };
 use andiron_protocol::topic::SHARE_STATE_TOPIC;
 use andiron_protocol::{ErrorCode, Uuid};
@@ -143,4 +152,84 @@ fn an_answered_write_survives_its_coordinator_and_one_without_followers_is_not_a
     let read = brokers.ask(3, 0, &request::<ReadShareGroupStateRequest>(topic, Operation::Read { leader_epoch: 1 }));
     assert_eq!(result::<ReadShareGroupStateRequest>(read), state(3));
     assert_eq!(write(&mut brokers, 3, 5), Err(ErrorCode::FencedLeaderEpoch));
+}
+
+/// Broker 1 leads `orders`, whose one record a member holds. Broker 2 has its state, and broker 3 its dead letters.
+fn with_held_record() -> (Brokers, Uuid) {
+    let mut brokers = Brokers::new("");
+    brokers.create("orders", &[1], &[]);
+    brokers.create(SHARE_STATE_TOPIC, &[2, 3], &[]);
+    brokers.create("dlq.orders", &[3], &[("errors.deadletterqueue.group.enable", "true")]);
+    brokers.produce(1, -1, 1).unwrap();
+    let name = AlterableConfig::default().with_name(text("errors.deadletterqueue.topic.name"));
+    let group = AlterConfigsResource::default().with_resource_type(32).with_resource_name(text("workers"));
+    let group = group.with_configs(vec![name.with_value(Some(text("dlq.orders")))]);
+    brokers.ask(1, 1, &IncrementalAlterConfigsRequest::default().with_resources(vec![group]));
+    let topic = brokers.nodes[&1].image().topic("orders").unwrap().id;
+    brokers.ask(2, 0, &request::<InitializeShareGroupStateRequest>(topic, INITIALIZE));
+
+    let fetch = ShareFetchRequest::default()
+        .with_group_id(Some(text("workers").into()))
+        .with_member_id(Some(text("member")))
+        .with_max_wait_ms(5_000)
+        .with_min_bytes(1)
+        .with_max_records(1)
+        .with_batch_size(1)
+        .with_topics(vec![FetchTopic::default().with_topic_id(topic).with_partitions(vec![Default::default()])]);
+    assert_eq!(brokers.ask(1, 2, &fetch).responses[0].partitions[0].acquired_records.len(), 1);
+    (brokers, topic)
+}
+
+fn reject(brokers: &Brokers, topic: Uuid) -> Receiver<ResponseFrame> {
+    let batch = AcknowledgementBatch::default().with_acknowledge_types(vec![3]);
+    let partition = AcknowledgePartition::default().with_acknowledgement_batches(vec![batch]);
+    let request = ShareAcknowledgeRequest::default()
+        .with_group_id(Some(text("workers").into()))
+        .with_member_id(Some(text("member")))
+        .with_share_session_epoch(1)
+        .with_topics(vec![AcknowledgeTopic::default().with_topic_id(topic).with_partitions(vec![partition])]);
+    brokers.send(1, 2, &request)
+}
+
+fn acknowledgement_error(pending: &Receiver<ResponseFrame>) -> Option<i16> {
+    Some(decode::<ShareAcknowledgeRequest>(2, pending.try_recv().ok()?).responses[0].partitions[0].error_code)
+}
+
+#[test]
+fn writes_and_dead_letters_are_retried_until_another_broker_has_them() {
+    let (mut brokers, topic) = with_held_record();
+    brokers.failing_api = Some(ApiKey::WriteShareGroupState);
+    let pending = reject(&brokers, topic);
+    brokers.stop(2);
+    assert_eq!(acknowledgement_error(&pending), None);
+
+    let progress = |brokers: &mut Brokers, failing_api| {
+        brokers.failing_api = failing_api;
+        brokers.run_for(3_000);
+        let summary = brokers.ask(3, 1, &request::<ReadShareGroupStateSummaryRequest>(topic, Operation::Summarize));
+        (
+            summary.results[0].partitions[0].start_offset,
+            brokers.nodes[&3].replica_status("dlq.orders", 0).unwrap().log_end,
+        )
+    };
+    assert_eq!(progress(&mut brokers, Some(ApiKey::Produce)), (0, 0));
+    assert_eq!(acknowledgement_error(&pending), Some(0));
+    assert_eq!(progress(&mut brokers, None), (1, 1));
+}
+
+#[test]
+fn a_write_that_reaches_no_coordinator_fails_after_a_while_or_when_the_node_drains() {
+    for drains in [false, true] {
+        let (mut brokers, topic) = with_held_record();
+        brokers.failing_api = Some(ApiKey::WriteShareGroupState);
+        let pending = reject(&brokers, topic);
+        brokers.run_for(1_000);
+        assert_eq!(acknowledgement_error(&pending), None);
+        if drains {
+            brokers.nodes[&1].drain()
+        } else {
+            brokers.run_for(20_000)
+        }
+        assert!(acknowledgement_error(&pending).is_some_and(|code| code != 0));
+    }
 }
