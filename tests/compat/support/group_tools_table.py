@@ -41,7 +41,7 @@ GROUP_TABLES = {
         ("ok", f"{AT} --delete-offsets --group queue --topic jobs"),
         ("ok", [f"{AT} --delete-offsets --group queue --topic a-topic-with-a-long-name", f"{AT} --describe --group queue"]),
         ("ok", f"{AT} --reset-offsets --group second --topic jobs --to-latest --execute"),
-        ("no", f"{AT} --delete --group second --group readers --group nope"),
+        ("no", f"{AT} --delete --group second --group readers --group nope", "sorted"),
         ("ok", [f"{AT} --delete --group queue", f"{AT} --list", "--version"]),
         ("no", [f"{AT} {words}" for words in (
             "", "--list --delete --all-groups", "--list --members", "--list --group g", "--list --timeout x", "--describe",

@@ -17,7 +17,7 @@ pub use failure::JavaException;
 pub use input::properties::parse as parse_properties;
 
 /// The release of Apache Kafka that the tools follow, which `--version` prints.
-const KAFKA_VERSION: &str = "4.3.1";
+const KAFKA_VERSION: &str = "4.4.0";
 
 /// The commit of that release, which the tools that use argparse4j print too.
-const KAFKA_COMMIT: &str = "26b251a451ce941d";
+const KAFKA_COMMIT: &str = "1156b2752aaa28ea";

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use andiron_client::Admin;
-use andiron_client::admin::{GroupDescription, GroupMember, ShareOffsets};
+use andiron_client::admin::{GroupDescription, GroupMember, Refusal, ShareOffsets};
+use andiron_client::{Admin, TopicPartition};
+use andiron_java::hash::{hash_order, partition_hash};
 use andiron_protocol::error::ErrorCode;
 use serde_json::json;
 
@@ -325,8 +326,22 @@ async fn reset(opts: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     };
     let plan = reset::plan(opts, admin, group, scope, current).await?;
     if opts.has("execute") && !plan.is_empty() {
-        admin.alter_share_group_offsets(group, &plan).await??.into_iter().try_for_each(|outcome| outcome.result)?;
+        alter(admin, group, &plan).await?;
     }
     reset::print(opts, Vec::from_iter((!plan.is_empty()).then(|| (group.to_owned(), plan))), reset::COLUMNS);
     Ok(())
+}
+
+async fn alter(admin: &Admin, group: &str, plan: &Plan) -> Result<(), JavaException> {
+    let failed: Vec<(TopicPartition, Refusal)> = match admin.alter_share_group_offsets(group, plan).await? {
+        Ok(outcomes) => outcomes.into_iter().filter_map(|each| Some((each.resource, each.result.err()?))).collect(),
+        Err(refusal) => plan.iter().map(|(partition, _)| (partition.clone(), refusal.clone())).collect(),
+    };
+    let failed = hash_order(failed, |(p, _)| partition_hash(&p.topic, p.partition));
+    let Some((_, refusal)) = failed.first() else { return Ok(()) };
+    let names: Vec<String> = failed.iter().map(|(partition, _)| partition.to_string()).collect();
+    let first = JavaException::from(refusal.clone());
+    let message =
+        format!("{} Failed altering group offsets for the following partitions: [{}]", first.text(), names.join(", "));
+    Err(JavaException::new(first.class, message))
 }
