@@ -39,7 +39,8 @@ fn refusal<'a>(
     let on_controller = call.session.listener_type == ListenerType::Controller;
     let operation = if is_logger && on_controller { Operation::ClusterAction } else { Operation::AlterConfigs };
     if let Err(error) = call.permissions.check(operation, acl_resource(ResourceKind(kind), name)) {
-        return Some((error, (on_controller || !is_logger).then(|| error.message())));
+        let is_of_node = is_logger || ResourceKind(kind) == ResourceKind::BROKER;
+        return Some((error, (on_controller || !is_of_node).then(|| error.message())));
     }
 
     if ResourceKind(kind) == ResourceKind::BROKER

@@ -190,6 +190,9 @@ impl Group {
             Patterns::MayLag => renamed || pattern.is_resolved(),
             Patterns::MoveOn => resubscribed,
         };
+        let assignor = |changed| self.preferred_assignor(changed).unwrap_or(cx.config.default_assignor());
+        let moves_on =
+            moves_on || member.assignor != updated.assignor && assignor(None) != assignor(Some((member, updated)));
         let (epoch, uniform) = self.next_epoch(moves_on, member, updated, cx);
         let (epoch, target) = self.next_target(epoch, member, updated, uniform, cx)?;
         Ok(Goal { epoch, target, resubscribed })

@@ -56,9 +56,10 @@ impl Group {
         let orphans = self.pattern_members.keys().filter(|pattern| !found.patterns.contains_key(*pattern));
         cx.records.extend(orphans.map(|pattern| change(&self.id, Change::Pattern(pattern.to_string(), None))));
         let hash = cx.topics.hash(found.topics.keys().map(String::as_str));
-        self.bump_epoch(hash, RebalanceReason::MemberRemoved(reason), cx);
+        let generation = self.bump_epoch(hash, RebalanceReason::MemberRemoved(reason), cx);
         if members.len() == self.members.len() {
-            let generation = self.epoch.saturating_add(1);
+            // The next member is assigned without waiting for the interval.
+            cx.records.push(super::target::target_epoch_record(&self.id, generation, 0));
             cx.events.push(GroupEventKind::RebalanceCompleted { generation, members: 0, assignor: None }.of(&self.id));
         }
         for member in &gone {

@@ -28,6 +28,8 @@ impl GroupCoordinator {
         out: &mut Effects,
     ) {
         let allowed = self.check_commit_in_transaction(version, request).map_err(|error| match error {
+            // A share group is not found in any version.
+            CommitError::GroupNotFound if self.modern(&request.group_id).is_some() => error,
             CommitError::StaleEpoch | CommitError::GroupNotFound if version < KNOWS_GROUP_ERRORS_VERSION => {
                 MemberError::IllegalGeneration.into()
             }
