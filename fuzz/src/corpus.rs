@@ -76,6 +76,17 @@ fn every_offered_api_has_a_frame() {
     assert!(missing.is_empty(), "no input of the corpus is a request of {missing:?}");
 }
 
+/// `fill.py` makes these requests from Apache Kafka's schemas.
+#[test]
+fn the_guard_walks_every_field_of_every_request() {
+    for offered in api::BROKER {
+        let file = folder("frame").join(format!("full-api{:02}", offered.key as i16));
+        let bytes = std::fs::read(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
+        let (_, body) = read(Bytes::from(bytes).slice(4..)).unwrap_or_else(|error| panic!("{error}"));
+        assert_eq!(guard::check(offered.key, offered.max, &body), Ok(body.len()), "{:?}", offered.key);
+    }
+}
+
 #[test]
 fn frames() {
     replay("frame", crate::frame::frame);
@@ -127,6 +138,11 @@ fn groups() {
 fn transactions() {
     made("transactions", |input| crate::arbitrary_transactions::run(input, false));
     replay("transactions", crate::transactions::transactions);
+}
+
+#[test]
+fn stored() {
+    replay("stored", crate::stored::stored);
 }
 
 #[test]

@@ -12,6 +12,7 @@ pub mod schemas;
 pub mod security;
 pub mod sql;
 pub mod telemetry;
+pub mod stored;
 pub mod transactions;
 
 #[cfg(test)]

@@ -14,12 +14,13 @@ use clap::Args;
 const TOOLCHAIN: &str = "nightly";
 const CARGO_FUZZ: &str = "0.13.2";
 /// (target, bytes of its largest input).
-const TARGETS: [(&str, usize); 12] = [
+const TARGETS: [(&str, usize); 13] = [
     ("frame", 4_096),
     ("batches", 8_192),
     ("recovery", 16_384),
     ("groups", 1_024),
     ("transactions", 1_024),
+    ("stored", 1_024),
     ("compaction", 1_024),
     ("schemas", 4_096),
     ("records", 4_096),
