@@ -11,8 +11,8 @@ pub mod recovery;
 pub mod schemas;
 pub mod security;
 pub mod sql;
-pub mod telemetry;
 pub mod stored;
+pub mod telemetry;
 pub mod transactions;
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
 """The steps of docs/start/migration.md under load: a cluster of Apache Kafka moves to Andiron and back, node by node."""
+import itertools
 import re
 
 import pytest
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartition
+from group_members import SETTINGS, TOPIC, Groups
 from nodes import wait_for
 from secured import SecuredCluster
 from test_cluster_faults import checked_load
@@ -75,6 +77,37 @@ def test_a_cluster_moves_to_andiron_and_back(new_cluster, release, metadata_vers
     assert committed(cluster) == [2, 2]
     assert len(cluster.partitions("later")) == 20
     assert finalized_levels(cluster) == levels
+
+
+@pytest.mark.parametrize("begun_by", ["andiron", "kafka"])
+def test_share_and_streams_groups_move_with_a_directory(new_cluster, begun_by):
+    alone = dict.fromkeys(["default.replication.factor", "min.insync.replicas", "offsets.topic.replication.factor",
+                           "share.coordinator.state.topic.replication.factor", "share.coordinator.state.topic.min.isr"], 1)
+    cluster = new_cluster(roles=["broker,controller"], apache=[1] * (begun_by == "kafka"), settings={**SETTINGS, **alone}).start()
+    node, groups = cluster.nodes[1], Groups(cluster)
+    groups.a_day()
+    for end in node.stop, node.kill, node.kill:
+        end()
+        node.binary = None if node.binary else cluster.binary
+        cluster.start()
+        groups.a_day()
+
+
+def test_a_mixed_cluster_serves_share_and_streams_groups(new_cluster):
+    """The leader, the group coordinator and the share coordinator are each on Apache Kafka (1) and on Andiron (2), in every combination."""
+    replicas = dict.fromkeys(["default.replication.factor", "offsets.topic.replication.factor",
+                              "share.coordinator.state.topic.replication.factor"], 2)
+    cluster = new_cluster(roles=["broker", "broker,controller"], apache=[1], settings={**SETTINGS, **replicas, "offsets.topic.num.partitions": 1})
+    groups = Groups(cluster.start())
+    for leaders in itertools.product([1, 2], repeat=3):
+        for topic, leader in zip([TOPIC, "__consumer_offsets", "__share_group_state"], leaders, strict=True):
+            if cluster.partitions(topic)[0].leader != leader:
+                cluster.wait_until_in_sync(topic)
+                cluster.reassign(topic, [[leader, 3 - leader]])
+                cluster.tool("kafka-leader-election", "--election-type", "preferred", "--topic", topic, "--partition", 0)
+                wait_for("the election", lambda topic=topic, leader=leader: all(
+                    cluster.admin(node).list_topics(timeout=60).topics[topic].partitions[0].leader == leader for node in cluster.running()))
+        groups.a_day()
 
 
 def test_users_and_acls_hold_while_a_secured_cluster_moves(new_cluster):

@@ -7,21 +7,23 @@ import pathlib
 import pytest
 from differential import steps
 from differential.batches import Batch, record
-from differential.compare import LISTED, unlisted
+from differential.compare import LISTED, first_unlisted, unlisted
 from differential.session import Session
-from differential.suite import COMPAT, SETTINGS, VERSIONS, Runner, cases_of
+from differential.suite import COMPAT, HISTORIES, SETTINGS, VERSIONS, Runner, cases_of
 from differential.wire import frame, read_number
-from peers import ApacheKafka
+from peers import KAFKA_VERSION, ApacheKafka
 from server import Andiron
 
 pytestmark = [pytest.mark.kafka, pytest.mark.usefixtures("java")]
 
-RECORDING = pathlib.Path(__file__).parent / "differential/kafka-4.3.1.json.xz"
+RECORDING = pathlib.Path(__file__).parent / f"differential/kafka-{KAFKA_VERSION}.json.xz"
+# How many histories of each kind run without --full.
+SAMPLE = 5
 
 
 @pytest.fixture(scope="module")
 def recorded():
-    """API -> label of the case -> Apache Kafka's result."""
+    """API -> label of the case -> Apache Kafka's result, and kind of history -> its label -> its steps."""
     results = json.loads(lzma.decompress(RECORDING.read_bytes()))
     yield results
     if os.environ.get("UPDATE"):
@@ -66,6 +68,27 @@ def test_apache_kafka_responds_as_recorded(api, theirs, recorded):
 @pytest.mark.parametrize("api", VERSIONS)
 def test_andiron_responds_as_apache_kafka(api, ours, recorded):
     assert_equal(api, recorded[api], ours.results(api))
+
+
+def assert_same_histories(kind, expected, actual):
+    assert actual.keys() <= expected.keys(), "the histories have changed: record Apache Kafka's responses again"
+    found = [text[:1500] for label in actual if (text := first_unlisted(kind.__name__, label, expected[label], actual[label]))]
+    assert not found, f"{len(found)} histories differ (recorded -> now):\n" + "\n".join(found[:10])
+
+
+@pytest.mark.wide
+@pytest.mark.parametrize("kind", HISTORIES)
+def test_apache_kafka_has_the_recorded_histories(kind, theirs, recorded):
+    histories = theirs.histories(kind, range(HISTORIES[kind]))
+    if os.environ.get("UPDATE"):
+        recorded[kind.__name__] = histories
+    assert_same_histories(kind, recorded[kind.__name__], histories)
+
+
+@pytest.mark.parametrize("seeds", [pytest.param(slice(SAMPLE), id="sample"), pytest.param(slice(SAMPLE, None), id="rest", marks=pytest.mark.wide)])
+@pytest.mark.parametrize("kind", HISTORIES)
+def test_andiron_has_the_histories_of_apache_kafka(kind, seeds, ours, recorded):
+    assert_same_histories(kind, recorded[kind.__name__], ours.histories(kind, range(HISTORIES[kind])[seeds]))
 
 
 def test_every_version_has_cases():

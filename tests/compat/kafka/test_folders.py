@@ -20,7 +20,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 SMALL = {"segment.bytes": "1048576"}
 SETTINGS = {
     **QUICK_CLEANER, "log.flush.start.offset.checkpoint.interval.ms": 200, "node.id": 1, "auto.create.topics.enable": "false", "group.initial.rebalance.delay.ms": 0, "log.cleaner.min.cleanable.ratio": 0.01,
-    "offsets.topic.num.partitions": 2, "offsets.topic.segment.bytes": 1_048_576,
+    "share.coordinator.state.topic.num.partitions": 2, "offsets.topic.num.partitions": 2, "offsets.topic.segment.bytes": 1_048_576,
     "transaction.state.log.num.partitions": 2, "transaction.state.log.segment.bytes": 1_048_576}
 # Every record of the coordinator's log has the id in it, so that this one fills segments.
 LONG_ID = "long" * 2_500
@@ -70,15 +70,6 @@ def contents(tmp_path):
     program = Contents(tmp_path / "java")
     yield program
     program.stop()
-
-
-def of_apache(told):
-    """What only Apache Kafka serves."""
-    return [line for line in told if line.startswith("apache ")]
-
-
-def for_both(told):
-    return [line for line in told if not line.startswith("apache ")]
 
 
 def differences(before, now):
@@ -269,7 +260,7 @@ class Folder:
 ], ids=lambda value: "-".join(value) if isinstance(value, tuple) else str(value))
 def test_a_folder_changes_hands_under_load(binary, tmp_path, contents, owners, end, busy):
     folder = Folder(binary, tmp_path / "data", free_port())
-    tenants, before, apache = None, [], []
+    tenants, before = None, []
     try:
         for number, owner in enumerate(owners):
             folder.given_to(owner)
@@ -277,16 +268,12 @@ def test_a_folder_changes_hands_under_load(binary, tmp_path, contents, owners, e
                 tenants = Tenants(folder.bootstrap, busy)
                 contents.ask("operate", folder.bootstrap)
             else:
-                told = contents.settled(folder.bootstrap)
-                changed = differences(for_both(before), for_both(told))
-                changed += differences(apache, of_apache(told)) if owner == "kafka" and apache else []
+                changed = differences(before, contents.settled(folder.bootstrap))
                 assert not changed, f"{owner} tells otherwise:\n" + "\n".join(changed)
             tenants.a_day()
-            if busy and owner == owners[0] == "kafka":  # a folder begun here does not have the feature
-                contents.ask("share", folder.bootstrap, "plain", "sharers")
+            contents.ask("share", folder.bootstrap, "plain", "sharers")
             tenants.compacted(folder.log_dir)
             before = contents.settled(folder.bootstrap)
-            apache = of_apache(before) or apache
             if number == len(owners) - 1:
                 nothing_is_lost(tenants.plain, tenants.transactional, tenants.reader.to_the_end())
             if end == "kill":

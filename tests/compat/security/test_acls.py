@@ -10,6 +10,7 @@ from authorization import generated, matrix, scenarios
 from authorization.secured import secured
 from differential.compare import unlisted
 from differential.wire import schemas
+from peers import KAFKA_VERSION
 
 pytestmark = [pytest.mark.kafka, pytest.mark.usefixtures("java")]
 
@@ -21,7 +22,7 @@ LISTED = re.compile(r"DescribeUserScramCredentials .* to the controller: |.* for
 
 
 def recording(suite):
-    return pathlib.Path(__file__).parent / f"authorization/kafka-4.3.1-{suite}.json.xz"
+    return pathlib.Path(__file__).parent / f"authorization/kafka-{KAFKA_VERSION}-{suite}.json.xz"
 
 
 def recorded(suite):

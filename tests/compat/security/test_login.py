@@ -7,11 +7,12 @@ import pathlib
 import pytest
 from login import principals, sasl, stores
 from login.exchange import Exchange
+from peers import KAFKA_VERSION
 from secured import AUTHORIZER, Broker
 
 pytestmark = [pytest.mark.kafka, pytest.mark.usefixtures("java")]
 
-RECORDING = pathlib.Path(__file__).parent / "login/kafka-4.3.1.json"
+RECORDING = pathlib.Path(__file__).parent / f"login/kafka-{KAFKA_VERSION}.json"
 # (group, case) -> the case whose recorded responses Andiron gives instead. compatibility-kafka.md lists these differences.
 ANSWERED_AS = {("SCRAM", "unknown user"): "wrong password", ("SCRAM", "final message c=biws,r=nonce{nonce}"): "SHA-512",
                ("SCRAM", "final message c=biws,r={nonce},x=1"): "SHA-512", ("OAUTHBEARER", "scope=''"): "scope='a b'"}

@@ -4,14 +4,15 @@ import uuid
 
 from . import steps
 from .cases import Template, describe
-from .session import NODE
-from .steps import TIMEOUT, await_metadata, new_topic, send, topic, topic_state
+from .session import NODE, id_text
+from .steps import BROKER, CLIENT_METRICS, GROUP, LOGGER, TIMEOUT, TOPIC, await_metadata, new_topic, send, topic, topic_state
+from .wire import ZERO_ID
 
-TOPIC, BROKER, LOGGER, CLIENT_METRICS, GROUP = 2, 4, 8, 16, 32
 RESOURCE_TYPES = [BROKER, LOGGER, CLIENT_METRICS, GROUP]
 CONFIG_TABLES = pathlib.Path(__file__).resolve().parents[4] / "crates/kafka/metadata/src/config"
 CONFIG_VALUES = ["", "-2", "-1", "0", " 1 ", "0.5", "50000", "2147483648", "9223372036854775808", "TRUE", "a,a", "*"]
 SPECIAL_NAMES = [".", "..", "__cluster_metadata"]
+INSTANCE = {"ClientInstanceId": "$instance"}
 PARTITION = {"Name": "shared", "Topic": "shared", "Partitions": [0], "PartitionIndexes": [0]}
 
 
@@ -92,12 +93,39 @@ def users():
     yield Template("DescribeUserScramCredentials", "plain", {"Users": [{"Name": "$name"}]}, user)
 
 
+def subscribed(session):
+    """A subscription for a client instance of this case alone."""
+    instance = session.variables["$instance"] = uuid.uuid5(uuid.NAMESPACE_OID, session.name)
+    configs = {"metrics": "org.apache.kafka.producer.,other", "interval.ms": "600000", "match": f"client_instance_id={id_text(instance)}"}
+    steps.set_configs(session, CLIENT_METRICS, configs)
+    session.cleanup.append(("AlterConfigs", 2, {"Resources": [{"ResourceType": CLIENT_METRICS, "ResourceName": "$name"}]}))
+
+
+def subscription_fetched(session):
+    session.variables["$subscription"] = session.succeed("GetTelemetrySubscriptions", 0, INSTANCE)["SubscriptionId"]
+
+
+def client_metrics():
+    push = {**INSTANCE, "SubscriptionId": "$subscription"}
+    fetched = [subscribed, subscription_fetched]
+    states = {"plain": fetched, "pushed": [*fetched, send("PushTelemetry", 0, push)],
+              "terminated": [*fetched, send("PushTelemetry", 0, {**push, "Terminating": True})]}
+    yield Template("GetTelemetrySubscriptions", "new client", INSTANCE, [subscribed], values={"ClientInstanceId": [ZERO_ID]})
+    for name, setup in states.items():
+        yield Template("GetTelemetrySubscriptions", name, INSTANCE, setup, vary=())
+        yield Template("PushTelemetry", name, push, setup, vary=name == "plain" or ["Terminating"], more={"CompressionType": [4, 5]},
+                       values={"ClientInstanceId": [ZERO_ID, uuid.UUID(int=1)], "Metrics": [None, b"\x0a\0", bytes(2**20 + 1)]})
+
+
 def cluster():
     yield Template("ApiVersions", "plain", {"ClientSoftwareName": "test", "ClientSoftwareVersion": "1.0"})
+    yield Template("ApiVersions", "to a node", {"ClientSoftwareName": "test", "ClientSoftwareVersion": "1.0", "ClusterId": "$cluster", "NodeId": NODE},
+                   vary=["ClusterId", "NodeId"], since=5)
     yield Template("DescribeCluster", "plain", {})
     yield Template("DescribeQuorum", "plain", {"Topics": [{"TopicName": "__cluster_metadata", "Partitions": [{"PartitionIndex": 0}]}]},
                    volatile=["LeaderEpoch", "HighWatermark", "LogEndOffset"])
     yield Template("UnregisterBroker", "plain", {"BrokerId": NODE + 1})
+    yield Template("UnregisterController", "plain", {"ControllerId": NODE + 1}, more={"ControllerId": [NODE]})
     # The only voter's id with another directory: no case changes the quorum or connects to the endpoint.
     voter = {"ClusterId": None, "VoterId": NODE, "VoterDirectoryId": uuid.UUID(int=2**101), "TimeoutMs": 5000,
              "Listeners": [{"Name": "CONTROLLER", "Host": "127.0.0.1", "Port": 0}]}
@@ -110,11 +138,11 @@ def cluster():
     yield Template("AlterPartitionReassignments", "plain", {"Topics": [{"Name": "markers", "Partitions": [{"Replicas": [NODE]}]}]})
     yield Template("ListPartitionReassignments", "plain", {"Topics": [PARTITION]})
     yield Template("UpdateFeatures", "same level", {"FeatureUpdates": [{"Feature": "transaction.version", "MaxVersionLevel": 2}]})
-    for feature in "metadata.version", "group.version", "transaction.version", "unknown":
+    for feature in "metadata.version", "group.version", "transaction.version", "share.version", "streams.version", "unknown":
         for kind in 1, 2, 3:
             yield Template("UpdateFeatures", f"{feature}, type {kind}",
                            {"FeatureUpdates": [{"Feature": feature, "MaxVersionLevel": 20, "UpgradeType": kind}], "ValidateOnly": True},
                            vary=["MaxVersionLevel"], since=2)
 
 
-TEMPLATES = [*topics(), *configs(), *users(), *cluster()]
+TEMPLATES = [*topics(), *configs(), *users(), *client_metrics(), *cluster()]

@@ -1,9 +1,10 @@
 """Record batches in which every field can be wrong."""
 import dataclasses
 import gzip
+import io
 import struct
 
-from .wire import varint
+from .wire import read_varint, varint
 
 TIME = 1_700_000_000_000
 GZIP, LOG_APPEND_TIME, TRANSACTIONAL, CONTROL, DELETE_HORIZON = 1, 8, 16, 32, 64
@@ -57,13 +58,38 @@ class Batch:
         return self.damage(struct.pack(">qiibI", self.base_offset, len(checked) + 9, self.leader_epoch, self.magic, crc32c(checked)) + checked)
 
 
-def summary(data):
-    """The complete batches of a Fetch response as text, without producer ids and the broker's clock. Clients ignore an incomplete last one."""
-    batches = []
+def complete(data):
+    """The batches of a response. Clients ignore an incomplete last one."""
     while len(data) >= 61 and len(data) >= (size := 12 + int.from_bytes(data[8:12], "big")):
-        offset, _, leader_epoch, _, _, attributes, last, _, time, _, epoch, sequence, count = struct.unpack_from(">qiibIhiqqqhii", data)
-        time = "now" if attributes & (CONTROL | LOG_APPEND_TIME) else time
-        records = "compressed" if attributes & 7 else data[61:size].hex()
-        batches.append(f"{offset=} {last=} {count=} {leader_epoch=} {attributes=} {time=} {epoch=} {sequence=} {records}")
+        yield data[:size]
         data = data[size:]
+
+
+def summary(data):
+    """The batches of a response as text, without producer ids and the broker's clock."""
+    batches = []
+    for batch in complete(data):
+        offset, _, leader_epoch, _, _, attributes, last, _, time, _, epoch, sequence, count = struct.unpack_from(">qiibIhiqqqhii", batch)
+        time = "now" if attributes & (CONTROL | LOG_APPEND_TIME) else time
+        records = "compressed" if attributes & 7 else batch[61:].hex()
+        batches.append(f"{offset=} {last=} {count=} {leader_epoch=} {attributes=} {time=} {epoch=} {sequence=} {records}")
     return batches
+
+
+def read_zigzag(source):
+    number = read_varint(source)
+    return number >> 1 ^ -(number & 1)
+
+
+def read_sized(source):
+    return None if (size := read_zigzag(source)) < 0 else source.read(size)
+
+
+def records_of(data):
+    """The offset, key, value and headers of each record in uncompressed batches."""
+    for batch in complete(data):
+        source = io.BytesIO(batch[61:])
+        for _ in range(int.from_bytes(batch[57:61], "big")):
+            one = io.BytesIO(read_sized(source)[1:])
+            _, delta, key, value = read_zigzag(one), read_zigzag(one), read_sized(one), read_sized(one)
+            yield int.from_bytes(batch[:8], "big") + delta, key, value, [(read_sized(one), read_sized(one)) for _ in range(read_zigzag(one))]

@@ -14,6 +14,7 @@ VALUES = {
     "bool": [False, True],
     "int8": [-1, 0, 1, 2, 127],
     "int16": [-2, -1, 0, 1, 2, 2**15 - 1],
+    "uint16": [0, 2**16 - 1],
     "int32": [-2**31, -2, -1, 0, 1, 2, 2**31 - 1],
     "int64": [-2**63, -2, -1, 0, 1, 2**63 - 1],
     "float64": [-1.0, 0.0, 0.5, 1e300, float("inf"), float("nan")],
@@ -24,9 +25,10 @@ VALUES = {
 }
 # With a short timeout the response depends on the speed of the machine.
 FIELD_VALUES = {"TimeoutMs": [2**31 - 1], "RebalanceTimeoutMs": [2**31 - 1]}
-# Apache Kafka never responds to the first five; after the others its controller resigns.
+# Apache Kafka never responds to the first six; after the others its controller resigns.
 LEFT_OUT = re.compile(r"Produce .*Records=None|JoinGroup Protocols=twice|AddPartitionsToTxn Transactions=\[\]|WriteTxnMarkers .*Topics.*=twice"
-                      r"|AlterConfigs Resources=twice|.*ConfigOperation=(-1|127)|.*SaltedPassword=b''")
+                      r"|DescribeShareGroupOffsets .*Partitions.0=2|AlterConfigs Resources=twice|.*ConfigOperation=(-1|127)"
+                      r"|.*SaltedPassword=b''")
 
 
 @dataclasses.dataclass
@@ -50,6 +52,11 @@ def describe(value):
     return text if len(text) <= 70 else f"{text[:50]}...{zlib.crc32(text.encode()):08x}"
 
 
+def fits(field, value):
+    """Fields of one name may be of different types."""
+    return isinstance(value, int) == field.type.startswith(("int", "uint", "bool"))
+
+
 def changes(template, field, value, path):
     """(path, description, new value) for a field and all fields inside it."""
     varied = template.vary is True or field.name in template.vary
@@ -63,7 +70,7 @@ def changes(template, field, value, path):
             yield from changes(template, inner, value.get(inner.name, inner.default), (*path, inner.name))
     elif varied:
         values = {**FIELD_VALUES, **template.values}.get(field.name, VALUES[field.type]) + template.more.get(field.name, [])
-        yield from ((path, describe(other), other) for other in values if other != value)
+        yield from ((path, describe(other), other) for other in values if other != value and fits(field, other))
 
 
 def changed(value, path, new):

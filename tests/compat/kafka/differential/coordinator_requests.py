@@ -1,5 +1,5 @@
 """Requests to the group and transaction coordinators, in each state of a group or a transaction."""
-from . import steps
+from . import share_steps, steps, streams_steps
 from .cases import Template
 from .steps import CONSUMER_JOIN, INIT, JOIN, MEMBER, OFFSETS, PRODUCER, consumer_group_state, group_offsets, group_state, send, transaction_state
 
@@ -11,6 +11,8 @@ GROUPS = {
     "unsynced group": (steps.joined,),
     "static member": (steps.joined_static, steps.synced),
     "consumer group": (steps.committed, steps.consumer_joined),
+    "share group": (share_steps.joined,),
+    "streams group": (steps.committed, streams_steps.joined),
 }
 TRANSACTIONS = {
     "ongoing": steps.ONGOING,
@@ -49,7 +51,7 @@ def classic_groups():
     yield from in_states(GROUPS, "DeleteGroups", {"GroupsNames": ["$name"]}, [group_state, group_offsets])
     yield from in_states(GROUPS, "ListGroups", {})
     yield Template("ListGroups", "filters", {"StatesFilter": ["Stable"], "TypesFilter": ["classic"]}, GROUPS["stable group"],
-                   more={"StatesFilter": ["STABLE", " stable ", "Empty"], "TypesFilter": ["Classic", " classic", "consumer", "share"]}, since=4)
+                   more={"StatesFilter": ["STABLE", " stable ", "Empty"], "TypesFilter": ["Classic", " classic", "consumer", "share", "streams"]}, since=4)
 
 
 def consumer_groups():
@@ -79,7 +81,7 @@ def offsets():
     for name, setup in GROUPS.items():
         yield Template("OffsetCommit", f"administrator, {name}", OFFSETS, setup, [group_offsets], vary=())
     yield Template("OffsetCommit", "administrator", OFFSETS, [steps.delete_blank_groups_afterwards], vary=["GroupId"])
-    group = {"GroupId": "$name", "Topics": [{"Name": "shared", "PartitionIndexes": [0]}]}
+    group = {"GroupId": "$name", "Topics": [{**steps.SHARED, "PartitionIndexes": [0]}]}
     yield from in_states(GROUPS, "OffsetFetch", {**group, "Groups": [group]})
     pending = (steps.committed, *steps.OFFSETS_ADDED, send("TxnOffsetCommit", 3, {**PRODUCER, **OFFSETS}))
     yield Template("OffsetFetch", "pending offsets", {**group, "Groups": [group], "RequireStable": True}, pending, vary=["Topics", "RequireStable"])
@@ -96,7 +98,7 @@ def transactions():
     yield from in_states(TRANSACTIONS, "EndTxn", {**PRODUCER, "Committed": True}, check)
     yield from in_states(TRANSACTIONS, "DescribeTransactions", {"TransactionalIds": ["$name"]})
     groups = {name: (*setup, *steps.OFFSETS_ADDED) for name, setup in GROUPS.items()}
-    yield from in_states(groups, "TxnOffsetCommit", {**PRODUCER, **OFFSETS, **MEMBER}, [group_offsets],
+    yield from in_states(groups, "TxnOffsetCommit", {**PRODUCER, **OFFSETS, **MEMBER, "GenerationIdOrMemberEpoch": 1}, [group_offsets],
                          values={"GroupId": [None, "$name-unknown"]}, more={"CommittedMetadata": ["m" * 4097]})
     yield Template("TxnOffsetCommit", "offsets not added", {**PRODUCER, **OFFSETS}, [steps.producer], [group_offsets, transaction_state], vary=())
     yield Template("ListTransactions", "plain", {"StateFilters": ["Ongoing"], "ProducerIdFilters": ["$producer"]}, steps.ONGOING,

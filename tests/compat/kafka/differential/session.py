@@ -1,4 +1,5 @@
 """Runs a case on one broker. Each case has its own names, so that a difference in one case does not show up in others."""
+import base64
 import hashlib
 import json
 import re
@@ -18,6 +19,10 @@ def error_codes(value):
     if isinstance(value, dict):
         return [code for name, inner in value.items() for code in ([inner] if name.endswith("ErrorCode") else error_codes(inner)) if code]
     return [code for inner in value for code in error_codes(inner)] if isinstance(value, list) else []
+
+
+def id_text(value):
+    return base64.urlsafe_b64encode(value.bytes).decode().rstrip("=")
 
 
 class Session:
@@ -76,12 +81,16 @@ class Session:
             if name == "ClusterId" and value or name == "MemberId" and re.fullmatch(r"[\w-]{22}", value):
                 return "id"
             text = value.replace(self.name, "$name").replace(self.variables["$log_dir"], "$log_dir")
+            for variable, known in self.variables.items():
+                text = text.replace(id_text(known), variable) if isinstance(known, uuid.UUID) else text
             text = re.sub(r"within \[-?\d+, \d+\]", "within [times]", text)
             text = re.sub(r"(directoryId=|cluster id \")[\w-]{22}(?![\w-])", r"\1$id", text)
             return MEMBER_ID.sub("$uuid", text).replace("x" * 250, "x...")
         if isinstance(value, int):
             if name == "ProducerId" and FIRST_PRODUCER_ID <= value < 2**31:
                 return self.variable(value, "new id")
+            if name == "SubscriptionId" and value:
+                return "id"
             if name in self.volatile and value > 0:
                 return "positive"
             if TIME + 10**9 < value < 2 * TIME:

@@ -5,6 +5,7 @@ import time
 from .batches import TIME, TRANSACTIONAL, Batch
 from .session import FIRST_PRODUCER_ID
 
+TOPIC, BROKER, LOGGER, CLIENT_METRICS, GROUP = 2, 4, 8, 16, 32
 TIMEOUT = {"TimeoutMs": 15_000}
 PRODUCER = {"TransactionalId": "$name", "ProducerId": "$producer", "ProducerEpoch": 0}
 MEMBER = {"GroupId": "$name", "MemberId": "$member", "GenerationId": 1}
@@ -14,7 +15,8 @@ JOIN = {"GroupId": "$name", "SessionTimeoutMs": 60_000, "RebalanceTimeoutMs": 60
         "Protocols": [{"Name": "range", "Metadata": SUBSCRIPTION}]}
 SYNC = {**MEMBER, "ProtocolType": "consumer", "ProtocolName": "range", "Assignments": [{"MemberId": "$member", "Assignment": ASSIGNMENT}]}
 CONSUMER_JOIN = {"GroupId": "$name", "MemberId": "member", "RebalanceTimeoutMs": 60_000, "SubscribedTopicNames": ["shared"], "TopicPartitions": []}
-OFFSETS = {"GroupId": "$name", "Topics": [{"Name": "shared", "Partitions": [{"CommittedOffset": 3, "CommittedMetadata": "note"}]}]}
+SHARED = {"Name": "shared", "TopicId": "$id of shared"}
+OFFSETS = {"GroupId": "$name", "Topics": [{**SHARED, "Partitions": [{"CommittedOffset": 3, "CommittedMetadata": "note"}]}]}
 INIT = {"TransactionalId": "$name", "TransactionTimeoutMs": 600_000}
 CREDENTIAL = {"Name": "$name", "Mechanism": 1, "Iterations": 4096, "Salt": b"salt", "SaltedPassword": b"p" * 32}
 
@@ -67,12 +69,15 @@ def prepare(session):
     """Once for each broker: the coordinators, the topic `shared`, which cases only read, and `markers`, which they never read."""
     for kind in 0, 1:
         session.until("FindCoordinator", 3, {"Key": "any", "KeyType": kind})
+    session.until("FindCoordinator", 6, {"CoordinatorKeys": ["any:AAAAAAAAAAAAAAAAAAAAAg:0"], "KeyType": 2})
+    session.variables["$cluster"] = session.succeed("DescribeCluster", 0, {})["ClusterId"]
     session.until("OffsetFetch", 7, {"GroupId": "any"})
     for _ in range(FIRST_PRODUCER_ID):
         session.until("InitProducerId", 4, {"TransactionalId": None})
     session.until("InitProducerId", 4, INIT)
     create_topic(session, "markers", 2)
     create_topic(session, "shared", 2, {"retention.bytes": "1000000"})
+    session.until("ReadShareGroupStateSummary", 0, {"GroupId": "any", "Topics": [{**SHARED, "Partitions": [{}]}]})
     for delay in 0, 2000, 1000:
         session.succeed("Produce", 9, produce(Batch(time=TIME + delay), "shared"))
     session.succeed("DeleteRecords", 2, delete_records("shared", 1))
@@ -112,6 +117,17 @@ def topic_with(configs):
         create_topic(session, "$name", configs=configs)
         delete_topic_afterwards(session)
     return step
+
+
+def set_configs(session, kind, configs):
+    """Of the group or the subscription `$name`; None deletes one."""
+    configs = [{"Name": key, "Value": value, "ConfigOperation": int(value is None)} for key, value in configs.items()]
+    session.succeed("IncrementalAlterConfigs", 1, {"Resources": [{"ResourceType": kind, "ResourceName": "$name", "Configs": configs}]})
+    await_metadata(session)
+
+
+def group_with(configs):
+    return lambda session: set_configs(session, GROUP, configs)
 
 
 def producer(session):

@@ -1,19 +1,27 @@
 """All cases, and a broker that is ready to run them."""
+import json
 import pathlib
 import re
 
-from . import admin_requests, coordinator_requests, record_requests, steps
+from . import admin_requests, coordinator_requests, record_requests, share_requests, steps, streams_requests
 from .cases import cases
+from .delivery_histories import DeadLetters, Delivery
+from .group_histories import ShareMembers, ShareState, Streams
 from .session import NODE, Session
 from .wire import Connection
 
 COMPAT = (pathlib.Path(__file__).resolve().parents[4] / "docs/reference/compatibility-kafka.md").read_text()
 # A test of the crate `protocol` keeps this table equal to what the broker offers.
 VERSIONS = {api: (int(first), int(last)) for api, first, last in re.findall(r"(?m)^\| \d+ \| (\w+) \| (\d+)-(\d+) \|$", COMPAT)}
-TEMPLATES = record_requests.TEMPLATES + coordinator_requests.TEMPLATES + admin_requests.TEMPLATES
+TEMPLATES = [template for module in (record_requests, coordinator_requests, share_requests, streams_requests, admin_requests)
+             for template in module.TEMPLATES]
+# The kinds of histories, and how many of each are recorded.
+HISTORIES = {Delivery: 100, DeadLetters: 6, ShareState: 30, ShareMembers: 30, Streams: 60}
 SETTINGS = {"node.id": NODE, "log.retention.ms": -1, "log.roll.ms": 2**62, "group.initial.rebalance.delay.ms": 0,
             "offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1, "log.segment.delete.delay.ms": 1000,
-            "group.consumer.assignment.interval.ms": 0, "log.index.size.max.bytes": 65536}
+            "log.index.size.max.bytes": 65536, "group.streams.initial.rebalance.delay.ms": 0,
+            **{f"group.{kind}.assignment.interval.ms": 0 for kind in ("consumer", "share", "streams")},
+            **{f"share.coordinator.state.topic.{name}": 1 for name in ("num.partitions", "replication.factor", "min.isr")}}
 
 
 def cases_of(api):
@@ -29,6 +37,14 @@ class Runner:
 
     def run(self, case):
         return Session(self.connection, self.variables, f"{case.template.api} {case.label}").run(case)
+
+    def history(self, kind, seed):
+        """Its label, and its steps in the form of the recording."""
+        history = kind(seed)
+        return history.label, json.loads(json.dumps(history.run(Session(self.connection, self.variables, f"{kind.__name__} {seed}"))))
+
+    def histories(self, kind, seeds):
+        return dict(self.history(kind, seed) for seed in seeds)
 
     def results(self, api):
         return {case.label: self.run(case) for case in cases_of(api)}

@@ -1,4 +1,4 @@
-"""Kafka's wire format, driven by the message schemas in Apache Kafka's client jar. Messages are dicts with the schemas' field names."""
+"""Kafka's wire format, driven by the message schemas in Apache Kafka's jars. Messages are dicts with the schemas' field names."""
 import collections
 import functools
 import io
@@ -22,8 +22,10 @@ Message = collections.namedtuple("Message", "key flexible fields")
 
 @functools.cache
 def schemas():
-    with zipfile.ZipFile(next((jars("kafka") / "jars").glob("kafka-clients-*.jar"))) as jar:
-        texts = [jar.read(name).decode() for name in jar.namelist() if re.fullmatch(r"common/message/\w+\.json", name)]
+    texts = []
+    for path in (path for path in (jars("kafka") / "jars").iterdir() if re.match(r"kafka-(clients|\w+-coordinator)-", path.name)):
+        with zipfile.ZipFile(path) as jar:
+            texts += [jar.read(name).decode() for name in jar.namelist() if re.fullmatch(r"common/message/\w+\.json", name)]
     return {schema["name"]: schema for schema in (json.loads(re.sub(r"(?m)^\s*//.*", "", text)) for text in texts)}
 
 

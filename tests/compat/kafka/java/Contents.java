@@ -14,7 +14,7 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
 /**
  * What a cluster holds, as Java's clients see it, line by line and sorted: topics, settings, offsets, producers, transactions,
- * groups, and a checksum of all records. What only Apache Kafka is asked for (share and streams groups) begins with "apache ".
+ * groups, and a checksum of all records.
  * A line on stdin is `contents BOOTSTRAP`, `operate BOOTSTRAP` (settings that are no topic's) or `share BOOTSTRAP TOPIC GROUP`
  * (a member of a share group takes some records); the answer ends with a line `.`, or with one that begins with `!` and says what went wrong.
  */
@@ -110,17 +110,16 @@ public class Contents {
     static void groups(Admin admin, Set<String> told) throws Exception {
         for (GroupListing g : admin.listGroups().all().get()) {
             String type = g.type().map(GroupType::toString).orElse("?"), id = g.groupId();
-            boolean theirs = type.equalsIgnoreCase("share") || type.equalsIgnoreCase("streams");
-            told.add((theirs ? "apache " : "") + "group " + id + " type=" + type + " protocol=" + g.protocol() + " state=" + g.groupState());
+            told.add("group " + id + " type=" + type + " protocol=" + g.protocol() + " state=" + g.groupState());
             if (type.equalsIgnoreCase("share")) {
                 admin.listShareGroupOffsets(Map.of(id, new ListShareGroupOffsetsSpec())).all().get().get(id).forEach((at, o) ->
-                    told.add("apache share-offset " + id + " " + at + (o == null ? " none" : " " + o.startOffset() + " epoch=" + o.leaderEpoch())));
-                told.add("apache share-epochs " + id + " " + admin.describeShareGroups(List.of(id)).all().get().get(id));
+                    told.add("share-offset " + id + " " + at + (o == null ? " none" : " " + o.startOffset() + " epoch=" + o.leaderEpoch())));
+                told.add("share-epochs " + id + " " + admin.describeShareGroups(List.of(id)).all().get().get(id));
                 continue;
             }
             if (type.equalsIgnoreCase("streams")) {
-                told.add("apache streams " + id + " " + admin.describeStreamsGroups(List.of(id)).all().get().get(id));
-                told.add("apache streams-offsets " + id + " " + new TreeMap<>(text(admin.listStreamsGroupOffsets(
+                told.add("streams " + id + " " + admin.describeStreamsGroups(List.of(id)).all().get().get(id));
+                told.add("streams-offsets " + id + " " + new TreeMap<>(text(admin.listStreamsGroupOffsets(
                     Map.of(id, new ListStreamsGroupOffsetsSpec())).partitionsToOffsetAndMetadata(id).get())));
                 continue;
             }

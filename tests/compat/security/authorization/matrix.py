@@ -65,6 +65,8 @@ def answers(runner, label, template, version, connections):
 
         result = {"response": connection.call(template.api, version, body)}
         is_over = index == len(connections) - 1 or template.check and not DENIALS & set(error_codes(result))
+        # A share session has a new epoch also when a topic is denied.
+        is_over = is_over or body.get("ShareSessionEpoch") and not result["response"]["ErrorCode"]
         if is_over or user == "none":
             result.update((step.__name__, step(session)) for step in template.check)
         if result != previous:

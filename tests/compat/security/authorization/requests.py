@@ -2,11 +2,12 @@
 import collections
 import uuid
 
-from differential import steps
-from differential.admin_requests import BROKER, CLIENT_METRICS, GROUP, LOGGER, TOPIC, alter
+from differential import share_steps, steps, streams_steps
+from differential.admin_requests import alter
 from differential.batches import Batch
 from differential.cases import Template
 from differential.session import NODE
+from differential.steps import BROKER, CLIENT_METRICS, GROUP, LOGGER, TOPIC
 from differential.suite import TEMPLATES
 from differential.wire import frame
 
@@ -18,7 +19,7 @@ Request = collections.namedtuple("Request", "template needs")
 ON_BOTH = """SaslHandshake ApiVersions CreateTopics DeleteTopics DescribeAcls CreateAcls DeleteAcls DescribeConfigs AlterConfigs SaslAuthenticate
     CreatePartitions ElectLeaders IncrementalAlterConfigs AlterPartitionReassignments ListPartitionReassignments AlterClientQuotas
     DescribeUserScramCredentials AlterUserScramCredentials DescribeQuorum UpdateFeatures DescribeCluster UnregisterBroker AddRaftVoter
-    RemoveRaftVoter""".split()
+    RemoveRaftVoter UnregisterController""".split()
 BETWEEN_NODES = {"Fetch": (4, 18), "Vote": (0, 2), "BeginQuorumEpoch": (0, 1), "EndQuorumEpoch": (0, 1), "AlterPartition": (2, 3), "Envelope": (0, 0),
                  "FetchSnapshot": (0, 1), "BrokerRegistration": (0, 4), "BrokerHeartbeat": (0, 2), "AllocateProducerIds": (0, 0),
                  "AssignReplicasToDirs": (0, 0), "UpdateRaftVoter": (0, 0), "ControllerRegistration": (0, 0)}
@@ -40,7 +41,7 @@ def new(needs, *arguments, **options):
 
 
 def topics(names=NAMES, ids=IDS, **fields):
-    return [{"Name": name, "Topic": name, "TopicId": topic_id, **fields} for name, topic_id in zip(names, ids)]
+    return [{"Name": name, "Topic": name, "TopicName": name, "TopicId": topic_id, **fields} for name, topic_id in zip(names, ids)]
 
 
 def listings():
@@ -101,6 +102,44 @@ def groups():
               [steps.group_offsets])
 
 
+def share_groups():
+    named = {"GroupIds": [*OWN_NAMES, ""], "IncludeAuthorizedOperations": True}
+    yield from known("GroupRead TopicDescribe", "ShareGroupHeartbeat", "join")
+    yield new("GroupRead", "ShareGroupHeartbeat", "mixed", {**share_steps.JOIN, "SubscribedTopicNames": NAMES})
+    yield new("GroupDescribe TopicDescribe", "ShareGroupDescribe", "mixed", named, [share_steps.joined])
+
+    nothing_left = [steps.send("AlterShareGroupOffsets", 0, share_steps.start_at("shared", 6)), share_steps.close_afterwards]
+    # Apache Kafka fails on a second unknown id.
+    fetched = topics(NAMES[:3], Partitions=[{"PartitionIndex": 0}])
+    yield new("GroupRead TopicRead", "ShareFetch", "mixed", share_steps.in_session(0, "shared", {}, Topics=fetched), nothing_left)
+    accepted = topics(NAMES[:3], Partitions=[{"AcknowledgementBatches": [share_steps.acknowledged(2, 3, share_steps.ACCEPT)]}])
+    for api in "ShareFetch", "ShareAcknowledge":
+        yield new("GroupRead TopicRead", api, "in a session", share_steps.in_session(1, "shared", {}, Topics=accepted), share_steps.HOLDING)
+
+    started = [share_steps.started, steps.send("AlterShareGroupOffsets", 0, share_steps.start_at("hidden", 0))]
+    for name, some in ("mixed", topics(Partitions=[0])), ("all", None):
+        asked = [{"GroupId": group, "Topics": some} for group in OWN_NAMES[::2]]
+        yield new("GroupDescribe TopicDescribe", "DescribeShareGroupOffsets", name, {"Groups": asked}, started)
+    changed = {"GroupId": "$name", "Topics": topics(Partitions=[{"StartOffset": 4}])}
+    yield new("GroupRead TopicRead", "AlterShareGroupOffsets", "mixed", changed, started, [share_steps.share_offsets])
+    yield new("GroupDelete TopicRead", "DeleteShareGroupOffsets", "mixed", changed, started, [share_steps.share_offsets])
+
+    yield from known("ClusterClusterAction", "FindCoordinator", "share partition")
+    for api in "InitializeShareGroupState", "ReadShareGroupState", "WriteShareGroupState", "DeleteShareGroupState", "ReadShareGroupStateSummary":
+        yield from known("ClusterClusterAction", api)
+
+
+def streams_groups():
+    yield from known("GroupRead TopicDescribe", "StreamsGroupHeartbeat", "join", "member")
+    for name, fields in {"hidden source": {"SourceTopics": NAMES}, "hidden changelog": {"StateChangelogTopics": [{"Name": "hidden"}]},
+                         "new changelog": {"StateChangelogTopics": [{"Name": "$name"}]}}.items():
+        join = {**streams_steps.JOIN, "Topology": {"Subtopologies": [{**streams_steps.SUBTOPOLOGY, **fields}]}}
+        yield new("GroupRead TopicDescribe", "StreamsGroupHeartbeat", name, join, [steps.delete_topic_afterwards],
+                  [streams_steps.streams_group_state], since=1)
+    named = {"GroupIds": [*OWN_NAMES, ""], "IncludeAuthorizedOperations": True}
+    yield new("GroupDescribe TopicDescribe", "StreamsGroupDescribe", "mixed", named, [streams_steps.joined])
+
+
 def transactions():
     yield from known("TransactionalIdWrite", "InitProducerId", "new id")
     yield from known("ClusterIdempotentWrite", "InitProducerId", "idempotent")
@@ -155,13 +194,16 @@ def cluster():
     for kind in 1, 2:
         yield new("ClusterAlter", "DescribeCluster", f"type {kind}", {"IncludeClusterAuthorizedOperations": True, "EndpointType": kind},
                   since=kind - 1)
+    yield new("", "GetTelemetrySubscriptions", "new client", {})
+    yield new("", "PushTelemetry", "no client", {})
     yield from known("ClusterAlterConfigs", "AlterClientQuotas", "client")
     yield from known("ClusterDescribeConfigs", "DescribeClientQuotas")
     yield from known("ClusterAlter", "AlterUserScramCredentials", "create")
     yield from known("ClusterAlter", "UpdateFeatures", "same level")
     for api in "DescribeUserScramCredentials", "DescribeQuorum", "DescribeLogDirs", "ListPartitionReassignments":
         yield from known("ClusterDescribe", api)
-    for api in "UnregisterBroker", "AddRaftVoter", "RemoveRaftVoter", "AlterReplicaLogDirs", "ElectLeaders", "AlterPartitionReassignments":
+    for api in ("UnregisterBroker", "UnregisterController", "AddRaftVoter", "RemoveRaftVoter", "AlterReplicaLogDirs", "ElectLeaders",
+                "AlterPartitionReassignments"):
         yield from known("ClusterAlter", api)
 
 
@@ -181,7 +223,8 @@ def between_nodes():
         yield new("ClusterClusterAction", api, "foreign", {"ClusterId": "other", "BrokerId": NODE + 1, "ControllerId": NODE + 1})
 
 
-TO_BROKER = [*listings(), *records(), *groups(), *transactions(), *topic_changes(), *configs(), *cluster()]
+TO_BROKER = [*listings(), *records(), *groups(), *share_groups(), *streams_groups(), *transactions(), *topic_changes(), *configs(),
+             *cluster()]
 
 
 def to_controller():
