@@ -10,6 +10,7 @@ mod limits;
 mod replay;
 mod scenarios;
 mod share_state;
+mod share_partition;
 mod share_words;
 mod stage;
 mod state;
