@@ -183,13 +183,22 @@ fn the_log_of_a_new_cluster_begins_as_kafkas() {
             other => panic!("{other:?}"),
         })
         .collect();
-    let expected =
-        ["Bootstrap records", "metadata.version", "group.version", "transaction.version", "end", "register", "unfence"];
+    let expected = [
+        "Bootstrap records",
+        "metadata.version",
+        "group.version",
+        "share.version",
+        "streams.version",
+        "transaction.version",
+        "end",
+        "register",
+        "unfence",
+    ];
     assert_eq!(names, expected);
     let image = cluster.image();
     let broker = image.broker(1).unwrap();
-    assert!(!broker.fenced && broker.epoch == 5 && broker.endpoint("PLAINTEXT").is_some());
-    assert_eq!(image.feature("metadata.version"), 30);
+    assert!(!broker.fenced && broker.epoch == 7 && broker.endpoint("PLAINTEXT").is_some());
+    assert_eq!(image.feature("metadata.version"), 33);
 }
 
 #[test]
@@ -405,7 +414,7 @@ fn partitions_are_added_but_never_taken_away() {
             "The manual partition assignment includes broker 9, but no such broker is registered.",
         ),
         (asked(5, None).with_name(named("nix")), 3, ""),
-        (asked(20_000, None), -1, ""),
+        (asked(20_000, None), 44, "Excessively large number of additional partitions per request."),
         (asked(4, Some(&[&[1], &[1]])), 0, ""),
         (asked(5, None), 0, ""),
     ];
@@ -598,7 +607,7 @@ fn features_change_within_what_this_program_knows() {
     assert_eq!(update("group.version", 0, 2), (0, 0));
     assert_eq!(update("group.version", 9, 1), (95, 0));
     assert_eq!(update("nix", 1, 1), (95, 0));
-    assert_eq!(update("metadata.version", 29, 2), (95, 30));
+    assert_eq!(update("metadata.version", 32, 2), (95, 33));
 }
 
 #[test]

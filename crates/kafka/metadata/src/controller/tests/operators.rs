@@ -240,7 +240,7 @@ fn subscriptions_and_what_a_running_broker_takes_are_checked() {
         ),
         (metrics, "s", "nope", "1", 42, "Unknown client metrics configuration: nope"),
         (metrics, "s", "match", "client_id=a.*", 0, ""),
-        (metrics, "s", "match", "client_id=a{2", 40, "Illegal client matching pattern: client_id=a{2"),
+        (metrics, "s", "match", "client_id=[b-a]", 40, "Illegal client matching pattern: client_id=[b-a]"),
         (metrics, "s", "match", "x", 40, "Illegal client matching pattern: x"),
         (metrics, "s", "match", "nope=x", 40, "Illegal client matching pattern: nope=x"),
         (metrics, "s", "match", "client_id=(", 40, "Illegal client matching pattern: client_id=("),
