@@ -208,7 +208,8 @@ fn writes_and_dead_letters_are_retried_until_another_broker_has_them() {
         brokers.run_for(3_000);
         let summary = brokers.ask(3, 1, &request::<ReadShareGroupStateSummaryRequest>(topic, Operation::Summarize));
         let summary = &summary.results[0].partitions[0];
-        (summary.start_offset + i64::from(summary.delivery_complete_count),
+        (
+            summary.start_offset + i64::from(summary.delivery_complete_count),
             brokers.nodes[&3].replica_status("dlq.orders", 0).unwrap().log_end,
         )
     };
