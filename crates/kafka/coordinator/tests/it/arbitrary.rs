@@ -50,7 +50,7 @@ pub fn run(bytes: &[u8], believes: bool) -> String {
     check(&mut stage, &ledger, refused);
     // After all timeouts have passed, every request must have a response.
     stage.act("release");
-    for group in SHARE_GROUPS {
+    while let Some(group) = stage.share_coordinator.work.keys().next().cloned() {
         stage.act(&format!("share-state {group}"));
     }
     stage.act(&format!("at {}", stage.now + TIMEOUT_MS + longest_ms.clamp(0, i64::from(i32::MAX))));

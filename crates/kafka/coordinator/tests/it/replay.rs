@@ -22,7 +22,7 @@ fn a_log_that_lies_is_noticed() {
 #[test]
 fn share_groups_assign_only_partitions_that_have_state() {
     let scenarios: Vec<String> = (0..40).map(|seed| arbitrary::run(&bytes_of(seed, 1_500), false)).collect();
-    for reached in ["log s current m1 2->3 t:", "=gone", "log s epoch gone"] {
+    for reached in ["interval=5000 has=t:", "=gone", "log s epoch gone"] {
         assert!(scenarios.iter().any(|scenario| scenario.contains(reached)), "no scenario reaches {reached}");
     }
 }

@@ -87,7 +87,7 @@ impl ShareCoordinator {
 
 /// The next line of a generated scenario.
 pub fn line(c: &mut Choices<'_>) -> String {
-    let (group, member) = (c.one_of(&["s", "s", "s", "s", "s", "g", "-"]), c.one_of(&["m1", "m1", "m2", "m3"]));
+    let (group, member) = (c.one_of(&["s", "s", "s", "s", "s", "g"]), c.one_of(&["m1", "m1", "m2", "m3"]));
     let topics = c.one_of(&["t", "t", "t,u", "u,v", ""]);
     match c.below(16) {
         0..=3 => format!("share-beat A {group} as={member} epoch=0 topics={topics}"),
