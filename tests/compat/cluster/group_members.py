@@ -7,7 +7,9 @@ from typing import Any
 
 from differential import share_steps, steps, streams_steps
 from differential.batches import Batch, record
+from differential.compare import differences
 from differential.delivery_histories import outline
+from differential.group_histories import without
 from differential.session import Session, error_codes
 from differential.share_steps import ACCEPT, REJECT, RELEASE, Body, acknowledged, in_session
 from differential.wire import Connection
@@ -60,12 +62,15 @@ class Groups:
                  ("DescribeShareGroupOffsets", 1, {"Groups": [{"GroupId": QUEUE, "Topics": None}]})]
         names = Session(None, {**self.variables, "$log_dir": "$log_dir"}, "")
         found = [names.normalize("", self.ask(*request))["Groups"][0] for request in asked]
+        # Until the next heartbeat, Apache Kafka describes a topology without the sizes of its internal topics.
+        found[1]["Topology"] = without("Partitions", found[1]["Topology"])
         # The stored start offset may catch up when the records in flight are released.
         return [*found[:2], {"lag": [partition["Lag"] for topic in found[2]["Topics"] for partition in topic["Partitions"]]}]
 
     def a_day(self) -> None:
         """Finds all as it was left, and changes it."""
-        assert not self.described or self.describe() == self.described
+        changes = list(differences(self.described, self.describe())) if self.described else []
+        assert not changes, changes
         self.rebalance()
         self.work()
         self.described = self.describe()

@@ -83,8 +83,7 @@ fn controller(key: ApiKey, request: Incoming<'_, '_>) -> Result<(), Refusal> {
 
         ApiKey::ControllerRegistration => request.on_cluster(ClusterAction, decide(Request::RegisterController)),
         ApiKey::BrokerRegistration => request.on_cluster(ClusterAction, decide(Request::RegisterBroker)),
-        // Version 2 differs only by the tagged field of cordoned directories.
-        ApiKey::BrokerHeartbeat => request.at_most(1).on_cluster(ClusterAction, decide(Request::Heartbeat)),
+        ApiKey::BrokerHeartbeat => request.on_cluster(ClusterAction, decide(Request::Heartbeat)),
         ApiKey::AlterPartition => request.on_cluster(ClusterAction, decide(Request::AlterPartition)),
         ApiKey::AllocateProducerIds => request.on_cluster(ClusterAction, decide(Request::AllocateProducerIds)),
         ApiKey::AssignReplicasToDirs => request.on_cluster(ClusterAction, decide(Request::AssignReplicasToDirs)),
