@@ -33,7 +33,7 @@ LISTED = [
     ("an empty group id or list of partitions", r"^DescribeShareGroupOffsets .*(GroupId=''|Partitions=\[\])", r"^response\."),
     ("duplicates in DescribeShareGroupOffsets", "^DescribeShareGroupOffsets .*=twice", r"^response\.Groups\.Topics"),
     ("the lag of a negative start offset", "^AlterShareGroupOffsets .*StartOffset=-", "Lag: .* -> -1$"),
-    ("transaction markers | archived", "^Delivery .*(transactions|committed).*: offsets$", "StartOffset|Lag"),
+    ("transaction markers, and offsets between batches", "^Delivery .*(transactions|committed).*: offsets$", "StartOffset|Lag"),
     ("deleted records | never", "^Delivery .*deletion", "StartOffset|Lag|^acquired"),
     ("a partition twice in a new share session", "^ShareFetch .*new session: .*=twice", r"^response\."),
     ("an acknowledgement of offsets that nobody holds", "^Delivery .* guesses", "^ErrorCode: -1 -> 0$|-> 121$"),
@@ -46,6 +46,7 @@ LISTED = [
     ("a heartbeat reports other tasks", "^StreamsGroupHeartbeat .* member: ActiveTasks", r"^response\.\w+Tasks: null"),
     ("a repeated tag or internal topic", r"^StreamsGroupHeartbeat .*(join: .*SourceTopics.0='\$name-unknown|(Tags|(log|Source)Topics)=twice)", ""),
     ("while a source topic is missing", "^Streams .*endpoints.*late.*: StreamsGroupHeartbeat.*'MemberEpoch': 0", ""),
+    ("the partitions of internal topics", "^Streams .*: StreamsGroupDescribe", "Topics.Partitions: 0 -> "),
     ("the sticky assignor", "^Streams ", r"^\w+Tasks|Assignment\.|^PartitionsByUserEndpoint\."),
     ("the status that lists missing internal topics", "^Streams ", "Internal topics are missing.* -> .Internal topics are missing"),
 ]

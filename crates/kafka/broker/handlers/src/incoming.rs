@@ -33,13 +33,6 @@ impl<'a, 'c> Incoming<'a, 'c> {
         self.call.session.listener_type
     }
 
-    /// Reads and answers newer versions as this one.
-    pub fn at_most(mut self, version: i16) -> Self {
-        self.call.version = self.call.version.min(version);
-        self.responder.version = self.call.version;
-        self
-    }
-
     /// Every client may send the request.
     pub fn unrestricted<R: Request + 'static>(
         self,
