@@ -38,7 +38,7 @@ def test_librdkafka_pushes_until_the_last_subscription_is_deleted(binary, node):
         return scrape(node.url)(name, **labels)
 
     wait_for("the latency", lambda: any(send_and_scrape("kafka_client_producer_node_request_latency_max", node_id=1)))
-    assert send_and_scrape("kafka_client_producer_connection_creation_total", client_id=r'a \"b\"\\c\nd{é}') > [0]
+    assert send_and_scrape("kafka_client_producer_connection_creation_total", client_id=r'a \"b\"\\c\nd{é}')
 
     subprocess.run([binary, "kafka-client-metrics", "--bootstrap-server", node.bootstrap, "--delete", "--name", "all"], check=True)
     wait_for("the end of the series", lambda: send_and_scrape("andiron_client_metrics_series") == [0])

@@ -51,9 +51,11 @@ class Groups:
         assert altered["Responses"][0]["ErrorCode"] == 0, altered
 
         wait_for("the topic", lambda: producer.list_topics(TOPIC).topics[TOPIC].partitions)
-        for number in range(10 * partitions):
-            producer.produce(TOPIC, b"task", partition=number % partitions, timestamp=int(time.time() * 1000) - HOUR_MS)
-        assert producer.flush(60) == 0
+        # Records are in flight up to the end of their batch.
+        for count in 6, 4:
+            for number in range(count * partitions):
+                producer.produce(TOPIC, b"task", partition=number % partitions, timestamp=int(time.time() * 1000) - HOUR_MS)
+            assert producer.flush(60) == 0
 
     def hold(self, leader: Any, topic_id: object, index: int) -> None:
         """Of six records it accepts 0 and 2, rejects 3, keeps 4 and 5, and gets 1 for the second time."""

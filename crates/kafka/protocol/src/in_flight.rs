@@ -26,7 +26,7 @@ message! {
         topic: String [0..],
         /// The partition's number.
         partition: i32 [0..],
-        /// The offsets from the start offset to the last one that was delivered.
+        /// The offsets from the start offset to the end of the last batch that was delivered.
         records: i64 [0..],
         /// Those that members hold.
         acquired: i64 [0..],

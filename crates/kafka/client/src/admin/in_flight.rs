@@ -18,7 +18,7 @@ const CALL: &str = "listRecordsInFlight";
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecordsInFlight {
-    /// The offsets from the start offset to the last one that was delivered.
+    /// The offsets from the start offset to the end of the last batch that was delivered.
     pub records: i64,
     /// Those that members hold.
     pub acquired: i64,

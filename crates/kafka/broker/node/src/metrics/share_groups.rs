@@ -88,8 +88,11 @@ pub(super) fn write_delivery(delivery: &ShareDelivery, out: &mut Exposition) -> 
         "What has happened to records since the partition was loaded.",
     )
     .series(partitions.iter().flat_map(|(labels, window)| by_event(labels, &window.counters)));
-    out.gauge("andiron_share_partition_in_flight_records", "Offsets from the start offset to the last one delivered.")
-        .series(partitions.iter().map(|(labels, window)| (labels, window.in_flight)));
+    out.gauge(
+        "andiron_share_partition_in_flight_records",
+        "Offsets from the start offset to the last delivered batch's end.",
+    )
+    .series(partitions.iter().map(|(labels, window)| (labels, window.in_flight)));
     out.gauge("andiron_share_partition_acquired_records", "Records that members hold.")
         .series(partitions.iter().map(|(labels, window)| (labels, window.acquired)));
     let by_delivery_count = partitions.iter().flat_map(|(labels, window)| {
