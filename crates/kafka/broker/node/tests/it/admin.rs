@@ -140,7 +140,7 @@ pub(crate) fn try_version(f: &Fixture, key: ApiKey, v: i16) -> bool {
         ApiKey::UpdateFeatures => {
             let update = update_features_request::FeatureUpdateKey::default()
                 .with_feature(text("metadata.version"))
-                .with_max_version_level(30);
+                .with_max_version_level(andiron_metadata::features::METADATA_VERSION_LATEST);
             let answer = f.ask(v, &UpdateFeaturesRequest::default().with_feature_updates(vec![update]));
             assert_eq!(answer.error_code, 0);
         }
