@@ -3,7 +3,6 @@ import base64
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
-
 from differential.wire import Connection
 from load import create
 from nodes import wait_for
@@ -56,9 +55,14 @@ class Queue:
         topic = {"TopicId": self.id, "Partitions": [{"Partition": self.partition}]}
         return self.wire.call(api, version, {"GroupId": self.name, "Topics": [topic]})["Results"][0]["Partitions"][0]
 
+    def count_complete(self):
+        summary = self.state("ReadShareGroupStateSummary", 1)
+        return summary["StartOffset"] + summary["DeliveryCompleteCount"]
+
     def call(self, api, partition, **fields):
         topic = {"TopicId": self.id, "Partitions": [{"PartitionIndex": self.partition, **partition}]}
-        response = self.wire.call(api, 1, {"GroupId": self.name, "MemberId": "A" * 21 + "Q", "ShareSessionEpoch": self.epoch, "Topics": [topic], **fields})
+        session = {"GroupId": self.name, "MemberId": "A" * 21 + "Q", "ShareSessionEpoch": self.epoch}
+        response = self.wire.call(api, 1, {**session, "Topics": [topic], **fields})
         assert response["ErrorCode"] == 0, response
         self.epoch += 1
         return [partition for topic in response["Responses"] for partition in topic["Partitions"]]
@@ -78,7 +82,7 @@ class Queue:
 
     def letters(self, end, topic, partition=0):
         """The dead letters by the original's offset, once all records before `end` are archived."""
-        wait_for("the archiving", lambda: (state := self.state("ReadShareGroupStateSummary", 1))["StartOffset"] + state["DeliveryCompleteCount"] == end)
+        wait_for("the archiving", lambda: self.count_complete() == end)
         consumer = Consumer({"bootstrap.servers": self.bootstrap, "group.id": "reader", "enable.auto.commit": False, "fetch.wait.max.ms": 10})
         try:
             _, count = consumer.get_watermark_offsets(TopicPartition(topic, partition), timeout=60)

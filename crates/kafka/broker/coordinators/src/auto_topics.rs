@@ -242,7 +242,7 @@ fn definition(quorum: &Quorum, name: &str) -> CreatableTopic {
             config("cleanup.policy", "compact"),
             config("compression.type", "producer"),
             config("max.message.bytes", JOBS_SEGMENT_BYTES),
-            config("min.insync.replicas", (factor / 2 + factor % 2)),
+            config("min.insync.replicas", factor / 2 + factor % 2),
             config("segment.bytes", JOBS_SEGMENT_BYTES),
             config("unclean.leader.election.enable", "false"),
         ]),

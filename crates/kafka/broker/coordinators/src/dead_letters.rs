@@ -87,7 +87,7 @@ impl DeadLetterWriter {
     }
 
     /// Writes a letter for each offset, at least once. `done` is called once, possibly before this returns.
-    pub fn write(&self, letters: DeadLetters, _now: i64, done: impl FnOnce(Outcome) + Send + 'static) {
+    pub fn write(&self, letters: DeadLetters, done: impl FnOnce(Outcome) + Send + 'static) {
         let (key, mut queues) = (letters.key.clone(), self.queues.lock());
         if self.scheduler().is_draining() {
             drop(queues);
@@ -132,7 +132,9 @@ impl DeadLetterWriter {
         let settle = |extent| {
             let (me, key) = (self.weak(), key.clone());
             move |result| {
-                me.upgrade().into_iter().zip([result]).for_each(|(me, result)| me.settle(&key, extent, result))
+                if let Some(me) = me.upgrade() {
+                    me.settle(&key, extent, result);
+                }
             }
         };
         let destination =

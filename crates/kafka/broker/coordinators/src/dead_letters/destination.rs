@@ -147,9 +147,8 @@ impl DeadLetterWriter {
         now: i64,
         done: impl FnOnce(ErrorCode) + Send + 'static,
     ) {
-        let result = Gather::new(1, |errors: Vec<ErrorCode>| {
-            errors.into_iter().zip([done]).for_each(|(error, done)| done(error))
-        });
+        let result =
+            Gather::new(1, |mut errors: Vec<ErrorCode>| done(errors.pop().unwrap_or(ErrorCode::UnknownServerError)));
         let token = PendingAppend { waiter: Arc::new(result.clone()), slot: 0 };
         let appended = self.check_schemas(topic, batch).and_then(|()| {
             partition.append_in_transaction(now, &batch[..], AppendOrigin::Client, TransactionProof::None, Some(token))

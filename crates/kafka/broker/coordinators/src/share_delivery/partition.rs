@@ -260,7 +260,7 @@ impl LoadedPartition {
             let start = changes.start_offset;
             self.store(state_epoch, changes, end, now, move |me, result, now| me.written(result, start, now));
         }
-        letters.into_iter().for_each(|range| self.write_dead_letters(range, now));
+        letters.into_iter().for_each(|range| self.write_dead_letters(range));
         self.nesting.fetch_sub(1, Ordering::Relaxed);
     }
 
@@ -312,7 +312,7 @@ impl LoadedPartition {
         self.unload_if_unused();
     }
 
-    fn write_dead_letters(&self, range: DeadRange, now: i64) {
+    fn write_dead_letters(&self, range: DeadRange) {
         let DeadRange { offsets, delivery_count, was_rejected } = range;
         let cause = if was_rejected { Cause::Rejected } else { Cause::DeliveryCountExceeded };
         let letters = DeadLetters { key: self.key.clone(), offsets: offsets.clone(), delivery_count, cause };
@@ -323,7 +323,7 @@ impl LoadedPartition {
             }
             Outcome::Interrupted => me.close(ErrorCode::NotLeaderOrFollower.into(), now),
         });
-        self.backend.dead_letters.write(letters, now, done);
+        self.backend.dead_letters.write(letters, done);
     }
 
     pub(super) fn unload_if_unused(&self) {

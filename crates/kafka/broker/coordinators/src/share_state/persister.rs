@@ -167,7 +167,11 @@ impl Persister {
         let leader = topic.partition(partition).map_or(-1, |partition| partition.leader);
         if leader == self.config().node_id {
             let me = self.weak();
-            let done = move |reply| me.upgrade().into_iter().zip([reply]).for_each(|(me, reply)| me.settle(id, reply));
+            let done = move |reply| {
+                if let Some(me) = me.upgrade() {
+                    me.settle(id, reply);
+                }
+            };
             self.local.submit_to(partition, call, now, done);
         } else {
             self.state.lock().queues.entry(leader).or_default().waiting.push_back((id, call));
@@ -211,7 +215,9 @@ impl Persister {
         }
         let pending = state.calls.remove(&id);
         drop(state);
-        pending.into_iter().zip([reply]).for_each(|(pending, reply)| (pending.done)(reply));
+        if let Some(pending) = pending {
+            (pending.done)(reply);
+        }
     }
 
     fn retry_all(&self, ids: impl IntoIterator<Item = CallId>, cause: &str) {
