@@ -211,7 +211,7 @@ public class ShareGroups {
         }
     }
 
-    /** What a closing consumer had not acknowledged comes again, and that delivery does not count. */
+    /** What a closing consumer had not acknowledged comes again at once. */
     static void close() throws Exception {
         var queue = queue("close", "a", "b", "c");
         try (var consumer = queue.consumer()) {
@@ -221,14 +221,7 @@ public class ShareGroups {
         }
         queue.awaitProgress(1, 2);
         try (var consumer = queue.consumer()) {
-            var counts = new TreeMap<String, Short>();
-            while (counts.size() < 2) {
-                for (var record : poll(consumer)) {
-                    counts.put(record.value(), record.deliveryCount().get());
-                    consumer.acknowledge(record);
-                }
-            }
-            equal(counts.toString(), "{b=2, c=1}");
+            expect(consumer, "b2 c2");
         }
     }
 
