@@ -244,7 +244,7 @@ def test_share_groups_and_streams_groups_are_shown_with_their_dead_letters(start
         assert api.post("group/reset", group=SHARE, to="latest", execute=True) == api.post("group/delete", group=SHARE) == "conflict"
         groups.call("ShareGroupHeartbeat", 1, {"GroupId": SHARE, "MemberId": "member-0", "MemberEpoch": -1})
 
-    assert column(api.get("dead-letters")["topics"], "name", "records", "groups") == [(DEAD, "2", [SHARE])]
+    wait_for("the letters", lambda: column(api.get("dead-letters")["topics"], "name", "records", "groups") == [(DEAD, "2", [SHARE])])
     assert api.get("dead-letters/reasons", topic=DEAD)["reasons"] == [{"reason": "rejected", "topic": TOPIC, "count": 2}]
     letters = column(api.read_all(topic=DEAD, search="rejected", in_="headers"), "deadLetter")
     assert sorted(column(letters, "partition", "offset", "group", "deliveryCount", "batch")) == [(index, "3", SHARE, 1, None) for index in (0, 1)]

@@ -243,6 +243,7 @@ def test_a_controller_of_its_own_reports_offline_partitions_and_unclean_election
 def check_busy_groups(cluster, urls):
     """The coordinators and the three leaders each report their part, and `andiron status` collects it."""
     wait_for("the lag", lambda: scrape(*urls)("andiron_share_group_lag", group=SHARE) == [7] * 3)
+    wait_for("the letters", lambda: sum(scrape(*urls)("andiron_share_dead_letters_total")) == 3)
     values = scrape(*urls)
     expected = {"group_members": [1], "group_start_offset": [1] * 3, "partition_in_flight_records": [5] * 3, "partition_acquired_records": [3] * 3}
     assert {name: values(f"andiron_share_{name}", group=SHARE) for name in expected} == expected
@@ -250,7 +251,7 @@ def check_busy_groups(cluster, urls):
     for event, count in {"delivered": 7, "accepted": 2, "released": 1, "rejected": 1, "expired": 0}.items():
         assert values("andiron_share_partition_records_total", event=event) == [count] * 3
         assert sum(values("andiron_share_records_total", event=event)) == 3 * count
-    assert [sum(values(f"andiron_share_{name}")) for name in ("sessions", "dead_letters_total")] == [3, 3]
+    assert sum(values("andiron_share_sessions")) == 3
     assert [round(seconds / HOUR) for seconds in values("andiron_share_group_lag_seconds")] == [1] * 3
 
     assert [values("kafka_consumergroup_members", consumergroup=group) for group in (STREAMS, SHARE)] == [[1], []]
