@@ -36,7 +36,8 @@ pytestmark = pytest.mark.spark
 
 HERE = pathlib.Path(__file__).parent
 PARTS = ["start", "queries", "connectors"]
-PAGES = ["README.md", *(str(page.relative_to(ROOT)) for part in PARTS for page in sorted(ROOT.glob(f"docs/{part}/*.md")))]
+PAGES = ["README.md", "docs/kafka/share-groups.md",
+         *(str(page.relative_to(ROOT)) for part in PARTS for page in sorted(ROOT.glob(f"docs/{part}/*.md")))]
 WITHOUT_FULL = ["README.md", "docs/start/guide.md"]
 NO_TELEMETRY = {"DO_NOT_TRACK": "1", "SQLMESH__DISABLE_ANONYMIZED_ANALYTICS": "true"}
 HAS_SPARK_4 = pyspark.__version__ >= "4"
