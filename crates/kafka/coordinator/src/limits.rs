@@ -38,5 +38,5 @@ pub const REBALANCE_REST_MS: i64 = 1_000;
 /// How often the topology of a streams group may name a topic. Sizing its repartition topics takes the square of it.
 pub const STREAMS_TOPOLOGY_TOPICS_MAX: usize = 10_000;
 
-/// Tasks of one streams group. The records of their first assignment are above the default `message.max.bytes` sooner.
+/// Tasks of one streams group. The record of so many is as large as the default `message.max.bytes`.
 pub const STREAMS_TASKS_MAX: i64 = 250_000;

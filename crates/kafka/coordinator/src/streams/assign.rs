@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use andiron_java::hash::{hash_order, hash_order_with_capacity, string_hash};
+use andiron_java::hash::{hash_order, sort, string_hash, table_size};
 
 use super::configure::SubtopologyTasks;
 use super::tasks::{Held, Replicas, Role, Task};
@@ -120,11 +120,14 @@ struct Plan {
 impl Plan {
     /// Processes and their members are in the order of Kafka's hash maps, so that ties are decided alike.
     fn new(members: &[Candidate<'_>], active: usize, standbys: usize) -> Self {
-        let mut seen = BTreeSet::new();
-        let mut names: Vec<&str> =
-            members.iter().map(|member| member.process).filter(|name| seen.insert(*name)).collect();
+        // That map grows before each member is added, and puts a new process at the head of its bucket.
+        let (mut seen, mut names, mut buckets) = (BTreeSet::new(), Vec::new(), 1);
+        for member in members {
+            buckets = table_size(members.len(), names.len());
+            names.extend(seen.insert(member.process).then_some(member.process));
+        }
         names.reverse();
-        let names = hash_order_with_capacity(members.len(), names, |name| string_hash(name));
+        sort(&mut names, buckets, |name| string_hash(name));
         let indexes: BTreeMap<&str, usize> = names.into_iter().zip(0..).collect();
         let process_of: Vec<usize> = members.iter().map(|member| indexes[member.process]).collect();
         let mut processes: Vec<Process> = indexes.iter().map(|_| Process::default()).collect();
