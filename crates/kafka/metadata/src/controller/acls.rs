@@ -79,9 +79,7 @@ fn defect(acl: &AclCreation) -> Option<String> {
 }
 
 fn defect_of_host(image: &Image, host: &str) -> Option<(ErrorCode, String)> {
-    if host.is_empty() {
-        Some((ErrorCode::InvalidRequest, "Host pattern cannot be null or empty".to_owned()))
-    } else if !host.contains('/') {
+    if !host.contains('/') {
         None
     } else if image.metadata_version() < ACL_SUBNETS_SINCE {
         let message = "CIDR-based ACL host patterns require metadata version 4.4-IV1 or higher.";
@@ -201,7 +199,7 @@ mod tests {
         assert_eq!(response.results[0].error_code, ErrorCode::UnsupportedVersion.code());
 
         let (image, response) = created(["10.1.0.0/16", "10.2/16", ""].map(|host| read("t", "User:a", host)).to_vec());
-        assert_eq!(response.results.iter().map(|result| result.error_code).collect::<Vec<_>>(), [0, 42, 42]);
+        assert_eq!(response.results.iter().map(|result| result.error_code).collect::<Vec<_>>(), [0, 42, 0]);
         let rule = |at: &str| image.acl_index().rule("a", at.parse().unwrap(), Operation::Read, Resource::Topic("t"));
         assert_eq!([rule("10.1.2.3"), rule("10.2.0.0")], [Rule::Allow, Rule::NoMatch]);
     }

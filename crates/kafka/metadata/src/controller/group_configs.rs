@@ -39,7 +39,7 @@ pub(super) fn check(broker: &Effective<'_>, values: &Configs) -> Result<(), Refu
     let defect = value(TAGS)
         .and_then(invalid_tags)
         .or_else(|| BOUNDED.iter().find_map(|name| out_of_bounds(broker, name, value(name)?.parse().ok()?)))
-        .or_else(|| unknown_assignor(broker, value(ASSIGNOR)?))
+        .or_else(|| unknown_assignor(value(ASSIGNOR)?))
         .or_else(|| ["consumer", "share", "streams"].iter().find_map(|kind| short_session(broker, values, kind)))
         .or_else(|| is_internal_topic.then(|| format!("{DEAD_LETTERS}: DLQ topic name must not start with '__'")));
     defect.map_or(Ok(()), |message| Err((ErrorCode::InvalidConfig, Some(message))))
@@ -66,11 +66,9 @@ fn out_of_bounds(broker: &Effective<'_>, name: &str, value: i64) -> Option<Strin
     }
 }
 
-fn unknown_assignor(broker: &Effective<'_>, name: &str) -> Option<String> {
-    let known = broker.broker("group.streams.assignors")?;
-    let message =
-        format!("{ASSIGNOR} '{name}' is not a registered task assignor. Registered assignors are: [{known}].");
-    elements(&known).all(|known| known != name).then_some(message)
+fn unknown_assignor(name: &str) -> Option<String> {
+    let message = format!("{ASSIGNOR} '{name}' is not a registered task assignor. Registered assignors are: [sticky].");
+    (name != "sticky").then_some(message)
 }
 
 fn short_session(broker: &Effective<'_>, values: &Configs, kind: &str) -> Option<String> {

@@ -20,21 +20,15 @@ pub(super) fn create(image: &Image, request: &CreatePartitionsRequest) -> (Vec<R
     let mut seen = BTreeSet::new();
     let twice: BTreeSet<&str> =
         request.topics.iter().filter(|topic| !seen.insert(topic.name.as_str())).map(|t| t.name.as_str()).collect();
-    let once = request.topics.iter().filter(|topic| !twice.contains(topic.name.as_str()));
-    let is_excessive = once.filter_map(|topic| added(image, topic)).sum::<usize>() > PARTITIONS_PER_REQUEST_MAX;
-
     let mut told = BTreeSet::new();
     for topic in &request.topics {
-        let outcome = if is_excessive {
-            let message = "Excessively large number of additional partitions per request.";
-            Err((ErrorCode::PolicyViolation, Some(message.into())))
-        } else if twice.contains(topic.name.as_str()) {
+        let outcome = if twice.contains(topic.name.as_str()) {
             if !told.insert(topic.name.as_str()) {
                 continue;
             }
             Err((ErrorCode::InvalidRequest, Some("Duplicate topic name.".into())))
         } else {
-            create_one(image, topic)
+            create_one(image, topic, records.len())
         };
         let (code, message) = match outcome {
             Ok(new) => {
@@ -54,12 +48,7 @@ pub(super) fn create(image: &Image, request: &CreatePartitionsRequest) -> (Vec<R
     (records, CreatePartitionsResponse::default().with_results(results))
 }
 
-/// How many partitions a request adds to a topic, if it adds any.
-fn added(image: &Image, request: &CreatePartitionsTopic) -> Option<usize> {
-    usize::try_from(request.count).ok()?.checked_sub(image.topic(&request.name)?.partitions.len())
-}
-
-fn create_one(image: &Image, request: &CreatePartitionsTopic) -> Result<Vec<Record>, Refusal> {
+fn create_one(image: &Image, request: &CreatePartitionsTopic, before: usize) -> Result<Vec<Record>, Refusal> {
     let topic = image.topic(&request.name).ok_or((ErrorCode::UnknownTopicOrPartition, None))?;
     let now = topic.partitions.len();
     let invalid = |message: String| (ErrorCode::InvalidPartitions, Some(message));
@@ -74,6 +63,10 @@ fn create_one(image: &Image, request: &CreatePartitionsTopic) -> Result<Vec<Reco
         )));
     }
     let more = wanted - now;
+    if before + more > PARTITIONS_PER_REQUEST_MAX {
+        let message = "Excessively large number of additional partitions per request.";
+        return Err((ErrorCode::PolicyViolation, Some(message.into())));
+    }
     let replicas_of_first =
         topic.partitions.first().map_or(1, |first| first.replicas.len() - first.removing_replicas.len());
     let placements = match &request.assignments {

@@ -247,12 +247,11 @@ pub(super) fn check_manual_replicas(image: &Image, replicas: &[i32], factor: Opt
         if !seen.insert(id) {
             return invalid(format!("The manual partition assignment includes the broker {id} more than once."));
         }
-        let defect = match image.broker(*id) {
-            None => "no such broker is registered",
-            Some(broker) if broker.is_cordoned() => "all its log directories are cordoned",
-            Some(_) => continue,
-        };
-        return invalid(format!("The manual partition assignment includes broker {id}, but {defect}."));
+        if image.broker(*id).is_none() {
+            return invalid(format!(
+                "The manual partition assignment includes broker {id}, but no such broker is registered."
+            ));
+        }
     }
     match factor {
         Some(factor) if factor != replicas.len() => invalid(format!(
