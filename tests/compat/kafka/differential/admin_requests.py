@@ -119,8 +119,8 @@ def client_metrics():
 
 def cluster():
     yield Template("ApiVersions", "plain", {"ClientSoftwareName": "test", "ClientSoftwareVersion": "1.0"})
-    yield Template("ApiVersions", "to a node", {"ClientSoftwareName": "test", "ClientSoftwareVersion": "1.0", "ClusterId": "$cluster", "NodeId": NODE},
-                   vary=["ClusterId", "NodeId"], since=5)
+    yield Template("ApiVersions", "to a node", {"ClientSoftwareName": "test", "ClientSoftwareVersion": "1.0", "ClusterId": "$cluster",
+                                                "NodeId": NODE}, vary=["ClusterId", "NodeId"], since=5)
     yield Template("DescribeCluster", "plain", {})
     yield Template("DescribeQuorum", "plain", {"Topics": [{"TopicName": "__cluster_metadata", "Partitions": [{"PartitionIndex": 0}]}]},
                    volatile=["LeaderEpoch", "HighWatermark", "LogEndOffset"])

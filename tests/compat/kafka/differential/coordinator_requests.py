@@ -51,7 +51,8 @@ def classic_groups():
     yield from in_states(GROUPS, "DeleteGroups", {"GroupsNames": ["$name"]}, [group_state, group_offsets])
     yield from in_states(GROUPS, "ListGroups", {})
     yield Template("ListGroups", "filters", {"StatesFilter": ["Stable"], "TypesFilter": ["classic"]}, GROUPS["stable group"],
-                   more={"StatesFilter": ["STABLE", " stable ", "Empty"], "TypesFilter": ["Classic", " classic", "consumer", "share", "streams"]}, since=4)
+                   more={"StatesFilter": ["STABLE", " stable ", "Empty"], "TypesFilter": ["Classic", " classic", "consumer", "share", "streams"]},
+                   since=4)
 
 
 def consumer_groups():
