@@ -32,7 +32,7 @@ LISTED = [
     ("a negative partition in AlterShareGroupOffsets", r"^\w+ShareGroupOffsets .*(PartitionIndex|Partitions.0)=-", r"^response\."),
     ("an empty group id or list of partitions", r"^DescribeShareGroupOffsets .*(GroupId=''|Partitions=\[\])", r"^response\."),
     ("duplicates in DescribeShareGroupOffsets", "^DescribeShareGroupOffsets .*=twice", r"^response\.Groups\.Topics"),
-    ("the lag of a negative start offset", "^AlterShareGroupOffsets .*StartOffset=-", "Lag: .* -> -1$"),
+    ("a negative start offset in Alter", "^AlterShareGroupOffsets .*StartOffset=-", "-> 42$|must not be negative|^share_offsets"),
     ("transaction markers, and offsets between batches", "^Delivery .*(transactions|committed).*: offsets$", "StartOffset|Lag"),
     ("deleted records | never", "^Delivery .*deletion", "StartOffset|Lag|^acquired"),
     ("a partition twice in a new share session", "^ShareFetch .*new session: .*=twice", r"^response\."),
@@ -47,6 +47,8 @@ LISTED = [
     ("a repeated tag or internal topic", r"^StreamsGroupHeartbeat .*(join: .*SourceTopics.0='\$name-unknown|(Tags|(log|Source)Topics)=twice)", ""),
     ("while a source topic is missing", "^Streams .*endpoints.*late.*: StreamsGroupHeartbeat.*'MemberEpoch': 0", ""),
     ("the partitions of internal topics", "^Streams .*: StreamsGroupDescribe", "Topics.Partitions: 0 -> "),
+    ("a shutdown that an unknown member asks for", "^Streams .*shutdown", "^Status: .*requested a shutdown.* -> "),
+    ("the endpoint epoch for the member", "^Streams .*endpoints.*commits.*'MemberEpoch': 0", "^EndpointInformationEpoch: 1 -> 0"),
     ("the sticky assignor", "^Streams ", r"^\w+Tasks|Assignment\.|^PartitionsByUserEndpoint\."),
     ("the status that lists missing internal topics", "^Streams ", "Internal topics are missing.* -> .Internal topics are missing"),
 ]

@@ -93,12 +93,16 @@ impl GroupCoordinator {
             let partitions = topic.partitions.iter().map(|partition| {
                 let (index, start_offset) = (partition.partition_index, partition.start_offset);
                 let mut result = AlterShareGroupOffsetsResponsePartition::default().with_partition_index(index);
-                if (0..self.topics.partition_count(topic_id).unwrap_or(0)).contains(&index) {
-                    changes
-                        .insert((topic_id, index), StateChange::Initialize { state_epoch: group.epoch, start_offset });
-                } else {
+                if !(0..self.topics.partition_count(topic_id).unwrap_or(0)).contains(&index) {
                     let error = ErrorCode::UnknownTopicOrPartition;
                     (result.error_code, result.error_message) = (error.code(), Some(text(&error.message())));
+                } else if start_offset < 0 {
+                    // The share coordinator would take -1 for a repeated initialization, and change nothing.
+                    result.error_code = ErrorCode::InvalidRequest.code();
+                    result.error_message = Some(text("The start offset must not be negative."));
+                } else {
+                    changes
+                        .insert((topic_id, index), StateChange::Initialize { state_epoch: group.epoch, start_offset });
                 }
                 result
             });
