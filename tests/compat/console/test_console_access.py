@@ -123,7 +123,8 @@ def test_members_and_records_in_flight_need_rights_on_the_group_and_the_topic(bi
 
     def shown():
         """`andiron status` shows what the broker has sent, whereas the console filters it again."""
-        status = json.loads(subprocess.check_output([binary, "status", "--json", "--command-config", client, "--bootstrap-server", broker.addresses["USERS"]]))
+        words = ["status", "--json", "--command-config", client, "--bootstrap-server", broker.addresses["USERS"]]
+        status = json.loads(subprocess.check_output([binary, *words]))
         return column(api.get("groups")["groups"], "id", "membersHidden", "topics", "inFlight"), column(status["shareGroups"], "inFlight")
 
     broker.tool("kafka-configs", "--alter", "--user=dave", f"--add-config=SCRAM-SHA-512=[password={password('dave')}]")

@@ -240,7 +240,8 @@ def test_share_groups_and_streams_groups_are_shown_with_their_dead_letters(start
         assert column(share["offsets"], "committed", "member", "members", *figures) == [("1", None, 1, "7", "5", "3", [2, 1])] * 2
         assert column(share["members"][0]["assignment"], "topic", "partition") == [(TOPIC, 0), (TOPIC, 1)]
         assert (streams["members"][0]["tasks"]["active"], column(streams["offsets"], "member", "lag")) == (["0_0", "0_1"], [("thread", "4")] * 2)
-        assert {(f"Topic:{TOPIC}", f"Group:{SHARE}", "14"), (f"Group:{SHARE}", f"Topic:{DEAD}", None)} < set(column(api.get("graph")["edges"], "from", "to", "lag"))
+        edges = set(column(api.get("graph")["edges"], "from", "to", "lag"))
+        assert {(f"Topic:{TOPIC}", f"Group:{SHARE}", "14"), (f"Group:{SHARE}", f"Topic:{DEAD}", None)} < edges
         assert api.post("group/reset", group=SHARE, to="latest", execute=True) == api.post("group/delete", group=SHARE) == "conflict"
         groups.call("ShareGroupHeartbeat", 1, {"GroupId": SHARE, "MemberId": "member-0", "MemberEpoch": -1})
 

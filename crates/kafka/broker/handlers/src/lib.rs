@@ -6,6 +6,7 @@ mod add_offsets_to_txn;
 mod add_partitions_to_txn;
 mod api_versions;
 pub mod call;
+mod client_metrics;
 pub mod dispatch;
 pub mod duplicates;
 mod end_txn;

@@ -10,9 +10,9 @@ use andiron_protocol::messages::{ApiKey, SaslAuthenticateRequest, SaslHandshakeR
 use crate::call::Refusal;
 use crate::incoming::{Incoming, Route};
 use crate::{
-    add_offsets_to_txn, add_partitions_to_txn, api_versions, end_txn, fetch, find_coordinator, groups,
+    add_offsets_to_txn, add_partitions_to_txn, api_versions, client_metrics, end_txn, fetch, find_coordinator, groups,
     init_producer_id, list_offsets, metadata, offset_for_leader_epoch, produce, sasl, share_acknowledge, share_fetch,
-    streams_heartbeat, telemetry, txn_offset_commit, write_txn_markers,
+    streams_heartbeat, txn_offset_commit, write_txn_markers,
 };
 
 /// The APIs of a broker's listeners.
@@ -30,8 +30,8 @@ pub(crate) fn broker(key: ApiKey, request: Incoming<'_, '_>, admin: Route) -> Re
         ApiKey::OffsetForLeaderEpoch => {
             request.per_resource(&[(Describe, Topic), (ClusterAction, Cluster)], offset_for_leader_epoch::handle)
         }
-        ApiKey::GetTelemetrySubscriptions => request.unrestricted(telemetry::get_subscriptions),
-        ApiKey::PushTelemetry => request.unrestricted(telemetry::push),
+        ApiKey::GetTelemetrySubscriptions => request.unrestricted(client_metrics::get_subscriptions),
+        ApiKey::PushTelemetry => request.unrestricted(client_metrics::push),
 
         _ => coordinators(key, request, admin),
     }

@@ -15,10 +15,10 @@ use crate::limits::CLIENT_INSTANCES_MAX;
 /// The listener, and the address of the peer.
 type Connection = (String, String);
 
-pub(super) struct Instance {
+pub(crate) struct Instance {
     /// What the selection was made from.
     subscriptions: Weak<Subscriptions>,
-    pub(super) selection: MetricsSelection,
+    pub(crate) selection: MetricsSelection,
     last_get: Option<i64>,
     last_push: Option<i64>,
     is_terminating: bool,
@@ -29,7 +29,7 @@ pub(super) struct Instance {
 }
 
 impl Instance {
-    pub(super) fn new(subscriptions: &Arc<Subscriptions>, selection: MetricsSelection) -> Instance {
+    pub(crate) fn new(subscriptions: &Arc<Subscriptions>, selection: MetricsSelection) -> Instance {
         Instance {
             subscriptions: Arc::downgrade(subscriptions),
             selection,
@@ -46,7 +46,7 @@ impl Instance {
         last.is_none_or(|last| now - last >= self.selection.interval_ms.into())
     }
 
-    pub(super) fn check_get(&mut self, now: i64) -> Result<(), ErrorCode> {
+    pub(crate) fn check_get(&mut self, now: i64) -> Result<(), ErrorCode> {
         if self.is_due(self.last_get.max(self.last_push), now) {
             self.last_get = Some(now);
         } else if !self.must_ask_again {
@@ -56,7 +56,7 @@ impl Instance {
         Ok(())
     }
 
-    pub(super) fn check_push(
+    pub(crate) fn check_push(
         &mut self,
         push: &PushTelemetryRequest,
         bytes_max: usize,
@@ -86,7 +86,7 @@ impl Instance {
 }
 
 #[derive(Default)]
-pub(super) struct Instances {
+pub(crate) struct Instances {
     by_id: BTreeMap<Uuid, Instance>,
     by_expiry: BTreeSet<(i64, Uuid)>,
     /// The client that has used a connection last.
@@ -94,13 +94,13 @@ pub(super) struct Instances {
 }
 
 impl Instances {
-    pub(super) fn count(&mut self, now: i64) -> usize {
+    pub(crate) fn count(&mut self, now: i64) -> usize {
         self.expire(now, CLIENT_INSTANCES_MAX);
         self.by_id.len()
     }
 
     /// Postpones the expiry of a client. It begins as `fresh` if it is unknown, or if any subscription has changed.
-    pub(super) fn renew(&mut self, id: Uuid, fresh: Instance, session: &Session, now: i64) -> &mut Instance {
+    pub(crate) fn renew(&mut self, id: Uuid, fresh: Instance, session: &Session, now: i64) -> &mut Instance {
         let known = self.remove(id);
         let known = known.filter(|known| known.expires_at > now && known.subscriptions.ptr_eq(&fresh.subscriptions));
         self.expire(now, CLIENT_INSTANCES_MAX - 1);
@@ -113,7 +113,7 @@ impl Instances {
     }
 
     /// Forgets the client of a connection, and returns its id.
-    pub(super) fn disconnect(&mut self, session: &Session) -> Option<Uuid> {
+    pub(crate) fn disconnect(&mut self, session: &Session) -> Option<Uuid> {
         let id = *self.by_connection.get(&connection(session))?;
         self.remove(id).map(|_| id)
     }

@@ -67,7 +67,7 @@ impl Reports {
     }
 
     /// Ends the series of a client at this time, unless they end sooner.
-    pub(super) fn expire_by(&mut self, client: Uuid, at: i64) {
+    pub(crate) fn expire_by(&mut self, client: Uuid, at: i64) {
         if let Some(report) = self.remove(client) {
             self.insert(client, Report { expires_at: at.min(report.expires_at), ..report });
         }
