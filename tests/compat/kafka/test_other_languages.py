@@ -9,6 +9,7 @@ import pytest
 from debezium import confluent_jars
 from fetch import fetched
 from peers import jars, needs
+from server import free_port
 
 HERE = pathlib.Path(__file__).resolve().parent
 
@@ -35,6 +36,29 @@ def java(tmp_path_factory):
 def test_java(java, start, story):
     # The members of a group are there before its first generation: in later ones Java's commitSync may fail for a rebalance.
     ran(java, story, start(overrides=["group.initial.rebalance.delay.ms=3000"]).bootstrap)
+
+
+STREAMS_GROUP = ["group.streams.heartbeat.interval.ms=100", "group.streams.min.heartbeat.interval.ms=100",
+                 "group.streams.assignment.interval.ms=0", "group.streams.initial.rebalance.delay.ms=100",
+                 "group.streams.num.standby.replicas=1", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"]
+
+
+def test_java_streams_group(java, start):
+    ran(java, "streams-group", start(overrides=STREAMS_GROUP).bootstrap)
+
+
+@pytest.mark.wide
+def test_java_streams_group_survives_kills_of_the_broker(java, start, tmp_path):
+    options, story, log = {"overrides": STREAMS_GROUP, "kafka_port": free_port()}, "streams-group-restarts", tmp_path / "java.log"
+    broker, kills = start(**options), 0
+    with log.open("w") as errors, subprocess.Popen([*java, story, broker.bootstrap], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                                                   stderr=errors, bufsize=0) as program:
+        for line in program.stdout:
+            if line == b"restart\n":
+                broker.kill()
+                broker, kills = start(**options), kills + 1
+                program.stdin.write(b"\n")
+    assert (program.returncode, kills) == (0, 2), log.read_text()[-6000:]
 
 
 @pytest.fixture(scope="module")

@@ -2,6 +2,7 @@ import java.time.Duration;
 import java.util.*;
 import java.util.concurrent.*;
 import java.util.concurrent.atomic.*;
+import java.util.concurrent.locks.LockSupport;
 import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
@@ -27,6 +28,8 @@ public class Judge {
             case "groups" -> groups();
             case "transactions" -> transactions();
             case "streams" -> streams();
+            case "streams-group" -> streamsGroup(2, false);
+            case "streams-group-restarts" -> streamsGroup(8, true);
             default -> throw new IllegalArgumentException(arguments[0]);
         }
         System.out.println("held: " + arguments[0]);
@@ -257,6 +260,29 @@ public class Judge {
         }
     }
 
+    static final List<String> WORDS = List.of("ash", "beech", "cedar", "date", "elm", "fir", "gum", "hazel");
+
+    static void await(String what, Callable<Boolean> holds) throws Exception {
+        long deadline = System.nanoTime() + 120_000_000_000L;
+        while (!holds.call()) {
+            that(System.nanoTime() < deadline, "waited in vain for " + what);
+            Thread.sleep(100);
+        }
+    }
+
+    /** Waits until each word has been counted up to `rounds`, with no count missing or repeated. */
+    static void awaitCounts(long rounds) throws Exception {
+        await("counts of " + rounds, () -> {
+            Map<String, Long> last = new HashMap<>();
+            for (ConsumerRecord<String, String> r : read("counted")) {
+                long n = Long.parseLong(r.value());
+                that(n == last.getOrDefault(r.key(), 0L) + 1 && n <= rounds, r.key() + ": " + n + " after " + last.get(r.key()));
+                last.put(r.key(), n);
+            }
+            return last.values().stream().filter(n -> n == rounds).count() == WORDS.size();
+        });
+    }
+
     static KafkaStreams counting(int instance, Properties more) {
         StreamsBuilder builder = new StreamsBuilder();
         builder.stream("words", Consumed.with(Serdes.String(), Serdes.String()))
@@ -267,9 +293,10 @@ public class Judge {
             .mapValues(count -> Long.toString(count))
             .to("counted", Produced.with(Serdes.String(), Serdes.String()));
         Properties p = with("application.id", "count", "processing.guarantee", "exactly_once_v2", "commit.interval.ms", 100,
-            "client.id", "instance-" + instance, "num.stream.threads", 2, "statestore.cache.max.bytes", 0, "session.timeout.ms", 6_000,
+            "client.id", "instance-" + instance, "num.stream.threads", 2, "statestore.cache.max.bytes", 0,
             "state.dir", System.getProperty("java.io.tmpdir") + "/streams-" + UUID.randomUUID(), "auto.offset.reset", "earliest");
         p.putAll(more);
+        if (!p.containsKey("group.protocol")) p.put("session.timeout.ms", 6_000);
         return new KafkaStreams(builder.build(), p);
     }
 
@@ -277,12 +304,11 @@ public class Judge {
     static void streams() throws Exception {
         create("words", 4);
         create("counted", 4);
-        String[] words = {"ash", "beech", "cedar", "date", "elm", "fir", "gum", "hazel"};
         int rounds = 1_500;
         Thread feed = new Thread(() -> {
             try (Producer<String, String> p = producing("linger.ms", 5)) {
                 for (int i = 0; i < rounds; i++) {
-                    for (String word : words) p.send(new ProducerRecord<>("words", i % 4, null, word));
+                    for (String word : WORDS) p.send(new ProducerRecord<>("words", i % 4, null, word));
                     if (i % 100 == 0) p.flush();
                 }
             }
@@ -297,24 +323,69 @@ public class Judge {
         feed.join();
         first.close(Duration.ofSeconds(30));
         that(broken.get() == null, broken.get());
-        long deadline = System.nanoTime() + 120_000_000_000L;
-        Map<String, Long> last = new HashMap<>();
-        while (last.values().stream().filter(n -> n == rounds).count() < words.length) {
-            that(System.nanoTime() < deadline, last);
-            Thread.sleep(200);
-            last.clear();
-            Map<String, Set<String>> once = new HashMap<>();
-            for (ConsumerRecord<String, String> r : read("counted")) {
-                long n = Long.parseLong(r.value());
-                that(n == last.getOrDefault(r.key(), 0L) + 1, r.key() + ": " + n + " after " + last.get(r.key()));
-                last.put(r.key(), n);
-            }
-        }
+        awaitCounts(rounds);
         second.close(Duration.ofSeconds(30));
-        that(last.size() == words.length && last.values().stream().allMatch(n -> n == rounds), last);
         try (Admin admin = Admin.create(with())) {
             Set<String> topics = admin.listTopics(new ListTopicsOptions().listInternal(true)).names().get();
             that(topics.contains("count-counts-changelog") && topics.contains("count-by-word-repartition"), topics);
+        }
+    }
+
+    /** Whether the streams group is stable with so many instances, each with active tasks and, beside another, standbys. */
+    static boolean isSettled(Admin admin, int instances) throws Exception {
+        if (admin.listGroups().all().get().isEmpty()) return false;
+        StreamsGroupDescription group = admin.describeStreamsGroups(List.of("count")).all().get().get("count");
+        int standbys = 0;
+        for (StreamsGroupMemberDescription member : group.members()) {
+            if (member.assignment().activeTasks().isEmpty()) return false;
+            standbys += member.assignment().standbyTasks().stream().mapToInt(tasks -> tasks.partitions().size()).sum();
+        }
+        return group.groupState() == GroupState.STABLE && group.members().size() == 2 * instances && standbys == (instances > 1 ? 4 : 0);
+    }
+
+    /** The same in a streams group, as each instance replaces the one before. With `restarts` it asks for restarts of the broker. */
+    static void streamsGroup(int instances, boolean restarts) throws Exception {
+        create("words", 4);
+        create("counted", 4);
+        AtomicBoolean feeding = new AtomicBoolean(true);
+        CompletableFuture<Integer> rounds = CompletableFuture.supplyAsync(() -> {
+            try (Producer<String, String> p = producing()) {
+                int round = 0;
+                for (; feeding.get(); round++) {
+                    for (String word : WORDS) p.send(new ProducerRecord<>("words", round % 4, null, word));
+                    LockSupport.parkNanos(20_000_000);
+                }
+                return round;
+            }
+        });
+        KafkaStreams older = null;
+        try (Admin admin = Admin.create(with())) {
+            for (int instance = 1; instance <= instances; instance++) {
+                Properties more = with("group.protocol", "streams", "application.server", "localhost:" + instance);
+                KafkaStreams newer = counting(instance, more);
+                newer.setUncaughtExceptionHandler(e -> { e.printStackTrace(); Runtime.getRuntime().halt(1); return null; });
+                newer.start();
+                if (restarts && instance % 3 == 0) {
+                    System.out.println("restart");
+                    System.in.read();
+                }
+                int running = older == null ? 1 : 2;
+                await(running + " instances", () -> isSettled(admin, running) && newer.state() == KafkaStreams.State.RUNNING);
+                int before = read("counted").size();
+                await("progress", () -> read("counted").size() > before);
+                if (older != null) that(older.close(Duration.ofSeconds(60)), "closed");
+                older = newer;
+            }
+            feeding.set(false);
+            awaitCounts(rounds.get());
+            KafkaStreams last = older;
+            await("the hosts of interactive queries", () -> WORDS.stream()
+                .map(word -> last.queryMetadataForKey("counts", word, new StringSerializer()))
+                .allMatch(found -> found != null && found.activeHost().port() == instances));
+            last.close(Duration.ofSeconds(60));
+            await("an empty group", () -> admin.listGroups().all().get().iterator().next().groupState().get() == GroupState.EMPTY);
+            admin.deleteStreamsGroups(List.of("count")).all().get();
+            that(admin.listGroups().all().get().isEmpty(), "deleted");
         }
     }
 }
