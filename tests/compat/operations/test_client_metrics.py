@@ -53,7 +53,9 @@ def test_the_deltas_of_javas_producer_add_up_to_its_records(node):
         is_incomplete = values("andiron_client_metrics_refused_pushes_total", error="THROTTLING_QUOTA_EXCEEDED")
         return any(count == total or is_incomplete for count in values("kafka_client_producer_topic_record_send_total", topic="orders"))
 
-    command = tool_command("org.apache.kafka.tools.ConsoleProducer", "--bootstrap-server", node.bootstrap, "--topic", "orders")
+    # Encoding the first push can outlast the tool's short timeout, after which the client waits five minutes.
+    words = ["--bootstrap-server", node.bootstrap, "--topic", "orders", "--request-timeout-ms", 60_000]
+    command = tool_command("org.apache.kafka.tools.ConsoleProducer", *words)
     with subprocess.Popen(command, stdin=subprocess.PIPE, text=True) as producer:
         for total in 3, 6:
             print("a\nb\nc", file=producer.stdin, flush=True)
