@@ -95,6 +95,12 @@ def test_data_logs_are_shown_alike(pairs, folder, options):
     assert said.out.count("baseOffset: ") >= 10
 
 
+def with_numbers_of_states(text):
+    for number, name in enumerate(["Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort"]):
+        text = text.replace(f'"transactionStatus":"{name}"', f'"transactionStatus":{number}')
+    return text
+
+
 def test_records_of_the_coordinators_and_of_the_quorum_are_decoded_alike(pairs, folder):
     said = pairs.same("kafka-dump-log", "--offsets-decoder", "--files", files(folder, "__consumer_offsets-*/*.log"))
     assert '"group":"classic-group"' in said.out
@@ -103,7 +109,7 @@ def test_records_of_the_coordinators_and_of_the_quorum_are_decoded_alike(pairs, 
     assert "REGISTER_BROKER_RECORD" in said.out and "LeaderChange: {" in said.out and "KRaftVoters {" in said.out
     pairs.same("kafka-dump-log", "--cluster-metadata-decoder", "--skip-record-metadata", "--files", metadata)
     if transactions := files(folder, "__transaction_state-*/*.log"):
-        said = pairs.same("kafka-dump-log", "--transaction-log-decoder", "--files", transactions)
+        said = pairs.same("kafka-dump-log", "--transaction-log-decoder", "--files", transactions, scrub=with_numbers_of_states)
         assert '"transactionalId":"t"' in said.out
 
 

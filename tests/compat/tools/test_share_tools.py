@@ -7,7 +7,6 @@ import signal
 import subprocess
 
 import pytest
-
 from idle_members import streams_member
 from load import create
 from nodes import wait_for
@@ -186,6 +185,7 @@ def test_both_tools_refuse_alike(binary, andiron, tool, words):
 def test_the_records_of_share_groups_are_printed_alike(binary, broker, topic, formatter):
     queue = Queue(binary, broker, f"printed{topic}", "ab")
     assert queue.consume(1, "--reject").code == 0
+    end = queue.run("kafka-get-offsets", "--topic", topic).strip().rsplit(":", 1)[1]
     said = queue.tools.same("kafka-console-consumer", *queue.server, "--topic", topic, "--partition", 0, "--offset", "earliest",
-                            "--timeout-ms", 5000, "--formatter", f"org.apache.kafka.tools.consumer.{formatter}")
+                            "--max-messages", end, "--formatter", f"org.apache.kafka.tools.consumer.{formatter}")
     assert queue.name in said.out

@@ -2,7 +2,7 @@
 
 use andiron_metadata::image::{Image, Resource, ResourceKind};
 
-use crate::modern::GroupKind;
+use crate::group_kind::GroupKind;
 use crate::streams::StreamsConfig;
 
 /// A server-side assignor (`group.consumer.assignors`).

@@ -39,7 +39,8 @@ use uuid::Uuid;
 
 use crate::config::GroupConfig;
 use crate::error::CommitError;
-use crate::modern::{Commit, GroupContext, GroupKind, ModernGroup};
+use crate::group_kind::GroupKind;
+use crate::modern::{Commit, GroupContext, ModernGroup};
 use crate::record::Record;
 use crate::record::consumer::ConsumerGroupMetadataValue;
 use crate::record::membership::Change;

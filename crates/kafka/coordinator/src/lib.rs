@@ -22,6 +22,7 @@ pub mod transactions;
 
 mod classic;
 mod consumer;
+mod group_kind;
 mod java_order;
 mod machine;
 mod modern;
@@ -35,8 +36,8 @@ mod topics;
 pub use andiron_replication::machine::{Decision, StateMachine, Ticket};
 pub use config::{Assignor, GroupConfig};
 pub use effects::{Call, Effects, GroupOffsets, Reply, Request, RequestContext, Response};
+pub use group_kind::GroupKind;
 pub use machine::GroupCoordinator;
-pub use modern::GroupKind;
 pub use record::{EndOfTransaction, Record};
 pub use share_group::ASSIGNOR as SHARE_ASSIGNOR;
 pub use streams::{StreamsConfig, StreamsHeartbeat};

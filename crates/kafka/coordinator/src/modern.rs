@@ -9,47 +9,11 @@ use crate::config::GroupConfig;
 use crate::effects::Effects;
 use crate::error::CommitError;
 use crate::events::GroupEvent;
+use crate::group_kind::GroupKind;
 use crate::record::Record;
 use crate::timers::Timers;
 use crate::topic_filter::TopicFilter;
 use crate::topics::Topics;
-
-/// The kind of a group. An id has one at a time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum GroupKind {
-    Classic,
-    /// KIP-848.
-    Consumer,
-    /// KIP-932.
-    Share,
-    /// KIP-1071.
-    Streams,
-}
-
-impl GroupKind {
-    /// Kafka's name of the type; but for classic groups also their protocol type, and the prefix of their settings.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Classic => "classic",
-            Self::Consumer => "consumer",
-            Self::Share => "share",
-            Self::Streams => "streams",
-        }
-    }
-
-    /// Whether such groups commit offsets. Only those expire, and give their id to a classic group when they are empty.
-    pub(crate) fn has_offsets(self) -> bool {
-        self != Self::Share
-    }
-
-    /// Kafka's words for the lack of such a group, where the id is of the kind `found` or of none.
-    pub(crate) fn missing(self, id: &str, found: Option<GroupKind>) -> String {
-        match found {
-            Some(_) => format!("Group {id} is not a {} group.", self.name()),
-            None => format!("Group {id} not found."),
-        }
-    }
-}
 
 /// An OffsetCommit or TxnOffsetCommit, as far as its group judges it.
 pub(crate) struct Commit<'a> {

@@ -31,7 +31,8 @@ use uuid::Uuid;
 use crate::config::GroupConfig;
 use crate::error::{CommitError, MemberError};
 use crate::events::{GroupEventKind, RebalanceReason};
-use crate::modern::{Commit, GroupContext, GroupKind, ModernGroup};
+use crate::group_kind::GroupKind;
+use crate::modern::{Commit, GroupContext, ModernGroup};
 use crate::record::Record;
 use crate::record::streams::{
     Change, GroupChange, StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMetadataValue,

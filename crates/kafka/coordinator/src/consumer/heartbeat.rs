@@ -16,7 +16,7 @@ use crate::config::{Assignor, GroupConfig};
 use crate::effects::{RequestContext, text};
 use crate::error::ConsumerGroupError;
 use crate::events::{GroupEventKind, RebalanceReason, RemovalReason};
-use crate::modern::GroupKind;
+use crate::group_kind::GroupKind;
 use crate::timers::Timer;
 
 /// From this version on a member makes its own id.

@@ -11,8 +11,8 @@ use super::{Group, GroupContext};
 use crate::config::Assignor;
 use crate::error::ConsumerGroupError;
 use crate::events::GroupEventKind;
+use crate::group_kind::GroupKind;
 use crate::java_order::{self, JavaHash};
-use crate::modern::GroupKind;
 use crate::record::Record;
 use crate::record::consumer::{
     ConsumerGroupTargetAssignmentMemberTopicPartition, ConsumerGroupTargetAssignmentMemberValue,

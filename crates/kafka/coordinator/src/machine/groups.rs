@@ -16,7 +16,7 @@ use crate::classic::{Group, State};
 use crate::effects::{Effects, RequestContext, Response, text};
 use crate::error::GroupError;
 use crate::events::GroupEventKind;
-use crate::modern::GroupKind;
+use crate::group_kind::GroupKind;
 use crate::record::Record;
 
 /// From this version on a group that does not exist is an error; before, it is described as dead.

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::GroupCoordinator;
-use crate::modern::{GroupKind, ModernGroup};
+use crate::group_kind::GroupKind;
+use crate::modern::ModernGroup;
 use crate::record::Record;
 
 /// All groups of the coordinator that are not classic, borrowed by `$iter` as `$as`.

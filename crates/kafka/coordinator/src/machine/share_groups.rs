@@ -8,7 +8,8 @@ use super::GroupCoordinator;
 use super::share_states::Purpose;
 use crate::effects::{Effects, RequestContext, Response, text};
 use crate::events::RemovalReason;
-use crate::modern::{GroupContext, GroupKind};
+use crate::group_kind::GroupKind;
+use crate::modern::GroupContext;
 use crate::record::share::GroupChange;
 use crate::share_group::{self, Group, Partitions, ShareGroupError};
 

@@ -1,10 +1,8 @@
 //! The records of `__transaction_state`, from the facts of Kafka 4.3's schemas.
 
 use andiron_protocol::message;
-use andiron_protocol::schema::Json;
 
 use super::json::{PrintError, PrintedRecord, print, split_key};
-use crate::transactions::TransactionState;
 
 message! {
     /// The key of record type 0.
@@ -49,15 +47,8 @@ message! {
 /// Reads a record of `__transaction_state` to be printed.
 pub fn transaction_to_json(key: &[u8], value: Option<&[u8]>) -> Result<PrintedRecord, PrintError> {
     let (key_type, fields) = split_key(key)?;
-    if key_type != 0 {
-        return Err(PrintError::UnknownType(key_type));
+    match key_type {
+        0 => print::<TransactionLogKey, TransactionLogValue>(key_type, fields, value),
+        _ => Err(PrintError::UnknownType(key_type)),
     }
-    let mut printed = print::<TransactionLogKey, TransactionLogValue>(key_type, fields, value)?;
-    if let Some(status) = printed.value.as_mut().and_then(|(_, value)| value.get_mut("transactionStatus"))
-        && let Json::Whole(id) = *status
-    {
-        let state = i8::try_from(id).ok().and_then(TransactionState::from_id);
-        *status = Json::Text(state.map_or_else(|| id.to_string(), |state| state.name().to_owned()));
-    }
-    Ok(printed)
 }

@@ -10,7 +10,8 @@ use super::assign::{MemberSpec, assign};
 use super::{ASSIGNOR, Current, Group, Member, Partitions, ShareGroupError, Subscription, by_topic, each};
 use crate::effects::{RequestContext, StateChange, StateChanges, text};
 use crate::events::{GroupEventKind, RebalanceReason, RemovalReason};
-use crate::modern::{GroupContext, GroupKind};
+use crate::group_kind::GroupKind;
+use crate::modern::GroupContext;
 use crate::record::share::Change;
 use crate::topics::Topics;
 

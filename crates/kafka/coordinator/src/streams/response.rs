@@ -17,7 +17,8 @@ use super::tasks::{Replicas, lists};
 use super::topology::Topology;
 use super::{Group, JOINING};
 use crate::effects::text;
-use crate::modern::{GroupContext, GroupKind};
+use crate::group_kind::GroupKind;
+use crate::modern::GroupContext;
 use crate::topics::Topics;
 
 /// From this version on a client knows the status of missing tags, and gets the acceptable lag.

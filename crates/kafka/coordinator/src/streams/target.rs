@@ -11,7 +11,8 @@ use super::configure::Configured;
 use super::member::Member;
 use super::tasks::{Replicas, lists};
 use crate::events::GroupEventKind;
-use crate::modern::{GroupContext, GroupKind};
+use crate::group_kind::GroupKind;
+use crate::modern::GroupContext;
 use crate::record::streams::{
     Change, StreamsGroupTargetAssignmentMemberTaskIds, StreamsGroupTargetAssignmentMemberValue,
     StreamsGroupTargetAssignmentMetadataValue,

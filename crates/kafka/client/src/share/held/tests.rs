@@ -1,3 +1,5 @@
+//! The records that a share consumer holds, and their acknowledgements.
+
 use andiron_protocol::batch::{BatchBuilder, BatchOptions};
 use uuid::Uuid;
 

@@ -56,6 +56,9 @@ async fn resources(
         None => names(opts, kind, admin).await?,
     };
     for name in names {
+        if kind == ConfigKind::Topic && !name.is_empty() {
+            validate_topic(&name)?;
+        }
         if !opts.json() {
             if name.is_empty() {
                 print_line(format_args!("Default configs for {entity_type} in the cluster are:"));
@@ -182,9 +185,6 @@ pub(super) async fn entries(
     scope: Scope,
     admin: &Admin,
 ) -> Result<Vec<ConfigEntry>, JavaException> {
-    if kind == ConfigKind::Topic && !name.is_empty() {
-        validate_topic(name)?;
-    }
     let dynamic_source = match kind {
         ConfigKind::Topic => Some(1),
         ConfigKind::Broker if name.is_empty() => Some(3),
