@@ -1,9 +1,11 @@
 //! The broker's settings that a group coordinator obeys, under Kafka's names and with Kafka's defaults.
 
+pub(crate) mod streams;
+
 use andiron_metadata::image::{Image, Resource, ResourceKind};
 
 use crate::group_kind::GroupKind;
-use crate::streams::StreamsConfig;
+use streams::StreamsConfig;
 
 /// A server-side assignor (`group.consumer.assignors`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -34,11 +34,12 @@ mod topic_filter;
 mod topics;
 
 pub use andiron_replication::machine::{Decision, StateMachine, Ticket};
+pub use config::streams::StreamsConfig;
 pub use config::{Assignor, GroupConfig};
 pub use effects::{Call, Effects, GroupOffsets, Reply, Request, RequestContext, Response};
 pub use group_kind::GroupKind;
 pub use machine::GroupCoordinator;
 pub use record::{EndOfTransaction, Record};
 pub use share_group::ASSIGNOR as SHARE_ASSIGNOR;
-pub use streams::{StreamsConfig, StreamsHeartbeat};
+pub use streams::StreamsHeartbeat;
 pub use topic_filter::TopicFilter;

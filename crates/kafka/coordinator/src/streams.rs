@@ -3,7 +3,6 @@
 //! until all topics of its topology exist with fitting numbers of partitions.
 
 mod assign;
-mod config;
 mod configure;
 mod describe;
 mod error;
@@ -18,7 +17,6 @@ mod target;
 mod tasks;
 mod topology;
 
-pub use config::StreamsConfig;
 pub(crate) use error::StreamsGroupError;
 pub(crate) use request::check;
 pub use response::StreamsHeartbeat;

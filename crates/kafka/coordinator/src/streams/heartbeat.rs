@@ -5,13 +5,13 @@ use std::sync::Arc;
 use andiron_protocol::messages::StreamsGroupHeartbeatRequest;
 
 use super::StreamsGroupError::{self, InvalidRequest};
-use super::config::Settings;
 use super::configure::{Configured, configure};
 use super::member::Member;
 use super::response::{Outcome, StreamsHeartbeat};
 use super::tasks::Replicas;
 use super::topology::Topology;
 use super::{Group, JOINING, LEAVING_FOR_A_WHILE, request};
+use crate::config::streams::Settings;
 use crate::effects::RequestContext;
 use crate::error::ConsumerGroupError;
 use crate::events::{GroupEventKind, RebalanceReason};

@@ -10,12 +10,12 @@ use andiron_protocol::messages::streams_group_heartbeat_response::{
 };
 use andiron_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
-use super::config::Settings;
 use super::configure::Configured;
 use super::member::Member;
 use super::tasks::{Replicas, lists};
 use super::topology::Topology;
 use super::{Group, JOINING};
+use crate::config::streams::Settings;
 use crate::effects::text;
 use crate::group_kind::GroupKind;
 use crate::modern::GroupContext;

@@ -6,10 +6,10 @@ use andiron_java::hash::{hash_order, string_hash};
 
 use super::Group;
 use super::assign::{self, Candidate};
-use super::config::Settings;
 use super::configure::Configured;
 use super::member::Member;
 use super::tasks::{Replicas, lists};
+use crate::config::streams::Settings;
 use crate::events::GroupEventKind;
 use crate::group_kind::GroupKind;
 use crate::modern::GroupContext;

@@ -2,7 +2,7 @@
 
 use andiron_metadata::image::{Image, Resource, ResourceKind};
 
-use crate::config::BoundedSetting;
+use super::BoundedSetting;
 use crate::record::streams::StreamsGroupMetadataLastAssignmentConfig as AssignmentConfig;
 
 /// The broker's `group.streams.*`.
@@ -30,7 +30,7 @@ impl Default for StreamsConfig {
 }
 
 /// The values for one group.
-pub(super) struct Settings {
+pub(crate) struct Settings {
     pub standby_replicas: i32,
     pub initial_rebalance_delay_ms: i32,
     pub task_offset_interval_ms: i32,
@@ -40,7 +40,7 @@ pub(super) struct Settings {
 }
 
 impl StreamsConfig {
-    pub(super) fn of(&self, image: &Image, group: &str) -> Settings {
+    pub(crate) fn of(&self, image: &Image, group: &str) -> Settings {
         let resource = Resource::new(ResourceKind::GROUP, group);
         let own = |name| image.config(&resource, name).map(str::trim);
         let list = |list: &str| list.split(',').map(str::trim).filter(|tag| !tag.is_empty()).map(Into::into).collect();
