@@ -9,6 +9,7 @@ import time
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
+
 from load import create
 from pairs import Pairs, count, enough
 from peers import ApacheKafka, tool_command

@@ -14,10 +14,11 @@ import subprocess
 import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+
 from group_tools_table import GROUP_TABLES
 from idle_members import share_member, streams_member
-from nodes import wait_for
 from pairs import COMPARED, FAILURES_MIN, SUCCESSES_MIN
+from nodes import wait_for
 from peers import ApacheKafka, Jvm, free_port, tool
 from server import Andiron
 from tools_table import CLASSES, LARGER, TABLES

@@ -1,10 +1,11 @@
 //! The requests, responses and effects of the state machine.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
+use andiron_protocol::messages::create_topics_request::CreatableTopic;
 use andiron_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use andiron_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use andiron_protocol::messages::share_group_describe_response::DescribedGroup as DescribedShareGroup;
@@ -16,15 +17,14 @@ use andiron_protocol::messages::{
     LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest, ListGroupsResponse, OffsetCommitRequest,
     OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, ShareGroupHeartbeatRequest,
     ShareGroupHeartbeatResponse, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
-    StreamsGroupHeartbeatRequest, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse,
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use andiron_replication::machine::{Decision, Ticket};
 use uuid::Uuid;
 
 use crate::events::GroupEvent;
 use crate::record::{EndOfTransaction, Record};
-use crate::share_group::Partitions;
-use crate::streams::StreamsHeartbeat;
 use crate::topic_filter::TopicFilter;
 
 /// Who asks, and how.
@@ -214,6 +214,23 @@ impl Response {
         }
     }
 }
+
+/// A response, and the internal topics that the broker is to create with the client's rights before it sends it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct StreamsHeartbeat {
+    pub response: StreamsGroupHeartbeatResponse,
+    pub missing_topics: Vec<CreatableTopic>,
+}
+
+impl StreamsHeartbeat {
+    pub fn failed(error: ErrorCode, message: Option<&str>) -> Self {
+        let response = StreamsGroupHeartbeatResponse::default().with_error_code(error.code());
+        Self { response: response.with_error_message(message.map(text)), missing_topics: Vec::new() }
+    }
+}
+
+/// Partitions by topic id.
+pub type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
 
 /// An answer and whom it is for.
 pub type Reply = (Ticket, Response);

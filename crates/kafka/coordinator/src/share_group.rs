@@ -18,7 +18,7 @@ use andiron_protocol::messages::share_group_describe_response as described;
 use uuid::Uuid;
 
 use crate::config::GroupConfig;
-use crate::effects::text;
+use crate::effects::{Partitions, text};
 use crate::error::CommitError;
 use crate::group_kind::GroupKind;
 use crate::modern::{Commit, ModernGroup};
@@ -26,9 +26,6 @@ use crate::record::Record;
 use crate::record::share::Change;
 use crate::timers::{Timer, Timers};
 use crate::topics::Topics;
-
-/// Partitions by topic id.
-pub type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
 
 /// The only assignor of share groups.
 pub const ASSIGNOR: &str = "simple";

@@ -19,7 +19,6 @@ mod topology;
 
 pub(crate) use error::StreamsGroupError;
 pub(crate) use request::check;
-pub use response::StreamsHeartbeat;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -109,10 +109,10 @@ def share_groups():
     yield new("GroupDescribe TopicDescribe", "ShareGroupDescribe", "mixed", named, [share_steps.joined])
 
     nothing_left = [steps.send("AlterShareGroupOffsets", 0, share_steps.start_at("shared", 6)), share_steps.close_afterwards]
-    # Apache Kafka fails on a second unknown id.
-    fetched = topics(NAMES[:3], Partitions=[{"PartitionIndex": 0}])
+    # With an authorizer, Apache Kafka fails on an unknown id.
+    fetched = topics(NAMES[::2], IDS[::2], Partitions=[{"PartitionIndex": 0}])
     yield new("GroupRead TopicRead", "ShareFetch", "mixed", share_steps.in_session(0, "shared", {}, Topics=fetched), nothing_left)
-    accepted = topics(NAMES[:3], Partitions=[{"AcknowledgementBatches": [share_steps.acknowledged(2, 3, share_steps.ACCEPT)]}])
+    accepted = topics(NAMES[::2], IDS[::2], Partitions=[{"AcknowledgementBatches": [share_steps.acknowledged(2, 3, share_steps.ACCEPT)]}])
     for api in "ShareFetch", "ShareAcknowledge":
         yield new("GroupRead TopicRead", api, "in a session", share_steps.in_session(1, "shared", {}, Topics=accepted), share_steps.HOLDING)
 

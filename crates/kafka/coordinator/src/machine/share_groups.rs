@@ -6,12 +6,12 @@ use andiron_replication::machine::Ticket;
 
 use super::GroupCoordinator;
 use super::share_states::Purpose;
-use crate::effects::{Effects, RequestContext, Response, text};
+use crate::effects::{Effects, Partitions, RequestContext, Response, text};
 use crate::events::RemovalReason;
 use crate::group_kind::GroupKind;
 use crate::modern::GroupContext;
 use crate::record::share::GroupChange;
-use crate::share_group::{self, Group, Partitions, ShareGroupError};
+use crate::share_group::{self, Group, ShareGroupError};
 
 impl GroupCoordinator {
     /// The partitions for which a share group has share state.

@@ -9,14 +9,14 @@ use andiron_replication::machine::Ticket;
 
 use super::GroupCoordinator;
 use crate::classic::State;
-use crate::effects::{Effects, RequestContext, Response, text};
+use crate::effects::{Effects, RequestContext, Response, StreamsHeartbeat, text};
 use crate::error::ConsumerGroupError;
 use crate::events::GroupEventKind;
 use crate::group_kind::GroupKind;
 use crate::modern::GroupContext;
 use crate::record::Record;
 use crate::record::streams::GroupChange;
-use crate::streams::{self, Group, JOINING, LEAVING, StreamsGroupError, StreamsHeartbeat};
+use crate::streams::{self, Group, JOINING, LEAVING, StreamsGroupError};
 use crate::timers::Timer;
 
 impl GroupCoordinator {

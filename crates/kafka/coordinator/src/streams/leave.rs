@@ -5,9 +5,9 @@ use std::sync::Arc;
 use andiron_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
 use super::member::Member;
-use super::response::StreamsHeartbeat;
 use super::target::target_epoch_change;
 use super::{Group, LEAVING_FOR_A_WHILE, StreamsGroupError};
+use crate::effects::StreamsHeartbeat;
 use crate::events::{GroupEventKind, RebalanceReason, RemovalReason};
 use crate::modern::GroupContext;
 

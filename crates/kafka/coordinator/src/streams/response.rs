@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use andiron_protocol::ErrorCode;
-use andiron_protocol::messages::create_topics_request::CreatableTopic;
 use andiron_protocol::messages::streams_group_heartbeat_response::{
     Endpoint, EndpointToPartitions, Status, TaskIds, TopicPartition,
 };
@@ -16,7 +14,7 @@ use super::tasks::{Replicas, lists};
 use super::topology::Topology;
 use super::{Group, JOINING};
 use crate::config::streams::Settings;
-use crate::effects::text;
+use crate::effects::{StreamsHeartbeat, text};
 use crate::group_kind::GroupKind;
 use crate::modern::GroupContext;
 use crate::topics::Topics;
@@ -24,19 +22,7 @@ use crate::topics::Topics;
 /// From this version on a client knows the status of missing tags, and gets the acceptable lag.
 const TAGS_AND_LAG_VERSION: i16 = 1;
 
-/// A response, and the internal topics that the broker is to create with the client's rights before it sends it.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct StreamsHeartbeat {
-    pub response: StreamsGroupHeartbeatResponse,
-    pub missing_topics: Vec<CreatableTopic>,
-}
-
 impl StreamsHeartbeat {
-    pub fn failed(error: ErrorCode, message: Option<&str>) -> Self {
-        let response = StreamsGroupHeartbeatResponse::default().with_error_code(error.code());
-        Self { response: response.with_error_message(message.map(text)), missing_topics: Vec::new() }
-    }
-
     /// Tells the client why the missing topics are not created.
     pub fn explain_missing_topics(&mut self, reason: &str) {
         let statuses = self.response.status.iter_mut().flatten();
