@@ -182,8 +182,8 @@ public class ShareGroups {
         var queue = queue("limit", "a", "b", "c", "d", "e");
         try (var consumer = queue.consumer("share.acquire.mode", "record_limit", "max.poll.records", "2")) {
             expect(consumer, "a1 b1");
-            queue.awaitProgress(2, 3);
             expect(consumer, "c1 d1 e1");
+            queue.awaitProgress(5, 0);
         }
     }
 
