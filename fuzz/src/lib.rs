@@ -40,6 +40,8 @@ mod state;
 #[path = "../../simulator/tests/it/stop.rs"]
 #[allow(dead_code)]
 mod stop;
+#[path = "../../crates/kafka/coordinator/tests/it/streams_words.rs"]
+mod streams_words;
 #[path = "../../crates/kafka/coordinator/tests/it/transaction_stage.rs"]
 #[allow(dead_code)]
 mod transaction_stage;

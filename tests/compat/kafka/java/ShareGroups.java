@@ -92,10 +92,11 @@ public class ShareGroups {
             return admin.listShareGroupOffsets(Map.of(name, new ListShareGroupOffsetsSpec())).partitionsToOffsetInfo(name).get();
         }
 
+        /** A write of share state has the start offset from before its acknowledgements, so the stored one may be behind. */
         void awaitProgress(long start, long lag) throws Exception {
-            until("start offset " + start + " and lag " + lag, () -> {
+            until("a start offset of at most " + start + " and lag " + lag, () -> {
                 var found = offsets().get(partition(0));
-                return found != null && found.startOffset() == start && found.lag().equals(Optional.of(lag));
+                return found != null && found.startOffset() <= start && found.lag().equals(Optional.of(lag));
             });
         }
 
