@@ -18,7 +18,9 @@ SUITES = {"matrix": (matrix, {}), "scenarios": (scenarios, {}), "generated": (ge
           "generated-open": (generated, {"allow.everyone.if.no.acl.found": "true"})}
 # The differences in docs/operations/acls.md, as patterns for "label: difference".
 LISTED = re.compile(r"DescribeUserScramCredentials .* to the controller: |.* foreign.*ErrorCode: (77 -> 102|0 -> 77)$"
-                    r"|UpdateRaftVoter .*CurrentLeader")
+                    r"|UpdateRaftVoter .*CurrentLeader|CreateAcls .*Host='': "
+                    # Apache Kafka leaves out a permitted partition while it loads its share state. Neither has records here.
+                    r'|ShareFetch v. mixed.*: response.Responses: (?!.*"FirstOffset").*"ErrorCode": 29.* -> .*"ErrorCode": 29')
 
 
 def recording(suite):
