@@ -254,7 +254,8 @@ public class ShareGroups {
         try (var consumer = queue.consumer()) {
             expect(consumer, "a1", value -> RELEASE);
         }
-        queue.send(0, "y", "b");
+        queue.send(0, "y");
+        queue.send(0, "b");
         admin.deleteRecords(Map.of(queue.partition(0), RecordsToDelete.beforeOffset(3))).all().get();
         try (var consumer = queue.consumer()) {
             expect(consumer, "b1");

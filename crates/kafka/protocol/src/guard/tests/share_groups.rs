@@ -2,7 +2,7 @@
 
 use super::*;
 
-pub(super) fn sample(key: ApiKey) -> Option<RequestKind> {
+pub(super) fn sample(key: ApiKey) -> Option<crate::messages::RequestKind> {
     use crate::messages::{
         alter_share_group_offsets_request as alter, describe_share_group_offsets_request as describe,
     };
