@@ -67,7 +67,7 @@ async fn api_versions_of_the_future_is_answered_in_version_0() {
         let answer = ApiVersionsResponse::decode(&mut answer, 0).unwrap();
         assert_eq!(answer.error_code, ErrorCode::UnsupportedVersion.code());
         let own = answer.api_keys.iter().find(|k| k.api_key == 18).unwrap();
-        assert_eq!((own.min_version, own.max_version), (0, 4));
+        assert_eq!((own.min_version, own.max_version), (0, 5));
         // The connection is still good.
         let again = client.ask(0, &ApiVersionsRequest::default());
         assert_eq!(again.error_code, 0);
