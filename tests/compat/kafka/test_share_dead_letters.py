@@ -1,8 +1,9 @@
 """Dead letters of share groups (KIP-1191), on Andiron and on Apache Kafka."""
-import base64
-
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
+from differential.session import id_text
+from differential.share_steps import ACCEPT, REJECT, RELEASE
+from differential.steps import GROUP, TOPIC
 from differential.wire import Connection
 from load import create
 from nodes import wait_for
@@ -14,8 +15,6 @@ pytestmark = pytest.mark.kafka
 SETTINGS = {"errors.deadletterqueue.auto.create.topics.enable": "true", "share.coordinator.state.topic.num.partitions": 1}
 ENABLED = {"errors.deadletterqueue.group.enable": "true"}
 COPY = {"errors.deadletterqueue.copy.record.enable": "true"}
-ACCEPT, RELEASE, REJECT = 1, 2, 3
-TOPIC, GROUP = 2, 32
 REJECTED, EXCEEDED = "Offset rejected by client.", "Offset delivery count exceeded the threshold."
 
 
@@ -42,7 +41,7 @@ class Queue:
         configs = [{"Name": key, "Value": value} for key, value in settings.items()]
         self.wire.call("IncrementalAlterConfigs", 1, {"Resources": [{"ResourceType": GROUP, "ResourceName": name, "Configs": configs}]})
         wait_for("the group's settings", lambda: self.settings(GROUP, name) == settings)
-        key = f"{name}:{base64.urlsafe_b64encode(self.id.bytes).decode()[:22]}:{self.partition}"
+        key = f"{name}:{id_text(self.id)}:{self.partition}"
         self.wire.call("FindCoordinator", 6, {"KeyType": 2, "CoordinatorKeys": [key]})
         wait_for("the state", lambda: self.state("InitializeShareGroupState", 0)["ErrorCode"] == 0)
 

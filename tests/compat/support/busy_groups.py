@@ -8,10 +8,10 @@ from typing import Any
 
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
+from differential.share_steps import ACCEPT, REJECT, RELEASE, Body
 from differential.wire import Connection
 from nodes import wait_for
 
-Body = dict[str, Any]
 HOUR_MS = 3_600_000
 # No lock or session ends during a test.
 SETTINGS = {"share.coordinator.state.topic.num.partitions": 3, "group.share.assignment.interval.ms": 0,
@@ -20,7 +20,6 @@ SETTINGS = {"share.coordinator.state.topic.num.partitions": 3, "group.share.assi
                (("share", "record.lock.duration.ms"), ("share", "session.timeout.ms"), ("streams", "session.timeout.ms"))}}
 OVERRIDES = [f"{key}={value}" for key, value in SETTINGS.items()]
 TOPIC, DEAD, SHARE, STREAMS = "tasks", "dlq.tasks", "workers", "counter"
-ACCEPT, RELEASE, REJECT = 1, 2, 3
 
 
 class Groups:

@@ -6,8 +6,9 @@ use andiron_broker_context::gather::Gather;
 use andiron_broker_context::response::Responder;
 use andiron_broker_coordinators::groups::CoordinatorResult;
 use andiron_broker_handlers::call::Call;
-use andiron_broker_handlers::groups::{check_share_groups_enabled, is_consumer_protocol_enabled};
-use andiron_broker_handlers::streams_heartbeat;
+use andiron_broker_handlers::groups::{
+    check_share_groups_enabled, is_consumer_protocol_enabled, is_streams_protocol_enabled,
+};
 use andiron_coordinator::{Request, Response};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
@@ -103,7 +104,7 @@ pub(crate) fn streams(call: &Call<'_>, mut request: StreamsGroupDescribeRequest,
     let (ids, operations) = (std::mem::take(&mut request.group_ids), request.include_authorized_operations);
     let single = |id| Request::StreamsGroupDescribe(request.clone().with_group_ids(vec![id]));
     let respond = move |groups| responder.send(&StreamsGroupDescribeResponse::default().with_groups(groups));
-    describe(call, streams_heartbeat::is_enabled(call), ids, operations, single, respond);
+    describe(call, is_streams_protocol_enabled(call), ids, operations, single, respond);
 }
 
 /// Sends the request that `single` makes for each group to its coordinator.

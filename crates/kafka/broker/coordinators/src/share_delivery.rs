@@ -24,6 +24,7 @@ use andiron_broker_partitions::partition::PartitionId;
 use andiron_broker_partitions::replicas::ReplicaManager;
 use andiron_coordinator::share_partition::Acknowledgement;
 use andiron_coordinator::share_state::StateError;
+use andiron_metadata::features::SHARE_VERSION;
 use andiron_metadata::image::Image;
 use andiron_protocol::ErrorCode;
 
@@ -76,8 +77,6 @@ pub struct SharePartitionGauges {
     pub group: Arc<str>,
     pub topic: Arc<str>,
     pub partition: i32,
-    /// The offsets below the high watermark whose delivery is not complete.
-    pub lag: i64,
     pub window: WindowGauges,
 }
 
@@ -127,7 +126,7 @@ impl ShareDelivery {
 
     /// Whether the cluster has share groups.
     pub fn is_enabled(image: &Image) -> bool {
-        image.feature("share.version") >= 1
+        image.feature(SHARE_VERSION) >= 1
     }
 
     /// Applies a member's acknowledgements of one partition. `done` is called once they are committed, or have failed.

@@ -222,11 +222,21 @@ fn remove_refused_topics(
     refused
 }
 
-/// Whether the consumer protocol (KIP-848) is enabled, both by `group.version` and by this broker's settings.
-pub fn is_consumer_protocol_enabled(call: &Call<'_>) -> bool {
+/// Whether a group protocol is enabled, both by its feature and by this broker's settings.
+fn is_protocol_enabled(call: &Call<'_>, protocol: &str, feature: &str) -> bool {
     let settings = &call.config().settings;
-    call.snapshot().image.feature(features::GROUP_VERSION) >= 1
-        && settings.list("group.coordinator.rebalance.protocols").iter().any(|protocol| protocol == "consumer")
+    call.snapshot().image.feature(feature) >= 1
+        && settings.list("group.coordinator.rebalance.protocols").iter().any(|listed| listed == protocol)
+}
+
+/// Whether the consumer protocol (KIP-848) is enabled.
+pub fn is_consumer_protocol_enabled(call: &Call<'_>) -> bool {
+    is_protocol_enabled(call, "consumer", features::GROUP_VERSION)
+}
+
+/// Whether the protocol of streams groups (KIP-1071) is enabled.
+pub fn is_streams_protocol_enabled(call: &Call<'_>) -> bool {
+    is_protocol_enabled(call, "streams", features::STREAMS_VERSION)
 }
 
 pub(crate) fn consumer_heartbeat(call: &Call<'_>, request: ConsumerGroupHeartbeatRequest, responder: Responder) {

@@ -31,7 +31,7 @@ mod sasl;
 mod share_acknowledge;
 mod share_fetch;
 mod share_state;
-pub mod streams_heartbeat;
+mod streams_heartbeat;
 pub mod telemetry;
 mod txn_offset_commit;
 mod write_txn_markers;

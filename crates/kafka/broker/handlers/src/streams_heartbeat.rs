@@ -11,21 +11,15 @@ use andiron_broker_coordinators::groups::CoordinatorResult;
 use andiron_broker_coordinators::streams_topics::StreamsTopics;
 use andiron_coordinator::{Request, Response, StreamsHeartbeat};
 use andiron_metadata::controller::invalid_topic_name;
-use andiron_metadata::features;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::StreamsGroupHeartbeatRequest;
 use andiron_protocol::topic::is_internal;
 
 use crate::call::Call;
+use crate::groups::is_streams_protocol_enabled;
 
 /// How many topics that could not be created a status names.
 const FAILURES_NAMED: usize = 3;
-
-/// Whether streams groups are enabled, both by `streams.version` and by this broker's settings.
-pub fn is_enabled(call: &Call<'_>) -> bool {
-    let protocols = call.config().settings.list("group.coordinator.rebalance.protocols");
-    call.snapshot().image.feature(features::STREAMS_VERSION) >= 1 && protocols.iter().any(|name| name == "streams")
-}
 
 pub(crate) fn handle(call: &Call<'_>, request: StreamsGroupHeartbeatRequest, responder: Responder) {
     if let Err((error, message)) = check(call, &request) {
@@ -50,7 +44,7 @@ pub(crate) fn handle(call: &Call<'_>, request: StreamsGroupHeartbeatRequest, res
 
 /// The checks that need no coordinator, in Apache Kafka's order.
 fn check(call: &Call<'_>, request: &StreamsGroupHeartbeatRequest) -> Result<(), (ErrorCode, Option<String>)> {
-    if !is_enabled(call) {
+    if !is_streams_protocol_enabled(call) {
         return Err((ErrorCode::UnsupportedVersion, None));
     }
     let authorize = |operation, resource| call.permissions.check(operation, resource).map_err(|error| (error, None));

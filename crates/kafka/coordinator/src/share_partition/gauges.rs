@@ -32,14 +32,11 @@ impl std::ops::AddAssign for DeliveryCounters {
 /// The window at one moment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WindowGauges {
-    pub start_offset: i64,
     /// The offsets from the start offset to the last one that was handed out.
     pub in_flight: u64,
     /// The records that members hold.
     pub acquired: u64,
-    /// The records that wait for another delivery.
-    pub available_again: u64,
-    /// Both kinds by their deliveries so far, from one on.
+    /// Those records and the ones that wait for another delivery, by their deliveries so far, from one on.
     pub by_delivery_count: Vec<u64>,
     /// The sum of all that [`SharePartition::take_counters`] has returned, which the caller keeps.
     pub counters: DeliveryCounters,
@@ -53,11 +50,11 @@ impl SharePartition {
 
     pub fn gauges(&self, counters: DeliveryCounters) -> WindowGauges {
         let in_flight = self.window.len() as u64;
-        let mut gauges = WindowGauges { start_offset: self.start, in_flight, counters, ..WindowGauges::default() };
+        let mut gauges = WindowGauges { in_flight, counters, ..WindowGauges::default() };
         for entry in self.window.iter().filter(|entry| entry.delivery_count > 0) {
             match entry.state {
                 State::Acquired { .. } => gauges.acquired += 1,
-                State::Available => gauges.available_again += 1,
+                State::Available => {}
                 State::Acknowledged | State::Archiving { .. } | State::Archived => continue,
             }
             let count = (entry.delivery_count as usize).min(SHARE_DELIVERY_COUNTS_SHOWN);
@@ -67,10 +64,5 @@ impl SharePartition {
             gauges.by_delivery_count[count - 1] += 1;
         }
         gauges
-    }
-
-    /// The offsets below the high watermark whose delivery is not complete (KIP-1226).
-    pub fn lag(&self, high_watermark: i64) -> i64 {
-        (high_watermark - self.start - i64::from(self.complete_count())).max(0)
     }
 }

@@ -161,15 +161,15 @@ impl LoadedPartition {
         }
     }
 
+    /// `None` unless the state is loaded and this node still leads the partition.
     pub(super) fn gauges(&self) -> Option<SharePartitionGauges> {
-        let high_watermark = self.bounds().ok()?.high_watermark;
+        self.bounds().ok()?;
         let state = self.state.lock();
         let Phase::Active(active) = &state.phase else { return None };
         Some(SharePartitionGauges {
             group: Arc::clone(&self.key.group),
             topic: Arc::clone(&self.partition.topic),
             partition: self.key.partition,
-            lag: active.machine.lag(high_watermark),
             window: active.machine.gauges(state.counters),
         })
     }

@@ -75,7 +75,7 @@ pub(super) fn write_delivery(delivery: &ShareDelivery, out: &mut Exposition) -> 
             omitted += 1;
             continue;
         }
-        partitions.extend(of_group.iter().map(|SharePartitionGauges { group, topic, partition, window, .. }| {
+        partitions.extend(of_group.iter().map(|SharePartitionGauges { group, topic, partition, window }| {
             (Labels::of("group", group).and("topic", topic).and("partition", partition), window)
         }));
     }
