@@ -73,6 +73,7 @@ impl<'a> Iterator for Headers<'a> {
 }
 
 /// Reads length-prefixed bytes; a negative length is null.
+#[inline(always)]
 fn read_nullable<'a>(bytes: &'a [u8], at: &mut usize) -> Option<Option<&'a [u8]>> {
     let length = read_i32(bytes, at)?;
     let Ok(length) = usize::try_from(length) else { return Some(None) };

@@ -1,6 +1,7 @@
 //! Zigzag variable-length integers, as records write lengths and deltas.
 
 /// Reads a varint at `at`, and advances `at`. `None` if it is truncated or too long.
+#[inline(always)]
 pub fn read_i32(bytes: &[u8], at: &mut usize) -> Option<i32> {
     let first = *bytes.get(*at)?;
     if first < 0x80 {
@@ -20,6 +21,7 @@ pub fn read_i32(bytes: &[u8], at: &mut usize) -> Option<i32> {
 }
 
 /// Reads a varlong at `at`, and advances `at`. `None` if it is truncated or too long.
+#[inline(always)]
 pub fn read_i64(bytes: &[u8], at: &mut usize) -> Option<i64> {
     let mut value = 0u64;
     for i in 0..10 {
