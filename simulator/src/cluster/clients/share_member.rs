@@ -12,7 +12,7 @@ use andiron_protocol::messages::{
     ShareFetchRequest, ShareGroupHeartbeatRequest, fetch_response, share_fetch_response,
 };
 use andiron_protocol::{ErrorCode, Uuid};
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use super::Phase;
 use super::connection::{Client, Route, check_error};
@@ -26,6 +26,18 @@ const CLOSE_SESSION: i32 = -1;
 const MEMBERSHIP_ERRORS: [ErrorCode; 3] =
     [ErrorCode::UnknownMemberId, ErrorCode::FencedMemberEpoch, ErrorCode::GroupIdNotFound];
 const DELIVERY_ERRORS: [ErrorCode; 2] = [ErrorCode::InvalidRecordState, ErrorCode::FencedStateEpoch];
+/// Java's consumer throws at any other error of a fetched partition, even at a retriable one.
+const FETCH_ERRORS: [ErrorCode; 9] = [
+    ErrorCode::None,
+    ErrorCode::NotLeaderOrFollower,
+    ErrorCode::ReplicaNotAvailable,
+    ErrorCode::KafkaStorageError,
+    ErrorCode::FencedLeaderEpoch,
+    ErrorCode::UnknownLeaderEpoch,
+    ErrorCode::OffsetNotAvailable,
+    ErrorCode::UnknownTopicOrPartition,
+    ErrorCode::UnknownTopicId,
+];
 
 /// Acknowledgements of one request, sorted by offset in each partition.
 type Acknowledgements = Vec<(Delivery, Acknowledge)>;
@@ -208,7 +220,9 @@ impl Member {
         {
             let partition = (id, data.partition_index);
             self.note_answer(partition, data.acknowledge_error_code, &acknowledgements)?;
-            has_failed |= !check_error::<ShareFetchRequest>(data.error_code, &DELIVERY_ERRORS)?.is_none();
+            let error = check_error::<ShareFetchRequest>(data.error_code, &[])?;
+            ensure!(FETCH_ERRORS.contains(&error), "a partition of ShareFetch got {}", error.name());
+            has_failed |= !error.is_none();
             held.extend(self.acquire(broker, partition, data, sent_at)?);
         }
         if has_failed {

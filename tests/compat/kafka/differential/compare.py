@@ -45,7 +45,7 @@ LISTED = [
     ("a repeated subtopology, a negative epoch", "^StreamsGroupHeartbeat", "ErrorCode: -1 -> 130$|ErrorMessage: null -> .*(negative|twice|refers)"),
     ("a heartbeat reports other tasks", "^StreamsGroupHeartbeat .* member: ActiveTasks", r"^response\.\w+Tasks: null"),
     ("a repeated tag or internal topic", r"^StreamsGroupHeartbeat .*(join: .*SourceTopics.0='\$name-unknown|(Tags|(log|Source)Topics)=twice)", ""),
-    ("while a source topic is missing", "^Streams .*endpoints.*late.*: StreamsGroupHeartbeat.*'MemberEpoch': 0", ""),
+    ("a member with an endpoint while", "^Streams .*endpoints.*: StreamsGroupHeartbeat.*'MemberEpoch': 0.* fails in Kafka$", ""),
     ("the partitions of internal topics", "^Streams .*: StreamsGroupDescribe", "Topics.Partitions: 0 -> "),
     ("a shutdown that an unknown member asks for", "^Streams .*shutdown", "^Status: .*requested a shutdown.* -> "),
     ("the endpoint epoch for the member", "^Streams .*endpoints.*commits.*'MemberEpoch': 0", "^EndpointInformationEpoch: 1 -> 0"),
@@ -72,7 +72,8 @@ def first_unlisted(kind, label, kafka, andiron):
     for number, ((asked, theirs), (asked_now, ours)) in enumerate(zip(kafka, andiron)):
         if asked != asked_now:
             return f"{label}, step {number}: the history has changed: record it again"
-        if found := unlisted(kind, f"{label}: {asked}", theirs, ours):
+        fails = " fails in Kafka" * (isinstance(theirs, dict) and theirs.get("ErrorCode") == -1)
+        if found := unlisted(kind, f"{label}: {asked}{fails}", theirs, ours):
             return f"{label}, step {number}: {asked}: {found}"
         if theirs != ours and re.match(r"\w+ (fetches|guesses)|StreamsGroupHeartbeat", asked):
             break

@@ -25,6 +25,10 @@ impl LoadedPartition {
         let mut state = self.state.lock();
         let isolation = state.settings.isolation;
         let machine = match &mut state.phase {
+            // Java's consumer throws at COORDINATOR_NOT_AVAILABLE for a fetched partition.
+            Phase::Closed(error) if error.code == ErrorCode::CoordinatorNotAvailable => {
+                return Err(ErrorCode::NotLeaderOrFollower);
+            }
             Phase::Closed(error) => return Err(error.code),
             Phase::Active(active) if !active.is_checking => &mut active.machine,
             _ => return Ok(None),
@@ -44,8 +48,9 @@ impl LoadedPartition {
         if limits.records_max > 0 && next.is_some_and(|next| next < bounds.readable_end(isolation)) {
             let mut acquisition = machine.begin_acquisition(Arc::clone(member), *limits, now);
             let read = self.read(machine, &mut acquisition, limits.bytes_max, isolation, &mut fetched.records);
-            // The next fetch meets an error again.
-            fetched.error = read.err().filter(|_| acquisition.records == 0).unwrap_or(ErrorCode::None);
+            // The next fetch meets an error again, and skips records that were deleted during this one.
+            let is_reported = |error: &ErrorCode| acquisition.records == 0 && *error != ErrorCode::OffsetOutOfRange;
+            fetched.error = read.err().filter(is_reported).unwrap_or(ErrorCode::None);
             let ranges = acquisition.ranges.iter();
             fetched.acquired =
                 ranges.map(|range| (range.first_offset, range.last_offset, range.delivery_count)).collect();

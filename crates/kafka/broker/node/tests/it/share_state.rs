@@ -154,8 +154,8 @@ fn an_answered_write_survives_its_coordinator_and_one_without_followers_is_not_a
     assert_eq!(write(&mut brokers, 3, 5), Err(ErrorCode::FencedLeaderEpoch));
 }
 
-/// Broker 1 leads `orders`, whose one record a member holds. Broker 2 has its state, and broker 3 its dead letters.
-fn with_held_record() -> (Brokers, Uuid) {
+/// Broker 1 leads `orders`, which has one record. Broker 2 has its state, and broker 3 its dead letters.
+fn with_record() -> (Brokers, Uuid) {
     let mut brokers = Brokers::new("");
     brokers.create("orders", &[1], &[]);
     brokers.create(SHARE_STATE_TOPIC, &[2, 3], &[]);
@@ -168,15 +168,23 @@ fn with_held_record() -> (Brokers, Uuid) {
     let topic = brokers.nodes[&1].image().topic("orders").unwrap().id;
     brokers.ask(2, 0, &request::<InitializeShareGroupStateRequest>(topic, INITIALIZE));
 
-    let fetch = ShareFetchRequest::default()
+    (brokers, topic)
+}
+
+fn fetch(topic: Uuid) -> ShareFetchRequest {
+    ShareFetchRequest::default()
         .with_group_id(Some(text("workers").into()))
         .with_member_id(Some(text("member")))
-        .with_max_wait_ms(5_000)
+        .with_max_wait_ms(30_000)
         .with_min_bytes(1)
         .with_max_records(1)
         .with_batch_size(1)
-        .with_topics(vec![FetchTopic::default().with_topic_id(topic).with_partitions(vec![Default::default()])]);
-    assert_eq!(brokers.ask(1, 2, &fetch).responses[0].partitions[0].acquired_records.len(), 1);
+        .with_topics(vec![FetchTopic::default().with_topic_id(topic).with_partitions(vec![Default::default()])])
+}
+
+fn with_held_record() -> (Brokers, Uuid) {
+    let (mut brokers, topic) = with_record();
+    assert_eq!(brokers.ask(1, 2, &fetch(topic)).responses[0].partitions[0].acquired_records.len(), 1);
     (brokers, topic)
 }
 
@@ -232,5 +240,19 @@ fn a_write_that_reaches_no_coordinator_fails_after_a_while_or_when_the_node_drai
             brokers.run_for(20_000)
         }
         assert!(acknowledgement_error(&pending).is_some_and(|code| code != 0));
+    }
+}
+
+#[test]
+fn a_fetch_whose_state_cannot_be_read_gets_an_error_that_clients_retry() {
+    for drains in [false, true] {
+        let (mut brokers, topic) = with_record();
+        brokers.failing_api = Some(ApiKey::ReadShareGroupState);
+        let pending = brokers.send(1, 2, &fetch(topic));
+        brokers.run_for(if drains { 1_000 } else { 20_000 });
+        brokers.nodes[&1].drain();
+
+        let response = decode::<ShareFetchRequest>(2, pending.try_recv().unwrap());
+        assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::NotLeaderOrFollower.code());
     }
 }
