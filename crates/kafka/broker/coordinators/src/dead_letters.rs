@@ -39,7 +39,6 @@ pub enum Outcome {
 pub struct Counts {
     /// The letters that were written.
     pub records: u64,
-    pub requests: u64,
     /// How often letters were dropped.
     pub failed_requests: u64,
 }
@@ -147,7 +146,6 @@ impl DeadLetterWriter {
         };
         match letters::batch(&ranges, source, &destination, self.context().wall_clock.at(now)) {
             Ok((batch, extent)) => {
-                self.count(key, |counts| counts.requests += 1);
                 self.produce(&snapshot.image, topic, key, batch, now, settle(extent));
             }
             Err(error) => self.settle(key, all, Err(Failure::new(ErrorCode::InvalidRecord, error))),
