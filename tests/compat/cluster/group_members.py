@@ -119,7 +119,9 @@ class Groups:
             return outline(response)
 
         def has_all() -> bool:
-            acquired = send("ShareFetch", [], MaxRecords=100, MaxWaitMs=500, MinBytes=1).get("acquired 0", "")
+            answer = send("ShareFetch", [], MaxRecords=100, MaxWaitMs=500, MinBytes=1)
+            print(f"day {first}: {answer}")
+            acquired = answer.get("acquired 0", "")
             counts.update((int(offset), int(count)) for offset, count in (pair.split(":") for pair in acquired.split()))
             return counts.keys() >= self.waiting.keys()
 
