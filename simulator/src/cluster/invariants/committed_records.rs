@@ -25,8 +25,14 @@ pub(super) fn check_replica(history: &History, node: &Node, from: i64, status: R
     let mut new = Vec::new();
     for offset in from.min(history.end())..status.high_watermark {
         match (history.get(offset), found.next_if(|entry| entry.offset == offset)) {
-            (Some(known), Some(entry)) => ensure!(*known == entry, "{known} has become {entry}"),
+            (Some(known), Some(entry)) => {
+                ensure!(*known == entry || *known == Entry::unseen(offset), "{known} has become {entry}")
+            }
             (Some(known), None) => ensure!(history.is_obsolete(known), "{known} is missing"),
+            // The share coordinator can trim its topic in the event that commits the records.
+            (None, None) if history.topic == SHARE_STATE && offset < status.log_start => {
+                new.push(Entry::unseen(offset))
+            }
             (None, entry) => new.push(entry.with_context(|| format!("offset {offset} is committed without a record"))?),
         }
     }

@@ -47,6 +47,11 @@ impl Entry {
         }
     }
 
+    /// Stands for a record that was deleted before it could be read.
+    pub(super) fn unseen(offset: i64) -> Entry {
+        Entry { offset, leader_epoch: -1, ..Entry::default() }
+    }
+
     /// `None` for markers and for the records of coordinators.
     pub(super) fn id(&self) -> Option<RecordId> {
         let (producer, numbers) = str::from_utf8(&self.value).ok()?.split_once(':')?;
