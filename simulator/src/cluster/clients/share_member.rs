@@ -25,7 +25,8 @@ const CLOSE_SESSION: i32 = -1;
 
 const MEMBERSHIP_ERRORS: [ErrorCode; 3] =
     [ErrorCode::UnknownMemberId, ErrorCode::FencedMemberEpoch, ErrorCode::GroupIdNotFound];
-const DELIVERY_ERRORS: [ErrorCode; 2] = [ErrorCode::InvalidRecordState, ErrorCode::FencedStateEpoch];
+/// A leader that has loaded its state again has forgotten its locks. As in Kafka, an offset past that state is an invalid request.
+const ACKNOWLEDGE_ERRORS: [ErrorCode; 2] = [ErrorCode::InvalidRecordState, ErrorCode::InvalidRequest];
 /// Java's consumer throws at any other error of a fetched partition, even at a retriable one.
 const FETCH_ERRORS: [ErrorCode; 9] = [
     ErrorCode::None,
@@ -336,7 +337,7 @@ impl Member {
     }
 
     fn note_answer(&self, partition: PartitionId, code: i16, sent: &Acknowledgements) -> Result<()> {
-        if check_error::<ShareAcknowledgeRequest>(code, &DELIVERY_ERRORS)?.is_none() {
+        if check_error::<ShareAcknowledgeRequest>(code, &ACKNOWLEDGE_ERRORS)?.is_none() {
             for (delivery, choice) in sent.iter().filter(|(delivery, _)| delivery.partition == partition) {
                 self.report(ShareEvent::Acknowledged(delivery.clone(), *choice));
             }
