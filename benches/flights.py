@@ -9,6 +9,7 @@ import os
 import pathlib
 import re
 import shutil
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -21,7 +22,7 @@ from demo import flights
 from peers import ApacheSpark, Missing, jars
 from server import Andiron
 
-TIMES, HERE = 3, pathlib.Path(__file__).resolve().parent
+TIMES, PAIRS, HERE = 3, 7, pathlib.Path(__file__).resolve().parent
 ROWS = int(os.environ.get("ROWS", 1_010_328))
 SPARK = "Apache Spark 3.5"
 NUMBERS = ["dep_time", "arr_delay", "flight", "air_time", "distance"]
@@ -68,26 +69,38 @@ def job(remote, bootstrap, folder, form, pid):
     return float(re.search(r"SECONDS ([\d.]+)", done.stdout)[1]), measure.cpu_seconds(pid) - before
 
 
-def rounds(andiron, folder, spark, forms, sums):
-    """For each (engine, format): the seconds, CPU seconds and peak memory of three runs. Spark writes the last of the formats."""
-    servers, results = {("Andiron", form): andiron for form in forms}, {}
+def rounds(andiron, folder, spark, form, sums):
+    """For each engine: the seconds, CPU seconds and peak memory of three runs."""
+    servers, results = {"Andiron": andiron}, {}
     try:
-        servers[SPARK, forms[-1]] = spark().start()
+        servers[SPARK] = spark().start()
     except Missing as why:
         print(f"Andiron's column alone: {why}")
     try:
         for n in range(3):
-            for (name, form), server in servers.items():
+            for name, server in servers.items():
                 out, pid = folder / "out", server.process.pid
                 seconds, cpu = job(server.remote, andiron.bootstrap, out, form, pid)
                 print(f"  {'warm-up' if n == 0 else f'round {n}'}: {name}, {form}: {seconds:.2f} s, {cpu:.2f} CPU s", flush=True)
                 sums.append(checksums(out / "table", form))
-                results.setdefault((name, form), []).append((seconds, cpu, measure.memory_mb(pid, "VmHWM")))
+                results.setdefault(name, []).append((seconds, cpu, measure.memory_mb(pid, "VmHWM")))
                 shutil.rmtree(out)
     finally:
-        if (SPARK, forms[-1]) in servers:
-            servers[SPARK, forms[-1]].stop()
+        if SPARK in servers:
+            servers[SPARK].stop()
     return results
+
+
+def iceberg_beside_delta(andiron, folder):
+    """For each pair of runs: our rows per CPU second into Iceberg, as a share of those into Delta. Each is first in every other pair."""
+    shares, out = [], folder / "out"
+    for n in range(PAIRS):
+        cpu = {}
+        for form in sorted(["delta", "iceberg"], reverse=n % 2 == 1):
+            _, cpu[form] = job(andiron.remote, andiron.bootstrap, out, form, andiron.process.pid)
+            shutil.rmtree(out)
+        shares.append(cpu["delta"] / cpu["iceberg"])
+    return shares
 
 
 def spark_with_iceberg(folder):
@@ -99,28 +112,28 @@ def main():
     andiron, sums = Andiron(sys.argv[1], folder / "andiron").start(), []
     try:
         rows, source = send(andiron.bootstrap, "flights")
-        delta = rounds(andiron, folder, lambda: ApacheSpark(folder / "spark"), ["delta"], sums)
-        iceberg = rounds(andiron, folder, lambda: spark_with_iceberg(folder / "spark-iceberg"), ["delta", "iceberg"], sums)
+        delta = rounds(andiron, folder, lambda: ApacheSpark(folder / "spark"), "delta", sums)
+        iceberg = rounds(andiron, folder, lambda: spark_with_iceberg(folder / "spark-iceberg"), "iceberg", sums)
+        shares = iceberg_beside_delta(andiron, folder)
     finally:
         andiron.stop()
     assert len({json.dumps(s, sort_keys=True) for s in sums}) == 1, sums
     assert sums[0][:2] == (rows, source), (sums, source)
 
     title = f"bench flights: {rows:,} rows, Kafka (lz4) -> from_json -> %s, checksums equal; best of 2 after a warm-up"
-    best = {name: min(figures[1:]) for (name, _), figures in delta.items()}
+    best = {name: min(figures[1:]) for name, figures in delta.items()}
     measure.table(title % "Delta (snappy)", list(best), [
         ("rows/s", *(f"{rows / s:,.0f}" for s, _, _ in best.values())),
         ("rows per CPU second", *(f"{rows / c:,.0f}" for _, c, _ in best.values())),
         ("rows/s, first run", *(f"{rows / figures[0][0]:,.0f}" for figures in delta.values())),
         ("peak resident, MB", *(f"{figures[-1][2]:.0f}" for figures in delta.values()))])
 
-    _, delta_cpu, _ = min(iceberg.pop(("Andiron", "delta"))[1:])
-    best = {name: min(figures[1:]) for (name, _), figures in iceberg.items()}
+    best = {name: min(figures[1:]) for name, figures in iceberg.items()}
     measure.table(title % "Iceberg (zstd)", list(best), [
         ("Iceberg: rows/s", *(f"{rows / s:,.0f}" for s, _, _ in best.values())),
         ("Iceberg: rows per CPU second", *(f"{rows / c:,.0f}" for _, c, _ in best.values()))])
-    share = delta_cpu / best["Andiron"][1]
-    print(f"In the same rounds Andiron wrote {rows / delta_cpu:,.0f} rows per CPU second to Delta; Iceberg has {share:.0%} of that.")
+    print(f"Andiron's rows per CPU second into Iceberg are {statistics.median(shares):.0%} of those into Delta in the median of {PAIRS} pairs "
+          f"({min(shares):.0%} to {max(shares):.0%}).")
     shutil.rmtree(folder, ignore_errors=True)
 
 
