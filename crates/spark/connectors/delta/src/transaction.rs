@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use andiron_backoff::{Backoff, random_u32};
 use andiron_connectors::connector::ConnectorSession;
+use andiron_files::parquet::forget_footer;
 use andiron_files::table_files::NewFiles;
 use andiron_store::durable::{self, StagedFile};
 use andiron_values::datetime::now_ms;
@@ -204,6 +205,9 @@ impl<'a> Transaction<'a> {
             };
             clustering::check(&columns, &plan.schema, &plan.partition_by)?;
         }
+
+        let (root, runtime) = (self.table.log.root(), self.session.context().runtime_env());
+        changes.removed.iter().flat_map(|file| file.location(&root)).for_each(|file| forget_footer(&file, &runtime));
 
         let mut actions = self.actions(changes);
         let may_skip = !operation.is_always_committed && options::skips_empty_commits(self.session);

@@ -33,6 +33,7 @@ use datafusion::logical_expr::{Expr, TableProviderFilterPushDown};
 use futures::StreamExt;
 
 use self::scan::ParquetScan;
+pub use self::stores::forget_footer;
 use self::stores::{footer, object, store_of};
 use super::format::{Encoder, FileFormat};
 use super::ignored::IgnoredFiles;

@@ -86,6 +86,7 @@ impl<'a> Compaction<'a> {
         }
         let rows = in_one_task(WriteInput::new(session, &rows).await?);
         let mut written = files::write(session, read, &self.sorted, rows, &self.options).await?;
+        files::forget_footers(session, read, group);
         if !read.metadata.sort_orders.contains(self.sorted.sort_order()) {
             written.iter_mut().for_each(|file| file.sort_order_id = Some(0));
         }

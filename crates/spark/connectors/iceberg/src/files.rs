@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use andiron_connectors::connector::{ConnectorSession, DataWriter, Pending, RepeatableWriter, WriteInput, WriteTask};
+use andiron_files::parquet::forget_footer;
 use andiron_files::table_files::{
     Encoded, Layout, NewFiles, PartitionedWriter, TableWriter, WorkerWriter, encoding_error, writer_options,
 };
@@ -18,6 +19,7 @@ use andiron_iceberg_metadata::commit::Change;
 use andiron_iceberg_metadata::manifest::DataFile;
 use andiron_iceberg_metadata::metadata::TableMetadata;
 use andiron_iceberg_metadata::partition::{Partition, PartitionSpec};
+use andiron_iceberg_metadata::scan::ScanFile;
 use andiron_iceberg_metadata::schema::{Schema, Type};
 use andiron_iceberg_metadata::snapshot::Operation;
 use andiron_operators::codec::{Decoder, Encoder};
@@ -81,6 +83,12 @@ pub(crate) async fn commit(table: &Table, change: &Change<'_>) -> Result<Table, 
         table.io.discard(&Vec::from_iter(change.added.iter().map(|file| file.path.clone()))).await;
     }
     Ok(committed?)
+}
+
+/// For files whose rows have been rewritten.
+pub(crate) fn forget_footers(session: &dyn ConnectorSession, table: &Table, files: &[ScanFile]) {
+    let runtime = session.context().runtime_env();
+    files.iter().flat_map(|file| table.io.location(&file.data.file.path)).for_each(|it| forget_footer(&it, &runtime));
 }
 
 /// Removes the files that were not kept.

@@ -32,18 +32,25 @@ pub(super) fn store_of(file: &Location, runtime: &RuntimeEnv) -> DataFusionResul
     }
 }
 
+fn key(file: &Location) -> DataFusionResult<Key> {
+    Ok(match file {
+        Location::Local(path) => Key::from_absolute_path(std::path::absolute(path)?)?,
+        Location::Remote(remote) => remote.key().clone(),
+    })
+}
+
 pub(super) fn object(file: &FoundFile) -> DataFusionResult<ObjectMeta> {
-    let (location, last_modified) = match &file.location {
-        Location::Local(path) => (Key::from_absolute_path(std::path::absolute(path)?)?, file.modified.into()),
+    let last_modified = match &file.location {
+        Location::Local(_) => file.modified.into(),
         Location::Remote(remote) => {
             // Workaround: DataFusion caches footers by key, size and time. An object's time may be whole seconds, and
             // another bucket may have the same key, so a hash of the URL and the version stands in for the time.
             let mut hasher = DefaultHasher::new();
             (remote.to_string(), file.modified, &file.e_tag).hash(&mut hasher);
-            (remote.key().clone(), DateTime::from_timestamp_nanos(hasher.finish() as i64))
+            DateTime::from_timestamp_nanos(hasher.finish() as i64)
         }
     };
-    Ok(ObjectMeta { location, last_modified, size: file.size, e_tag: None, version: None })
+    Ok(ObjectMeta { location: key(&file.location)?, last_modified, size: file.size, e_tag: None, version: None })
 }
 
 /// The footer of a file without its page index, through the cache in which the scan finds it.
@@ -55,6 +62,13 @@ pub(super) async fn footer(file: &FoundFile, runtime: &RuntimeEnv) -> DataFusion
         .with_metadata_size_hint(Some(FOOTER_BYTES))
         .fetch_metadata()
         .await
+}
+
+/// Drops the footer of a file that leaves its table. A stream that rewrites files would else fill the cache with them.
+pub fn forget_footer(file: &Location, runtime: &RuntimeEnv) {
+    if let Ok(key) = key(file) {
+        runtime.cache_manager.get_file_metadata_cache().remove(&key);
+    }
 }
 
 /// Opens each file in its own store, with the cache of footers.

@@ -127,6 +127,7 @@ impl<'a> Rewrite<'a> {
             (true, false) => Operation::Append,
             _ => Operation::Overwrite,
         };
+        files::forget_footers(self.session, &self.table, &removed);
         let removed = Removal::Files(removed.into_iter().map(|file| file.data).collect());
         Change { operation, added, removed, read: Some(self.read(filter)), ..Change::default() }
     }
