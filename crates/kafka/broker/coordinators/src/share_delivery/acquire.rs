@@ -1,5 +1,6 @@
-//! Acquires records of a loaded share partition from its log. Only the headers of batches are read here.
+//! Acquires records of a loaded share partition from its log.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use andiron_broker_context::response::FramePart;
@@ -7,7 +8,6 @@ use andiron_broker_partitions::errors;
 use andiron_broker_partitions::partition::{BatchScan, Isolation, ReadLimits, ScannedBatch};
 use andiron_coordinator::share_partition::{AcquireLimits, Acquisition, LogBatch, SharePartition};
 use andiron_protocol::ErrorCode;
-use andiron_storage::FileRange;
 
 use super::fetch::FetchedPartition;
 use super::partition::{LoadedPartition, Phase};
@@ -77,7 +77,9 @@ impl LoadedPartition {
             let bytes_max = bytes_max.saturating_sub(acquisition.bytes);
             let scan = self.partition.scan(wanted, bytes_max, isolation, self.leader_epoch);
             match scan.map_err(|refused| errors::read(&refused))? {
-                BatchScan::Batches(batches) => offer(machine, acquisition, batches, records),
+                BatchScan::Batches(part, batches) => {
+                    records.extend(offer(machine, acquisition, batches).into_iter().map(|bytes| slice(&part, bytes)));
+                }
                 BatchScan::EmptyBelow(end) => {
                     machine.pass_over(acquisition, end);
                     break;
@@ -98,32 +100,35 @@ impl LoadedPartition {
     }
 }
 
-/// Offers consecutive batches of one file, and appends those with acquired records to `records`.
-fn offer(
-    machine: &mut SharePartition,
-    acquisition: &mut Acquisition,
-    batches: Vec<ScannedBatch>,
-    records: &mut Vec<FramePart>,
-) {
+/// Offers consecutive batches, and returns the places of those with acquired records.
+fn offer(machine: &mut SharePartition, acquisition: &mut Acquisition, batches: Vec<ScannedBatch>) -> Vec<Range<usize>> {
+    let mut places: Vec<Range<usize>> = Vec::new();
     // Markers between two batches are sent with them, because every part costs a system call.
     let mut continues = false;
-    for ScannedBatch { header, range, is_aborted } in batches {
-        let FileRange { file, position, len } = range;
+    for ScannedBatch { header, bytes, is_aborted } in batches {
         let is_marker = header.attributes.is_control();
         let batch = LogBatch {
             first_offset: header.base_offset,
             last_offset: header.last_offset(),
-            bytes: len,
+            bytes: bytes.len(),
             is_deliverable: !is_marker && !is_aborted,
         };
         let is_acquired = machine.acquire(acquisition, batch);
-        match records.last_mut() {
+        match places.last_mut() {
             _ if !is_acquired => {}
-            Some(FramePart::File { position: begin, len: joined, .. }) if continues => {
-                *joined = (position - *begin) as usize + len;
-            }
-            _ => records.push(FramePart::File { file, position, len }),
+            Some(joined) if continues => joined.end = bytes.end,
+            _ => places.push(bytes),
         }
         continues = is_acquired || (continues && is_marker);
+    }
+    places
+}
+
+fn slice(part: &FramePart, range: Range<usize>) -> FramePart {
+    match part {
+        FramePart::Bytes(bytes) => FramePart::Bytes(bytes.slice(range)),
+        FramePart::File { file, position, .. } => {
+            FramePart::File { file: Arc::clone(file), position: position + range.start as u64, len: range.len() }
+        }
     }
 }

@@ -22,8 +22,13 @@ pub struct ReadLimits {
     pub size_only: bool,
 }
 
-fn file_part(FileRange { file, position, len }: FileRange) -> FramePart {
+pub(super) fn file_part(FileRange { file, position, len }: FileRange) -> FramePart {
     FramePart::File { file, position, len }
+}
+
+/// The bytes that were verified, if the read has kept them. The file may change until a response is sent.
+pub(super) fn verified_part(read: VerifiedRead) -> Option<FramePart> {
+    if read.copy.is_empty() { read.range.map(file_part) } else { Some(FramePart::Bytes(read.copy.into())) }
 }
 
 impl Partition {
@@ -77,10 +82,7 @@ impl Partition {
         }
         log.check_in_range(offset).map_err(PartitionReadError::Log)?;
         let read = self.read_verified(core, offset, limits.bytes_max, below, limits.at_least_one)?;
-        if read.copy.is_empty() {
-            return Ok(read.range.into_iter().map(file_part).collect());
-        }
-        Ok(vec![FramePart::Bytes(read.copy.into())])
+        Ok(verified_part(read).into_iter().collect())
     }
 
     /// Returns the batches before the first corrupt one, and starts the repair of that. Fails if there are none.

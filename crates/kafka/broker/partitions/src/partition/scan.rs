@@ -3,9 +3,11 @@
 use std::io;
 use std::ops::Range;
 
-use andiron_protocol::batch::{BatchHeader, HEADER_BYTES};
-use andiron_storage::{FileRange, Log, LogError};
+use andiron_broker_context::response::FramePart;
+use andiron_protocol::batch::{BatchHeader, Batches, HEADER_BYTES};
+use andiron_storage::{AbortedTransaction, DiskFile, Log, LogError};
 
+use super::read::{file_part, verified_part};
 use super::{Isolation, LogOffsetSnapshot, Partition, State};
 use crate::errors::PartitionReadError;
 use crate::limits::HEADER_SCAN_BYTES;
@@ -14,7 +16,8 @@ use crate::limits::HEADER_SCAN_BYTES;
 #[derive(Debug)]
 pub struct ScannedBatch {
     pub header: BatchHeader,
-    pub range: FileRange,
+    /// Within the part that has all batches of the scan.
+    pub bytes: Range<usize>,
     /// Known only to a reader of committed records.
     pub is_aborted: bool,
 }
@@ -23,7 +26,7 @@ pub struct ScannedBatch {
 #[derive(Debug)]
 pub enum BatchScan {
     /// Consecutive batches of one segment, at least one.
-    Batches(Vec<ScannedBatch>),
+    Batches(FramePart, Vec<ScannedBatch>),
     /// Nothing can be read yet, and no record below this offset ever will.
     EmptyBelow(i64),
 }
@@ -58,33 +61,27 @@ impl Partition {
 
         let log = log_of(&core)?;
         let read = log.read(offset, bytes_max, below, true).map_err(PartitionReadError::Log)?;
-        let mut batches = list(log, read.ranges.first(), offsets.end)?;
+        let mut part = read.ranges.into_iter().next().map(file_part);
+        let mut batches = list(log, part.as_ref(), offsets.end)?;
         let has_gap = batches.first().is_none_or(|first| first.header.base_offset > offset)
             || batches.last().is_some_and(|last| !(offset..below).contains(&last.header.last_offset()))
             || batches.windows(2).any(|pair| pair[0].header.next_offset() != pair[1].header.base_offset);
         // The reader gives up the offsets of a gap, so a corrupt header must not pass for one.
         if has_gap || self.is_replicated() {
-            let bytes = batches.iter().map(|batch| batch.range.len).sum();
-            let verified = self.read_verified(&mut core, offset, bytes, below, true)?;
-            batches = list(log_of(&core)?, verified.range.as_ref(), offsets.end)?;
+            let bytes = batches.last().map_or(0, |last| last.bytes.end);
+            part = verified_part(self.read_verified(&mut core, offset, bytes, below, true)?);
+            batches = list(log_of(&core)?, part.as_ref(), offsets.end)?;
         }
 
         let log = log_of(&core)?;
-        let Some(end) = batches.last().map(|last| last.header.next_offset()) else {
+        let Some((part, end)) = part.zip(batches.last().map(|last| last.header.next_offset())) else {
             let next = log.find_batch(offset)?.map_or(below, |(header, _)| header.base_offset);
             return Ok(BatchScan::EmptyBelow(next.min(below)));
         };
         if isolation == Isolation::Committed && batches.iter().any(|batch| batch.header.attributes.is_transactional()) {
-            for aborted in log.aborted_transactions(offset, end)? {
-                let from = batches.partition_point(|batch| batch.header.last_offset() < aborted.first_offset);
-                let within =
-                    batches[from..].iter_mut().take_while(|batch| batch.header.base_offset < aborted.last_offset);
-                for ScannedBatch { header, is_aborted, .. } in within {
-                    *is_aborted |= header.attributes.is_transactional() && header.producer_id == aborted.producer_id;
-                }
-            }
+            mark_aborted(&mut batches, &log.aborted_transactions(offset, end)?);
         }
-        Ok(BatchScan::Batches(batches))
+        Ok(BatchScan::Batches(part, batches))
     }
 }
 
@@ -92,26 +89,54 @@ fn log_of(core: &State) -> Result<&Log, PartitionReadError> {
     core.log.as_ref().ok_or(PartitionReadError::NotLeader)
 }
 
-/// The complete batches of `range`, up to the one that reaches the offset `end`.
-fn list(log: &Log, range: Option<&FileRange>, end: i64) -> Result<Vec<ScannedBatch>, LogError> {
-    let failed = |source: io::Error| LogError::Io { what: "reading", path: log.dir().to_path_buf(), source };
-    let mut batches = Vec::new();
-    let Some(range) = range else { return Ok(batches) };
-    let mut buffer = [0; HEADER_SCAN_BYTES];
-    let (mut at, mut buffered) = (0, 0..0);
-    while at + HEADER_BYTES <= range.len {
-        if at + HEADER_BYTES > buffered.end {
-            buffered = at..range.len.min(at + HEADER_SCAN_BYTES);
-            range.file.read_exact_at(&mut buffer[..buffered.len()], range.position + at as u64).map_err(failed)?;
+fn mark_aborted(batches: &mut [ScannedBatch], transactions: &[AbortedTransaction]) {
+    for aborted in transactions {
+        let from = batches.partition_point(|batch| batch.header.last_offset() < aborted.first_offset);
+        let within = batches[from..].iter_mut().take_while(|batch| batch.header.base_offset < aborted.last_offset);
+        for ScannedBatch { header, is_aborted, .. } in within {
+            *is_aborted |= header.attributes.is_transactional() && header.producer_id == aborted.producer_id;
         }
-        let header = BatchHeader::read(&buffer[at - buffered.start..buffered.len()]);
-        let Some(header) = header.ok().filter(|header| at + header.size() <= range.len) else { break };
-        let place = FileRange { file: range.file.clone(), position: range.position + at as u64, len: header.size() };
-        at += place.len;
-        batches.push(ScannedBatch { header, range: place, is_aborted: false });
-        if header.next_offset() >= end {
+    }
+}
+
+/// The complete batches of `part`, up to the one that reaches the offset `end`.
+fn list(log: &Log, part: Option<&FramePart>, end: i64) -> Result<Vec<ScannedBatch>, LogError> {
+    match part {
+        None => Ok(Vec::new()),
+        Some(FramePart::Bytes(bytes)) => Ok(list_bytes(bytes, end)),
+        Some(FramePart::File { file, position, len }) => list_file(&**file, *position, *len, end)
+            .map_err(|source| LogError::Io { what: "reading", path: log.dir().to_path_buf(), source }),
+    }
+}
+
+fn list_bytes(bytes: &[u8], end: i64) -> Vec<ScannedBatch> {
+    let mut batches = Vec::new();
+    for batch in Batches::new(bytes).flatten() {
+        if push(&mut batches, batch.header).1 >= end {
             break;
         }
     }
+    batches
+}
+
+fn list_file(file: &dyn DiskFile, position: u64, len: usize, end: i64) -> io::Result<Vec<ScannedBatch>> {
+    let (mut batches, mut buffer) = (Vec::new(), [0; HEADER_SCAN_BYTES]);
+    let (mut at, mut next_offset, mut buffered) = (0, i64::MIN, 0..0);
+    while at + HEADER_BYTES <= len && next_offset < end {
+        if at + HEADER_BYTES > buffered.end {
+            buffered = at..len.min(at + HEADER_SCAN_BYTES);
+            file.read_exact_at(&mut buffer[..buffered.len()], position + at as u64)?;
+        }
+        let header = BatchHeader::read(&buffer[at - buffered.start..buffered.len()]);
+        let Some(header) = header.ok().filter(|header| at + header.size() <= len) else { break };
+        (at, next_offset) = push(&mut batches, header);
+    }
     Ok(batches)
+}
+
+/// Adds the next batch, and returns the position and the offset after it.
+fn push(batches: &mut Vec<ScannedBatch>, header: BatchHeader) -> (usize, i64) {
+    let at = batches.last().map_or(0, |last| last.bytes.end);
+    batches.push(ScannedBatch { header, bytes: at..at + header.size(), is_aborted: false });
+    (at + header.size(), header.next_offset())
 }
