@@ -142,3 +142,10 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.topic }} has exceeded andiron.retention.jobs.bytes and given up unread records; the broker's log names the job"
+
+      - alert: AndironTieredStorageFailing
+        expr: sum by (cluster, operation) (andiron_tier_failing_partitions) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Tiered storage fails for {{ $value }} partitions ({{ $labels.operation }}); the broker's log and the console name the object"

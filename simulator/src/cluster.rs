@@ -9,6 +9,7 @@ mod network;
 mod plan;
 mod registry;
 mod search;
+mod store;
 pub mod trace;
 
 use std::collections::BTreeMap;
@@ -24,8 +25,9 @@ use invariants::Invariants;
 use jobs::Engines;
 use machine::{Machine, MachineEvent};
 use network::{NetworkEvent, SimNetwork};
-pub use plan::{JOBS, ORDERS, Plan, ShareGroup, Topology};
+pub use plan::{JOBS, ORDERS, Plan, ShareGroup, Tier, Topology};
 pub use search::{Search, Summary, new_seed, run_seed};
+use store::{SimStore, StoreEvent};
 use trace::trace;
 
 /// The wall-clock time at which every simulation starts.
@@ -43,6 +45,7 @@ pub type Counts = BTreeMap<String, u64>;
 enum Event {
     Machine(i32, MachineEvent),
     Network(NetworkEvent),
+    Store(StoreEvent),
     WakeClient(usize),
 }
 
@@ -77,6 +80,7 @@ pub struct Cluster {
     /// Indexed by node id.
     machines: Vec<Machine>,
     network: SimNetwork,
+    store: SimStore,
     clients: Clients,
     engines: Engines,
     invariants: Invariants,
@@ -97,6 +101,7 @@ impl Cluster {
             machines: plan.topology.nodes().map(|id| Machine::new(id, &plan, &mut random)).collect::<Result<_>>()?,
             clients: Clients::new(&plan, network.outbox(), random.fork()),
             engines: Engines::new(plan.seed),
+            store: SimStore::new(&plan),
             queue: EventQueue::default(),
             invariants: Invariants::default(),
             events: 0,
@@ -129,6 +134,7 @@ impl Cluster {
             let handled = match event {
                 Event::Machine(id, event) => self.on_machine_event(id, event),
                 Event::Network(event) => self.on_network_event(event),
+                Event::Store(event) => self.on_store_event(event),
                 Event::WakeClient(client) => self.poll_client(client),
             };
             handled.with_context(|| format!("at {} ms", self.now()))?;

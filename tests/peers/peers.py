@@ -124,6 +124,8 @@ class Server:
 class ApacheKafka(Server):
     """One KRaft node. A folder that is there already is opened as it is."""
 
+    release = "kafka"
+
     def __init__(self, folder, port=0, node_id=1, overrides=None):
         self.folder, self.port, self.controller = pathlib.Path(folder), port or free_port(), free_port()
         self.log_dir = self.folder / "log"
@@ -143,7 +145,7 @@ class ApacheKafka(Server):
         config.write_text("".join(f"{k}={v}\n" for k, v in self.properties.items()))
         if not (self.log_dir / "meta.properties").exists():
             tool("kafka.tools.StorageTool", "format", "--standalone", "-t", "AjtJUBfaRYS1fqhWubkuTg", "-c", config)
-        folder = jars("kafka")
+        folder = jars(self.release)
         self.process = subprocess.Popen(
             ["java", "-Xms512m", "-Xmx1g", "-XX:+UseG1GC", f"-Dlog4j2.configurationFile={folder / 'log4j2.properties'}",
              "-cp", f"{folder / 'jars'}/*", "kafka.Kafka", str(config)],

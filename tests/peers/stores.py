@@ -70,7 +70,10 @@ class Minio(Server):
         return self
 
     def signed(self, method, target, body=b""):
-        """Sends a request with AWS Signature Version 4."""
+        return exchange(self.port, method, target, self.signature(method, target, body), body)
+
+    def signature(self, method, target, body=b""):
+        """The headers of AWS Signature Version 4."""
         now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
         digest = hashlib.sha256(body).hexdigest()
         headers = {"host": f"127.0.0.1:{self.port}", "x-amz-content-sha256": digest, "x-amz-date": now}
@@ -84,7 +87,7 @@ class Minio(Server):
         for part in [*scope.split("/"), f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(canonical.encode()).hexdigest()}"]:
             signature = hmac.digest(signature, part.encode(), "sha256")
         headers["authorization"] = f"AWS4-HMAC-SHA256 Credential={self.ACCESS_KEY}/{scope}, SignedHeaders={names}, Signature={signature.hex()}"
-        return exchange(self.port, method, target, headers, body)
+        return headers
 
     def request(self, method, key, body=b"", query=None):
         """The body of the response to a request for an object, which must succeed."""

@@ -37,6 +37,14 @@ export interface RetentionWarning {
   limitBytes: Int64;
 }
 
+export interface TierWarning {
+  topic: string | null;
+  partition: number;
+  partitions: number;
+  operation: "copy" | "fetch" | "delete" | "metadata";
+  reason: string | null;
+}
+
 export interface Overview extends Health {
   clusterId: string;
   nodeId: number;
@@ -49,6 +57,7 @@ export interface Overview extends Health {
   bytesInPerSecond: number | null;
   bytesOutPerSecond: number | null;
   retention: RetentionWarning[];
+  tier: TierWarning[];
 }
 
 export interface Topic extends Health {
@@ -349,6 +358,7 @@ export interface GetRoutes {
     groups: Group[];
     groupsError: string | null;
     retention: RetentionWarning[];
+    tier: TierWarning[];
   };
   records: Scan;
   groups: { groups: Group[] };

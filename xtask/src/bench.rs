@@ -37,6 +37,8 @@ enum Benchmark {
     Latency,
     /// Three brokers with replication: CPU per record, latency, failover, reassignment; in turns with Apache Kafka
     Cluster,
+    /// 5 GB in tiered storage on MinIO: a replay beside MinIO's own rate, one hour by SQL, the time to add a replica
+    Tier,
     /// 10,000 connections, 10,000 partitions, 500 members of a group, a reader that hardly reads: the broker's memory
     #[value(alias = "crowd")]
     Scale,
@@ -93,6 +95,7 @@ impl Benchmark {
                 | Self::Share
                 | Self::Latency
                 | Self::Cluster
+                | Self::Tier
                 | Self::Formats
                 | Self::Stateful
                 | Self::Tpch

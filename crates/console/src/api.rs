@@ -12,6 +12,7 @@ mod records;
 mod replay;
 mod retention;
 mod schemas;
+mod tier;
 
 use std::net::SocketAddr;
 

@@ -63,6 +63,18 @@ pub trait Broker: Send + Sync {
 
     /// Those of this node's replicas.
     fn retention_holds(&self) -> Result<Vec<RetentionHold>, ApiError>;
+
+    /// Those of this node.
+    fn tier_failures(&self) -> Result<Vec<TierFailure>, ApiError>;
+}
+
+/// An operation of tiered storage that fails for a partition.
+pub struct TierFailure {
+    /// `None` if it was deleted.
+    pub topic: Option<String>,
+    pub partition: i32,
+    pub operation: &'static str,
+    pub reason: String,
 }
 
 /// Records that a partition keeps for a job although its retention has ended.

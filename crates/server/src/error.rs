@@ -55,6 +55,9 @@ pub enum StartError {
     /// A setting of workers is invalid.
     #[error("{0}")]
     Workers(String),
+    /// The store of tiered storage cannot be used with these settings.
+    #[error("cannot use the store of tiered storage: {0}")]
+    Tier(String),
     /// The process may open too few files.
     #[error("the limit of {0} open files is too low: raise it with `ulimit -n` or systemd's LimitNOFILE")]
     OpenFiles(usize),

@@ -18,6 +18,7 @@ mod registry;
 mod sockets;
 #[cfg(feature = "spark")]
 mod spark_listener;
+mod tier;
 mod token;
 #[cfg(feature = "spark")]
 mod worker_node;

@@ -96,3 +96,13 @@ pub(crate) const JOBS_EXITS_MAX: usize = 8;
 /// The least time between two starts of an engine process without a client.
 #[cfg(feature = "spark")]
 pub(crate) const ENGINE_RESTART_MIN: Duration = Duration::from_secs(1);
+
+/// The objects that a broker writes to its tier at a time.
+pub(crate) const TIER_PUTS_MAX: usize = 3;
+
+/// The threads that read and write files for the tier.
+pub(crate) const TIER_FILE_THREADS_MAX: usize = 8;
+
+/// An object of more bytes is uploaded in parts of this size, two at a time. S3 takes no smaller ones.
+#[cfg(feature = "spark")]
+pub(crate) const TIER_PART_BYTES: usize = 5 << 20;

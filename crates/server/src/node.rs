@@ -209,7 +209,8 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     let secured = secured.map_err(StartError::Protection)?;
     let console_listener = console::choose_listener(&config, &secured)?;
     let network = Arc::new(TcpNetwork::new(Arc::clone(&security)));
-    let environment = Environment { disk: Arc::new(disk), network, seed: None };
+    let environment =
+        Environment { disk: Arc::new(disk), network, remote_store: crate::tier::open(&config)?, seed: None };
     let node = Node::open_in(config, environment, now_ms())?;
 
     let status = StatusWatch::new(&node);

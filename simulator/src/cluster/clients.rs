@@ -1,6 +1,7 @@
 //! The clients. Each is an `async` function that the event loop polls when a response arrives or a sleep ends; there is no
 //! runtime. They speak the wire protocol and report what they see to the invariants.
 
+mod archivist;
 mod connection;
 mod consumer;
 mod member;
@@ -97,6 +98,9 @@ impl Clients {
             for _ in 0..3 {
                 self.spawn(queue, "worker", share_member::run);
             }
+        }
+        if self.shared.plan.faults.contains(&FaultKind::Tier) {
+            self.spawn(queue, "archivist", archivist::run);
         }
         if self.shared.plan.operator {
             self.spawn(queue, "operator", operator::move_partitions);

@@ -82,6 +82,10 @@ pub enum FaultKind {
     Jobs,
     /// Not a fault: a share group works off the records
     ShareGroup,
+    /// The object store is slow, refuses requests, or carries them out and loses the responses
+    FailingStore,
+    /// Not a fault: topics have tiered storage
+    Tier,
 }
 
 impl FaultKind {
@@ -174,7 +178,7 @@ impl Cluster {
             }
             FaultKind::CorruptMetadata => is_intact && may_stop && self.may_lose_metadata(id),
             FaultKind::ClockSetBack => machine.wall_clock_lag_ms() < CLOCK_LAG_MS_MAX,
-            FaultKind::SchemaRegistry | FaultKind::Jobs | FaultKind::ShareGroup => false,
+            FaultKind::SchemaRegistry | FaultKind::Jobs | FaultKind::ShareGroup | FaultKind::Tier => false,
             _ => true,
         }
     }
@@ -255,7 +259,8 @@ impl Cluster {
             FaultKind::MessageLoss => self.network.faults.loss_until = until,
             FaultKind::MessageDelay => self.network.faults.delay_until = until,
             FaultKind::Duplication => self.network.faults.duplication_until = until,
-            FaultKind::SchemaRegistry | FaultKind::Jobs | FaultKind::ShareGroup => {}
+            FaultKind::FailingStore => self.store.fail_until(until),
+            FaultKind::SchemaRegistry | FaultKind::Jobs | FaultKind::ShareGroup | FaultKind::Tier => {}
         }
         Ok(())
     }
@@ -377,6 +382,7 @@ impl Cluster {
     pub(super) fn heal(&mut self) {
         trace!("FAULTS END");
         self.network.faults = NetworkFaults::default();
+        self.store.fail_until(0);
         for id in self.plan.topology.nodes() {
             let machine = self.machine(id);
             (machine.slow_until, machine.full_until) = (0, 0);

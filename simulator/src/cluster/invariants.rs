@@ -18,6 +18,7 @@ mod single_metadata_log;
 mod single_owner;
 mod stable_reads;
 mod stored_acknowledgements;
+mod tiered_records;
 
 use std::collections::BTreeMap;
 
@@ -28,7 +29,7 @@ use andiron_protocol::Uuid;
 use anyhow::{Context as _, Result};
 
 use super::Counts;
-use super::plan::{BALANCES, OFFSETS, ORDERS, SCHEMAS};
+use super::plan::{ARCHIVE, BALANCES, OFFSETS, ORDERS, SCHEMAS, TIER_METADATA};
 use super::trace::trace;
 use atomic_transactions::{AtomicTransactions, TransactionId};
 use committed_offsets::CommittedOffsets;
@@ -45,6 +46,7 @@ use single_metadata_log::SingleMetadataLog;
 pub(super) use single_owner::Ownership;
 use single_owner::SingleOwner;
 pub(super) use stable_reads::Fetch;
+use tiered_records::TieredRecords;
 
 /// A topic id and a partition index. A topic that is created again has another id.
 pub(super) type PartitionId = (Uuid, i32);
@@ -89,6 +91,17 @@ pub(super) enum Observation {
         sent_at: i64,
     },
     Share(ShareEvent),
+    /// A DeleteRecords for a tiered partition.
+    DeletionRequest {
+        partition: PartitionId,
+        offset: i64,
+    },
+    LogStart {
+        partition: PartitionId,
+        offset: i64,
+        broker: i32,
+        sent_at: i64,
+    },
     Schema(Registration),
     /// The status 404 for an acknowledged registration.
     SchemaMissing {
@@ -127,6 +140,9 @@ pub(super) struct Invariants {
     offsets: CommittedOffsets,
     schemas: RegisteredSchemas,
     deliveries: Deliveries,
+    pub(super) tier: TieredRecords,
+    /// When each partition last got a leader of a newer epoch.
+    elected_at: BTreeMap<PartitionId, i64>,
     checked: Counts,
 }
 
@@ -200,6 +216,9 @@ impl Invariants {
         let id = node.config().node_id;
         let history = self.histories.entry(partition).or_insert_with(|| History::new(topic, partition.1));
         if let Some(epoch) = status.leader_epoch {
+            if self.leaders.newest(partition).is_none_or(|(newest, _)| newest < epoch) {
+                self.elected_at.insert(partition, now);
+            }
             self.leaders.check(partition, epoch, id).context("single_leader")?;
             if !self.leaders.is_deposed(partition, epoch) {
                 committed_records::check_leader(history, status).context("committed_records")?;
@@ -213,7 +232,9 @@ impl Invariants {
             self.corruption.filter(|corruption| (corruption.node, corruption.partition) == (id, partition));
         let from =
             before.map_or(0, |before| before.high_watermark).max(corruption.map_or(0, |corruption| corruption.end));
+        let mut tier_records = Vec::new();
         for entry in committed_records::check_replica(history, node, from, status).context("committed_records")? {
+            tier_records.extend((topic == TIER_METADATA).then(|| entry.value.clone()));
             self.duplicates.check_record(partition, &entry).context("no_duplicates")?;
             for (record, committed) in history.append(entry, now) {
                 self.transactions
@@ -221,7 +242,24 @@ impl Invariants {
                     .context("atomic_transactions")?;
             }
         }
-        stable_reads::check_replica(history, status).context("stable_reads")
+        stable_reads::check_replica(history, status).context("stable_reads")?;
+
+        let image = self.metadata.newest();
+        if [ORDERS, ARCHIVE].contains(&topic) {
+            self.tier.check_replica(partition, history, status, image).context("tiered_records")?;
+        }
+        for value in tier_records {
+            let counted = self.tier.check_record(&value, &self.histories, image).context("tiered_records")?;
+            counted.into_iter().for_each(|name| *self.checked.entry(name.to_owned()).or_default() += 1);
+        }
+        Ok(())
+    }
+
+    /// A deposed leader may not know the newest log start offset.
+    fn check_log_start(&mut self, partition: PartitionId, offset: i64, broker: i32, sent_at: i64) -> Result<()> {
+        let is_current = self.leaders.newest(partition).is_some_and(|(_, leader)| leader == broker)
+            && self.elected_at.get(&partition).is_some_and(|at| *at < sent_at);
+        if is_current { self.tier.check_reported_start(partition, offset).context("tiered_records") } else { Ok(()) }
     }
 
     pub(super) fn check_observation(&mut self, observation: &Observation, now: i64) -> Result<()> {
@@ -267,6 +305,14 @@ impl Invariants {
                 Some(name) => (name, 1),
                 None => return Ok(()),
             },
+            Observation::DeletionRequest { partition, offset } => {
+                self.tier.note_deletion(*partition, *offset);
+                return Ok(());
+            }
+            Observation::LogStart { partition, offset, broker, sent_at } => {
+                self.check_log_start(*partition, *offset, *broker, *sent_at)?;
+                ("log start offsets", 1)
+            }
             Observation::Schema(registration) => {
                 self.schemas.check(*registration).context("registered_schemas")?;
                 ("schemas", 1)

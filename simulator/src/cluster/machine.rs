@@ -195,11 +195,12 @@ impl Cluster {
         trace!("node{id} starts");
         self.network.reset_connections(id, &mut self.queue);
         let (now, seed, outbox) = (self.now(), self.random.below(u64::MAX), self.network.outbox());
+        let remote_store = Some(self.store.of_node(id));
         let machine = self.machine(id);
         machine.has_power = true;
         machine.clock_offset_ms += std::mem::take(&mut machine.wall_clock_offset_ms);
         let network = Arc::new(NodeNetwork { id, outbox, disk: machine.disk.clone() });
-        let environment = Environment { disk: Arc::new(machine.disk.clone()), network, seed: Some(seed) };
+        let environment = Environment { disk: Arc::new(machine.disk.clone()), network, remote_store, seed: Some(seed) };
         match trace::on_node(id, || Node::open_in(machine.config.clone(), environment, now + machine.clock_offset_ms)) {
             Ok(node) => {
                 let wake_at = [i64::MAX; THREADS.len()];
@@ -278,6 +279,7 @@ impl Cluster {
         self.invariants.check_node(node, self.queue.now)?;
         machine.disk.set_failure(failure);
         self.network.transmit(&mut self.queue);
+        self.store.transmit(&mut self.queue);
         match node.status() {
             NodeStatus::Starting | NodeStatus::Ready => {}
             NodeStatus::Failed(reason) => return self.on_failure(id, &reason),
@@ -323,6 +325,7 @@ impl Cluster {
             machine.unrecovered = Some(loss);
         }
         self.engines.end(id);
+        self.store.process_ended(id, &mut self.queue);
         self.invariants.forget_node(id);
         self.network.process_ended(id, &mut self.queue);
         if loss == Loss::Process {

@@ -16,6 +16,10 @@ pub const ORDERS: &str = "orders";
 pub(super) const BALANCES: &str = "balances";
 /// The topic that is truncated, deleted and created again.
 pub(super) const SCRATCH: &str = "scratch";
+/// The tiered topic that has a retention by size, and is deleted and created again.
+pub(super) const ARCHIVE: &str = "archive";
+pub(super) const ARCHIVE_BYTES: usize = 2_500;
+pub(super) const TIER_METADATA: &str = andiron_protocol::topic::REMOTE_LOG_METADATA_TOPIC;
 pub(super) const OFFSETS: &str = "__consumer_offsets";
 pub(super) const SHARE_STATE: &str = "__share_group_state";
 pub(super) const DEAD_LETTERS: &str = "dlq.workers";
@@ -78,6 +82,12 @@ metadata.log.segment.ms=2000
 metadata.max.retention.bytes=3000
 ";
 
+const TIER_SETTINGS: &str = "
+andiron.remote.storage.url=s3://simulated
+remote.log.manager.task.interval.ms=600
+rlmm.config.remote.log.metadata.topic.num.partitions=2
+";
+
 const SHORT_TIMEOUTS: &str = "
 broker.heartbeat.interval.ms=500
 broker.session.timeout.ms=3000
@@ -132,6 +142,17 @@ pub struct ShareGroup {
     pub has_dead_letters: bool,
 }
 
+/// The settings of tiered storage.
+#[derive(Clone, Copy, Debug)]
+pub struct Tier {
+    /// The `local.retention.*` of [`ORDERS`], if that topic is tiered.
+    pub orders: Option<(&'static str, &'static str)>,
+    /// `rsm.config.chunk.size`
+    pub chunk_bytes: u32,
+    /// `follower.fetch.last.tiered.offset.enable`
+    pub skips_tiered: bool,
+}
+
 /// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -163,6 +184,8 @@ pub struct Plan {
     pub auto_join: bool,
     /// For runs with [`FaultKind::ShareGroup`].
     pub share_group: ShareGroup,
+    /// For runs with [`FaultKind::Tier`].
+    pub tier: Tier,
 }
 
 impl Plan {
@@ -183,13 +206,16 @@ impl Plan {
             two_log_dirs: false,
             auto_join: false,
             share_group: ShareGroup { read_committed: true, delivery_limit: 5, has_dead_letters: true },
+            tier: Tier { orders: Some(("local.retention.bytes", "1")), chunk_bytes: 700, skips_tiered: false },
         }
     }
 
     /// The plan of a seed. It uses about half of the `enabled` faults, because some faults hide the effects of others.
     pub fn random(seed: u64, enabled: &BTreeSet<FaultKind>) -> Plan {
         use Topology::{Combined, Dynamic, Separate};
-        let mut random = Random::new(seed);
+        let (mut random, mut of_tier) = (Random::new(seed), Random::new(seed.rotate_left(32)));
+        let local_retention =
+            [("local.retention.bytes", "1"), ("local.retention.bytes", "6000"), ("local.retention.ms", "2000")];
         let kinds = FaultKind::value_variants().iter().copied().filter(|kind| *kind < FaultKind::Jobs);
         let mut plan = Plan {
             seed,
@@ -210,9 +236,17 @@ impl Plan {
                 delivery_limit: random.pick(&[2, 5, 10]),
                 has_dead_letters: random.one_in(2),
             },
+            tier: Tier {
+                orders: of_tier.one_in(2).then(|| of_tier.pick(&local_retention)),
+                chunk_bytes: of_tier.pick(&[700, 5_000, 1 << 20]),
+                skips_tiered: of_tier.one_in(3),
+            },
         };
         plan.faults.extend((random.one_in(2) && enabled.contains(&FaultKind::Jobs)).then_some(FaultKind::Jobs));
         plan.faults.extend(enabled.get(&FaultKind::ShareGroup));
+        if enabled.contains(&FaultKind::Tier) {
+            plan.faults.extend([FaultKind::Tier, FaultKind::FailingStore].iter().filter(|kind| enabled.contains(kind)));
+        }
         plan
     }
 
@@ -251,6 +285,11 @@ impl Plan {
             // Below the session timeout the leader removes a silent follower from the ISR; above it the controller does.
             let lag_ms = if self.seed.is_multiple_of(2) { 1_500 } else { 5_000 };
             lines.push(format!("{SHORT_TIMEOUTS}replica.lag.time.max.ms={lag_ms}"));
+        }
+        if self.faults.contains(&FaultKind::Tier) {
+            lines.push(format!("{TIER_SETTINGS}rlmm.config.remote.log.metadata.topic.min.isr={}", self.min_isr));
+            lines.push(format!("rsm.config.chunk.size={}", self.tier.chunk_bytes));
+            lines.push(format!("follower.fetch.last.tiered.offset.enable={}", self.tier.skips_tiered));
         }
         if self.small_fetches {
             let keys = ["replica.fetch", "controller.quorum.fetch", "controller.quorum.fetch.snapshot"];

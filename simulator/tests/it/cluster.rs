@@ -138,6 +138,24 @@ fn records_survive_the_replacement_of_every_disk_in_turn() -> Result<()> {
     cluster.finish().map(drop)
 }
 
+#[test]
+fn new_disks_start_from_the_tier_and_records_are_committed_while_the_store_fails() -> Result<()> {
+    let faults = vec![FaultKind::Tier];
+    let mut cluster = start(Plan { short_timeouts: true, faults, ..Plan::scripted(Topology::Separate(1)) })?;
+    cluster.inject(FaultKind::FailingStore, 0, 5_000)?;
+    for _ in 0..5 {
+        let before = cluster.committed_end(ORDERS, 0);
+        cluster.run_for(1_000)?;
+        assert!(cluster.committed_end(ORDERS, 0) > before);
+    }
+    for id in Topology::Separate(1).brokers() {
+        cluster.inject(FaultKind::ReplacedDisk, id, 100)?;
+        cluster.run_until(15_000, Cluster::check_healthy)?;
+    }
+    assert!(cluster.finish()?.checked["copied segments"] > 10);
+    Ok(())
+}
+
 /// Injects a fault into the leader of a partition and then into the controller, and requires recovery after each.
 fn survive(kind: FaultKind, topology: Topology) -> Result<()> {
     let faults = vec![kind, FaultKind::SchemaRegistry];

@@ -302,7 +302,7 @@ def test_prometheus_scrapes_three_nodes_and_alerts_when_one_stops(binary, new_cl
                 'kafka_cluster_partition_replicascount{topic="orders"}': 9, f"kafka_consumergroup_lag{{consumergroup={json.dumps(ODD_GROUP)}}}": 6}
         wait_for("the sums", lambda: all(query(f"sum({series})") == [total] for series, total in sums.items()))
         assert query("kafka_server_raftmetrics_current_vote and on (instance) {current_state='leader'}") == [cluster.active_controller().id]
-        for name in re.findall(r"\b(?:kafka|andiron)_(?!query|job|retention)\w+", (SHIPPED / "alerts.yml").read_text()):
+        for name in re.findall(r"\b(?:kafka|andiron)_(?!query|job|retention|tier)\w+", (SHIPPED / "alerts.yml").read_text()):
             wait_for(f"{name}, which an alert reads", lambda name=name: query(name))
 
         alert = 'ALERTS{alertname="AndironUnderReplicatedPartitions", alertstate="firing"}'

@@ -6,6 +6,7 @@ import { RetentionWarnings } from "../components/retention";
 import { Settings } from "../components/settings";
 import { Badge, HealthBadge, Loaded, Notice } from "../components/status";
 import { numberColumn, Table, textColumn } from "../components/table";
+import { TierWarnings } from "../components/tier";
 import { byteRate, bytes, count, rate, shortened } from "../format";
 import { useGet, useSamples } from "../hooks";
 import type { Broker, Overview } from "../model";
@@ -131,6 +132,7 @@ export function OverviewPage() {
               }}
             />
             <RetentionWarnings warnings={overview.retention} />
+            <TierWarnings warnings={overview.tier} />
             {jobs === "allowed" && <JobAlerts />}
             {overview.topics === 0 && <NoTopics />}
             <SmallGraph />

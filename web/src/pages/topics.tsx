@@ -7,6 +7,7 @@ import { RetentionWarnings } from "../components/retention";
 import { Settings } from "../components/settings";
 import { Badge, Empty, HealthBadge, Loaded, Notice } from "../components/status";
 import { type Column, numberColumn, Table, textColumn } from "../components/table";
+import { TierWarnings } from "../components/tier";
 import { bytes, count, plain, rate } from "../format";
 import { useGet } from "../hooks";
 import type { Partition, Topic } from "../model";
@@ -93,9 +94,10 @@ export function TopicPage({ id }: { id: string }) {
   return (
     <Page title={id} parent={["topics", "Topics"]} actions={actions}>
       <Loaded from={resource}>
-        {({ topic, partitions, settings, groups, groupsError, retention }) => (
+        {({ topic, partitions, settings, groups, groupsError, retention, tier }) => (
           <>
             <RetentionWarnings warnings={retention} />
+            <TierWarnings warnings={tier} />
             <Facts
               values={{
                 Health: <HealthBadge {...topic} />,

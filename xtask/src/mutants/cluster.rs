@@ -123,13 +123,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         found_by: Check::Seed(1),
     },
     Mutant {
-        name: "share group: a failed write of share state counts as committed",
-        file: "crates/kafka/coordinator/src/share_partition.rs",
-        original: "if std::mem::take(&mut self.is_writing) && is_committed {",
-        mutated: "if std::mem::take(&mut self.is_writing) {",
-        found_by: Check::Seed(1),
-    },
-    Mutant {
         name: "share group: a record that a member holds is handed out again",
         file: "crates/kafka/coordinator/src/share_partition/acquire.rs",
         original: "entry.state == State::Available && self.is_committed(entry.write)",
@@ -155,6 +148,42 @@ pub(super) const MUTANTS: &[Mutant] = &[
         file: "crates/kafka/coordinator/src/share_partition.rs",
         original: "entry.state.is_complete() && self.is_committed(entry.write);",
         mutated: "entry.write > 0 && !matches!(entry.state, State::Acquired { .. }) && self.is_committed(entry.write);",
+        found_by: Check::Seed(1),
+    },
+    Mutant {
+        name: "tier: a segment that is also local counts twice towards retention.bytes",
+        file: "crates/kafka/tier/src/retention.rs",
+        original: "let mut start = log.start;",
+        mutated: "later_bytes += pieces.iter().filter(|piece| piece.end > log.local_start).map(size).sum::<u64>();
+            let mut start = log.start;",
+        found_by: Check::Seed(1),
+    },
+    Mutant {
+        name: "tier: after a restart the log starts at its first local segment",
+        file: "crates/kafka/storage/src/log/open.rs",
+        original: "if log.config.tier.is_some() { 0 } else { log.segments[0].base }",
+        mutated: "log.segments[0].base",
+        found_by: Check::Seed(1),
+    },
+    Mutant {
+        name: "tier: the segments of earlier leaders are never deleted",
+        file: "crates/kafka/tier/src/retention.rs",
+        original: "below.filter(move |segment| segment.last_epoch() <= leader_epoch)",
+        mutated: "below.filter(move |segment| segment.last_epoch() == leader_epoch)",
+        found_by: Check::Seed(1),
+    },
+    Mutant {
+        name: "tier: an abort marker in a later segment is missed",
+        file: "crates/kafka/tier/src/read.rs",
+        original: "            from = end;\n",
+        mutated: "return Ok((found, None));",
+        found_by: Check::Seed(1),
+    },
+    Mutant {
+        name: "tier: a local segment goes once its copy has started",
+        file: "crates/kafka/broker/partitions/src/partition/tiered.rs",
+        original: "|log| log.closed_segment(offsets))",
+        mutated: "|log| log.closed_segment(offsets.clone()).inspect(|_| log.raise_tiered_end(offsets.end)))",
         found_by: Check::Seed(1),
     },
 ];

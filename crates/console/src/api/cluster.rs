@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::groups::GroupRow;
-use super::{NoParameters, OfTopic, retention};
+use super::{NoParameters, OfTopic, retention, tier};
 use crate::call::{Call, check_topic_name};
 use crate::inventory::{self, PerPartition};
 use crate::limits::SETTING_BYTES_MAX;
@@ -135,6 +135,7 @@ pub(super) async fn overview(call: &Call<'_>, _: NoParameters) -> Outcome {
         "bytesInPerSecond": rate(Counter::BytesIn, status.bytes_in),
         "bytesOutPerSecond": rate(Counter::BytesOut, status.bytes_out),
         "retention": retention::warnings(call, |_| true)?,
+        "tier": tier::warnings(call, None)?,
     }
 }
 
@@ -182,6 +183,7 @@ pub(super) async fn topic(call: &Call<'_>, OfTopic { topic: name }: OfTopic) -> 
         "groups": groups.map(|group| GroupRow::new(group, &ends)).collect::<Vec<_>>(),
         "groupsError": groups_error,
         "retention": retention::warnings(call, |hold| hold.topic == name)?,
+        "tier": tier::warnings(call, Some(&name))?,
     }
 }
 

@@ -10,6 +10,7 @@ mod security;
 mod subscriptions;
 mod support;
 pub mod text;
+mod tier;
 
 #[cfg(test)]
 mod tests;
@@ -23,3 +24,4 @@ pub use security::{STORE_KEYS, SecurityProtocol};
 pub(crate) use subscriptions::client_pattern;
 pub use subscriptions::{MetricsSelection, Subscriptions};
 pub(crate) use support::check_cordoned;
+pub use tier::{TIER_METADATA_PREFIX, TierStore};

@@ -16,6 +16,7 @@ mod quotas;
 mod reassignments;
 mod scram;
 mod sessions;
+mod tier_configs;
 mod topics;
 mod unclean_recovery;
 

@@ -17,6 +17,7 @@ pub mod in_flight;
 pub mod iso_duration;
 mod kafka_uuid;
 pub mod limits;
+pub mod murmur;
 pub mod schema;
 pub mod scram;
 pub mod time_bound;

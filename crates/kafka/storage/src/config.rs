@@ -15,6 +15,21 @@ pub enum CompressionType {
     Codec(Codec, Option<i32>),
 }
 
+/// The settings of a log with `remote.storage.enable`. Each limit is -1 if there is none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TierConfig {
+    /// `local.retention.ms`
+    pub local_retention_ms: i64,
+    /// `local.retention.bytes`
+    pub local_retention_bytes: i64,
+    /// False with `remote.log.copy.disable`, and on a broker without tiered storage.
+    pub copies: bool,
+    /// `remote.copy.lag.ms`
+    pub copy_lag_ms: i64,
+    /// `remote.copy.lag.bytes`
+    pub copy_lag_bytes: i64,
+}
+
 /// The settings of one log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogConfig {
@@ -65,6 +80,8 @@ pub struct LogConfig {
     /// `transaction.partition.verification.enable`: whether a transaction's first write to the partition requires verification
     /// ([`crate::TransactionProof`]).
     pub transaction_verification: bool,
+    /// Set with `remote.storage.enable`. The log start offset may then be below the first segment.
+    pub tier: Option<TierConfig>,
 }
 
 impl Default for LogConfig {
@@ -93,6 +110,7 @@ impl Default for LogConfig {
             min_cleanable_dirty_ratio: 0.5,
             producer_id_expiration_ms: 86_400_000,
             transaction_verification: true,
+            tier: None,
         }
     }
 }

@@ -9,7 +9,14 @@ use std::sync::Arc;
 use crate::checkpoint;
 use crate::disk::{Disk, DiskFile, OpenMode, read_small};
 
-const FILE: &str = "leader-epoch-checkpoint";
+pub(crate) const FILE: &str = "leader-epoch-checkpoint";
+
+pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<(i32, i64)>, String> {
+    checkpoint::parse(bytes, |line| {
+        let (epoch, offset) = line.split_once(' ')?;
+        Some((epoch.parse().ok()?, offset.parse().ok()?))
+    })
+}
 
 /// Leader epochs and their start offsets, in ascending order.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,16 +32,22 @@ impl LeaderEpochs {
         let Some(bytes) = read_small(disk, &path)? else {
             return Ok((LeaderEpochs { path, entries: Vec::new() }, true));
         };
-        let entries = checkpoint::parse(&bytes, |line| {
-            let (epoch, offset) = line.split_once(' ')?;
-            Some((epoch.parse().ok()?, offset.parse().ok()?))
-        });
+        let entries = parse(&bytes);
         let whole = entries.is_ok() && !bytes.is_empty();
         Ok((LeaderEpochs { path, entries: entries.unwrap_or_default() }, whole))
     }
 
     pub fn moved(&mut self, dir: &Path) {
         self.path = dir.join(FILE);
+    }
+
+    pub fn entries(&self) -> &[(i32, i64)] {
+        &self.entries
+    }
+
+    /// The text of the checkpoint.
+    pub fn render(&self) -> String {
+        checkpoint::render(self.entries.iter().map(|(epoch, start)| format!("{epoch} {start}")))
     }
 
     pub fn latest(&self) -> Option<(i32, i64)> {
@@ -143,8 +156,7 @@ impl LeaderEpochs {
         let mut tmp = self.path.clone();
         tmp.set_extension("tmp");
         let file = disk.open(&tmp, OpenMode::Truncate)?;
-        let text = checkpoint::render(self.entries.iter().map(|(epoch, start)| format!("{epoch} {start}")));
-        file.write_at(&[IoSlice::new(text.as_bytes())], 0)?;
+        file.write_at(&[IoSlice::new(self.render().as_bytes())], 0)?;
         disk.rename(&tmp, &self.path)?;
         file.moved(&self.path);
         Ok(file)

@@ -29,10 +29,12 @@ mod repair;
 mod replicate;
 #[cfg(test)]
 mod tests;
+mod tier;
 mod verify;
 
 pub use hold::Held;
 pub use open::OpenLog;
+pub use tier::{ClosedSegment, TieredState};
 pub use verify::VerifiedRead;
 
 /// A partition's log. The owner must synchronize access.
@@ -48,6 +50,8 @@ pub struct Log {
     start: i64,
     end: i64,
     synced: i64,
+    /// Tiered storage has the local records below this offset.
+    tiered: i64,
     /// The end of the data that is durable in the journal.
     journaled: JournalPosition,
     producers: ProducerState,
@@ -137,6 +141,10 @@ impl Log {
     /// Changes the settings, effective at once.
     pub fn set_config(&mut self, config: LogConfig) {
         self.config = config;
+        if self.config.tier.is_none() {
+            // A failure has taken the log offline.
+            let _ = self.move_start(self.local_start_offset());
+        }
     }
 
     /// Sets the free space monitor, which rejects client appends before the disk fills up.
@@ -148,6 +156,11 @@ impl Log {
     /// offset.
     pub fn log_start_offset(&self) -> i64 {
         self.start
+    }
+
+    /// The first offset that can be read from this log's files. Records before it are only in tiered storage.
+    pub fn local_start_offset(&self) -> i64 {
+        self.start.max(self.segments[0].base)
     }
 
     /// Offset of the next record.

@@ -23,6 +23,11 @@ pub struct AbortedTransaction {
 }
 
 impl AbortedTransaction {
+    /// The whole entries of a transaction index.
+    pub fn all_in(index: &[u8]) -> impl Iterator<Item = AbortedTransaction> {
+        entries(index).map(|(_, aborted)| aborted)
+    }
+
     fn to_bytes(self) -> [u8; ENTRY_BYTES] {
         let mut bytes = [0; ENTRY_BYTES]; // version 0 in front
         bytes[2..10].copy_from_slice(&self.producer_id.to_be_bytes());
@@ -62,7 +67,7 @@ pub(crate) fn write_all(disk: &dyn Disk, path: &Path, all: &[AbortedTransaction]
 /// All whole entries of the file; none when it does not exist.
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<AbortedTransaction>> {
     let bytes = crate::disk::read_small(disk, path)?.unwrap_or_default();
-    Ok(entries(&bytes).map(|(_, aborted)| aborted).collect())
+    Ok(AbortedTransaction::all_in(&bytes).collect())
 }
 
 /// The whole entries of the file's bytes, each with its version.

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use andiron_broker::{ListenerType, Node, NodeStatus, Principal, Session};
 use andiron_client::transport::{TcpOptions, TcpTransport, over_stream};
 use andiron_client::{Address, ClientConfig, Connection, Security, Transport, TransportError};
-use andiron_console::host::{Access, Broker, BrokerStatus, Credentials, RetentionHold, Rights};
+use andiron_console::host::{Access, Broker, BrokerStatus, Credentials, RetentionHold, Rights, TierFailure};
 use andiron_console::limits::CLIENT_PROPERTIES;
 use andiron_console::{ApiError, Code};
 use andiron_jobs::api::{Request, Response};
@@ -126,6 +126,16 @@ impl Broker for LocalBroker {
             limit_bytes,
         };
         Ok(self.node()?.retention_holds().into_iter().map(hold).collect())
+    }
+
+    fn tier_failures(&self) -> Result<Vec<TierFailure>, ApiError> {
+        let failure = |andiron_broker::TierFailure { topic, partition, operation, reason }| TierFailure {
+            topic: topic.map(|name| name.to_string()),
+            partition,
+            operation: operation.name(),
+            reason,
+        };
+        Ok(self.node()?.tier_failures().into_iter().map(failure).collect())
     }
 }
 

@@ -20,8 +20,8 @@ use super::connection::{Client, Route, TIMEOUT_MS, check_error};
 use super::producer::Producer;
 use crate::cluster::invariants::Observation;
 use crate::cluster::plan::{
-    BALANCES, CLUSTER_ID, CONTROLLER_PORT, DEAD_LETTERS, JOBS, LOCK_MS, OFFSETS, ORDERS, ORDERS_PARTITIONS, PARTITIONS,
-    SCHEMAS, SCRATCH, SHARE_GROUP, SHARE_STATE, host_name,
+    ARCHIVE, BALANCES, CLUSTER_ID, CONTROLLER_PORT, DEAD_LETTERS, JOBS, LOCK_MS, OFFSETS, ORDERS, ORDERS_PARTITIONS,
+    PARTITIONS, SCHEMAS, SCRATCH, SHARE_GROUP, SHARE_STATE, TIER_METADATA, host_name,
 };
 use crate::cluster::{FaultKind, Topology};
 use crate::wire;
@@ -29,6 +29,7 @@ use crate::wire;
 const UNCLEAN_ELECTION: i8 = 1;
 const GROUP_RESOURCE: i8 = 32;
 const DELETE: (&str, &str) = ("cleanup.policy", "delete");
+pub(super) const TIERED: (&str, &str) = ("remote.storage.enable", "true");
 
 /// Creates the topics, including the internal ones, and grows a dynamic quorum to three voters.
 pub(super) async fn set_up(mut client: Client) -> Result<()> {
@@ -36,8 +37,10 @@ pub(super) async fn set_up(mut client: Client) -> Result<()> {
     if client.plan().faults.contains(&FaultKind::ShareGroup) {
         configure_share_group(&mut client).await?;
     }
-    create_topic(&mut client, ORDERS, ORDERS_PARTITIONS, DELETE).await?;
-    create_topic(&mut client, BALANCES, 1, ("cleanup.policy", "compact")).await?;
+    let local_retention = client.plan().tier.orders.filter(|_| client.plan().faults.contains(&FaultKind::Tier));
+    let settings = local_retention.map_or(vec![DELETE], |local_retention| vec![TIERED, local_retention]);
+    create_topic(&mut client, ORDERS, ORDERS_PARTITIONS, &settings).await?;
+    create_topic(&mut client, BALANCES, 1, &[("cleanup.policy", "compact")]).await?;
     for route in [Route::Group(client.name.clone()), Route::Transaction(client.name.clone())] {
         while client.find(&route).await?.is_none() {
             client.back_off(&route).await;
@@ -59,7 +62,7 @@ async fn configure_share_group(client: &mut Client) -> Result<()> {
     ];
     settings.extend(group.read_committed.then(|| ("share.isolation.level", "read_committed".to_owned())));
     if group.has_dead_letters {
-        create_topic(client, DEAD_LETTERS, 1, ("errors.deadletterqueue.group.enable", "true")).await?;
+        create_topic(client, DEAD_LETTERS, 1, &[("errors.deadletterqueue.group.enable", "true")]).await?;
         settings.push(("errors.deadletterqueue.topic.name", DEAD_LETTERS.to_owned()));
     }
     let setting = |(key, value): &(&str, String)| {
@@ -74,24 +77,32 @@ async fn configure_share_group(client: &mut Client) -> Result<()> {
     Ok(())
 }
 
-async fn create_topic(client: &mut Client, name: &str, partitions: i32, (key, value): (&str, &str)) -> Result<()> {
-    let setting = CreatableTopicConfig::default().with_name(wire::text(key)).with_value(Some(wire::text(value)));
+/// Returns whether the topic exists, which it does not if too few brokers are up.
+pub(super) async fn create_topic(
+    client: &mut Client,
+    name: &str,
+    partitions: i32,
+    settings: &[(&str, &str)],
+) -> Result<bool> {
+    let setting = |(key, value): &(&str, &str)| {
+        CreatableTopicConfig::default().with_name(wire::text(key)).with_value(Some(wire::text(value)))
+    };
     let topic = CreatableTopic::default()
         .with_name(wire::topic(name))
         .with_num_partitions(partitions)
         .with_replication_factor(3)
-        .with_configs(vec![setting]);
+        .with_configs(settings.iter().map(setting).collect());
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
     let expected = [ErrorCode::TopicAlreadyExists, ErrorCode::InvalidReplicationFactor];
-    client.call(&Route::Any, 7, &request, &expected, |response| response.topics[0].error_code).await?;
-    Ok(())
+    let created = client.call(&Route::Any, 7, &request, &expected, |response| response.topics[0].error_code);
+    Ok(created.await?.0 != ErrorCode::InvalidReplicationFactor)
 }
 
 /// Creates a topic, writes to it, deletes its first records and then the topic, again and again.
 pub(super) async fn recreate_topic(mut client: Client) -> Result<()> {
     let (mut producer, route) = (Producer::new(13), Route::Leader((SCRATCH, 0)));
     while client.phase() == Phase::Faults {
-        create_topic(&mut client, SCRATCH, 1, DELETE).await?;
+        create_topic(&mut client, SCRATCH, 1, &[DELETE]).await?;
         for _ in 0..client.random.between(2, 40) {
             client.back_off(&route).await;
             if client.phase() > Phase::Faults {
@@ -100,33 +111,55 @@ pub(super) async fn recreate_topic(mut client: Client) -> Result<()> {
                 write_and_truncate(&mut client, &mut producer, leader).await?;
             }
         }
-        let topic = DeleteTopicState::default().with_name(None).with_topic_id(client.topic_id(SCRATCH));
-        if !topic.topic_id.is_nil() {
-            let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-            let expected = [ErrorCode::UnknownTopicId];
-            let deleted = client.call(&Route::Any, 6, &request, &expected, |response| response.responses[0].error_code);
-            if deleted.await?.0.is_none() {
-                client.report(Observation::Operation("topic deletions"));
-            }
+        delete_topic(&mut client, SCRATCH).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn delete_topic(client: &mut Client, name: &str) -> Result<()> {
+    let topic = DeleteTopicState::default().with_name(None).with_topic_id(client.topic_id(name));
+    if !topic.topic_id.is_nil() {
+        let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+        let expected = [ErrorCode::UnknownTopicId];
+        let deleted = client.call(&Route::Any, 6, &request, &expected, |response| response.responses[0].error_code);
+        if deleted.await?.0.is_none() {
+            client.report(Observation::Operation("topic deletions"));
         }
     }
     Ok(())
 }
 
-async fn write_and_truncate(client: &mut Client, producer: &mut Producer, leader: i32) -> Result<()> {
-    let (request, records) = producer.next_batch(client, (SCRATCH, 0))?;
-    let Some(response) = client.send(leader, 13, &request).await? else { return Ok(()) };
+/// Sends one batch without a retry. Returns its offset if it is acknowledged.
+pub(super) async fn write_once(
+    client: &mut Client,
+    producer: &mut Producer,
+    topic: &'static str,
+    leader: i32,
+) -> Result<Option<i64>> {
+    let (request, records) = producer.next_batch(client, (topic, 0))?;
+    let Some(response) = client.send(leader, 13, &request).await? else { return Ok(None) };
     let response = &response.responses[0].partition_responses[0];
     if !check_error::<ProduceRequest>(response.error_code, &[])?.is_none() {
-        return Ok(());
+        return Ok(None);
     }
     let offset = response.base_offset;
-    client.report(Observation::Acknowledgement { partition: (client.topic_id(SCRATCH), 0), offset, records });
-    if client.random.one_in(5) {
-        let partition = DeleteRecordsPartition::default().with_offset(offset + client.random.between(0, 1));
-        let topic = DeleteRecordsTopic::default().with_name(wire::topic(SCRATCH)).with_partitions(vec![partition]);
-        let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(500);
-        client.send(leader, 2, &request).await?;
+    client.report(Observation::Acknowledgement { partition: (client.topic_id(topic), 0), offset, records });
+    Ok(Some(offset))
+}
+
+pub(super) async fn delete_records(client: &mut Client, topic: &str, leader: i32, offset: i64) -> Result<()> {
+    let partition = DeleteRecordsPartition::default().with_offset(offset);
+    let topic = DeleteRecordsTopic::default().with_name(wire::topic(topic)).with_partitions(vec![partition]);
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(500);
+    client.send(leader, 2, &request).await.map(drop)
+}
+
+async fn write_and_truncate(client: &mut Client, producer: &mut Producer, leader: i32) -> Result<()> {
+    if let Some(offset) = write_once(client, producer, SCRATCH, leader).await?
+        && client.random.one_in(5)
+    {
+        let offset = offset + client.random.between(0, 1);
+        delete_records(client, SCRATCH, leader, offset).await?;
     }
     Ok(())
 }
@@ -143,6 +176,9 @@ pub(super) async fn move_partitions(mut client: Client) -> Result<()> {
     }
     if client.plan().faults.contains(&FaultKind::ShareGroup) {
         partitions.extend([(SHARE_STATE, 0), (SHARE_STATE, 1)]);
+    }
+    if client.plan().faults.contains(&FaultKind::Tier) {
+        partitions.extend([(TIER_METADATA, 0), (TIER_METADATA, 1), (ARCHIVE, 0), (ARCHIVE, 0)]);
     }
     while client.phase() == Phase::Faults {
         let partition = client.random.pick(&partitions);

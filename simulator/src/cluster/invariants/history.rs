@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use andiron_protocol::batch::{BatchHeader, ControlType, Record};
 
-use crate::cluster::plan::{DEAD_LETTERS, ORDERS, SCRATCH, SHARE_STATE};
+use crate::cluster::plan::{ARCHIVE, DEAD_LETTERS, ORDERS, SCRATCH, SHARE_STATE, TIER_METADATA};
 
 /// The value of a client's record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ impl std::fmt::Display for RecordId {
 }
 
 /// A record of a log, which may be a transaction marker.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Entry {
     pub(super) offset: i64,
     pub(super) leader_epoch: i32,
@@ -32,6 +32,15 @@ pub(super) struct Entry {
     pub(super) is_marker: bool,
     pub(super) key: Vec<u8>,
     pub(super) value: Vec<u8>,
+    /// The size of its batch if it is the first record in it, or else 0. Compaction changes that.
+    pub(super) batch_bytes: usize,
+}
+
+impl PartialEq for Entry {
+    fn eq(&self, other: &Entry) -> bool {
+        let numbers = |it: &Entry| (it.offset, it.leader_epoch, it.producer_id, it.is_transactional, it.is_marker);
+        numbers(self) == numbers(other) && self.key == other.key && self.value == other.value
+    }
 }
 
 impl Entry {
@@ -44,6 +53,7 @@ impl Entry {
             is_marker: header.attributes.is_control(),
             key: record.key.unwrap_or_default().to_vec(),
             value: record.value.unwrap_or_default().to_vec(),
+            batch_bytes: if record.offset == header.base_offset { header.size() } else { 0 },
         }
     }
 
@@ -118,7 +128,8 @@ impl History {
     /// Whether compaction may have removed a record. Runs are shorter than `delete.retention.ms`, so markers stay.
     pub(super) fn is_obsolete(&self, entry: &Entry) -> bool {
         let is_superseded = self.latest.get(&entry.key).is_some_and(|latest| *latest > entry.offset);
-        let is_compacted = ![ORDERS, SCRATCH, SHARE_STATE, DEAD_LETTERS].contains(&self.topic.as_str());
+        let is_compacted =
+            ![ORDERS, SCRATCH, SHARE_STATE, DEAD_LETTERS, ARCHIVE, TIER_METADATA].contains(&self.topic.as_str());
         is_compacted && (is_superseded || self.is_aborted(entry.offset))
     }
 

@@ -1,5 +1,6 @@
 """Record batches in which every field can be wrong."""
 import dataclasses
+import functools
 import gzip
 import io
 import struct
@@ -8,14 +9,13 @@ from .wire import read_varint, varint
 
 TIME = 1_700_000_000_000
 GZIP, LOG_APPEND_TIME, TRANSACTIONAL, CONTROL, DELETE_HORIZON = 1, 8, 16, 32, 64
+CRC_TABLE = [functools.reduce(lambda crc, _: crc >> 1 ^ 0x82F63B78 * (crc & 1), range(8), byte) for byte in range(256)]
 
 
 def crc32c(data):
     crc = 0xFFFFFFFF
     for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+        crc = crc >> 8 ^ CRC_TABLE[crc & 255 ^ byte]
     return crc ^ 0xFFFFFFFF
 
 

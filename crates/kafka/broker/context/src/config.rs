@@ -15,7 +15,7 @@ use andiron_metadata::image::{Image, Resource, ResourceKind};
 use andiron_protocol::batch::TimestampType;
 use andiron_protocol::compression::Codec;
 use andiron_protocol::topic::SHARE_STATE_TOPIC;
-use andiron_storage::{CompressionType, LogConfig};
+use andiron_storage::{CompressionType, LogConfig, TierConfig};
 
 use crate::limits::SEND_BUFFER_BYTES;
 use crate::session::ListenerType;
@@ -347,8 +347,29 @@ impl BrokerConfig {
             },
             transaction_verification: effective.broker("transaction.partition.verification.enable").as_deref()
                 != Some("false"),
+            tier: self.tier(&effective, topic),
         };
         (log, usize::try_from(long("min.insync.replicas")).unwrap_or(1))
+    }
+
+    /// A broker without tiered storage has these settings too, so that it does not give up what the tier has.
+    fn tier(&self, effective: &Effective<'_>, topic: &str) -> Option<TierConfig> {
+        if !effective.topic_bool(topic, "remote.storage.enable") {
+            return None;
+        }
+        let or_else = |name: &str, unset: i64, other: i64| {
+            Some(effective.topic_long(topic, name)).filter(|value| *value != unset).unwrap_or(other)
+        };
+        let local_retention_ms = or_else("local.retention.ms", -2, effective.topic_long(topic, "retention.ms"));
+        let local_retention_bytes =
+            or_else("local.retention.bytes", -2, effective.topic_long(topic, "retention.bytes"));
+        Some(TierConfig {
+            local_retention_ms,
+            local_retention_bytes,
+            copies: self.settings.has_tier() && !effective.topic_bool(topic, "remote.log.copy.disable"),
+            copy_lag_ms: or_else("remote.copy.lag.ms", -1, local_retention_ms),
+            copy_lag_bytes: or_else("remote.copy.lag.bytes", -1, local_retention_bytes),
+        })
     }
 
     /// Whether keys, and whether values, of a topic's records must name a schema of the registry.

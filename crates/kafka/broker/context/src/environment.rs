@@ -7,13 +7,16 @@ use andiron_protocol::{KafkaUuid as _, Uuid};
 use andiron_storage::Disk;
 
 use crate::network::Network;
+use crate::remote_store::RemoteStore;
 
-/// A node's disk, network and source of randomness.
+/// A node's disk, network, object store and source of randomness.
 pub struct Environment {
     /// Holds the log directories.
     pub disk: Arc<dyn Disk>,
     /// Reaches the other nodes.
     pub network: Arc<dyn Network>,
+    /// The store of a broker with tiered storage.
+    pub remote_store: Option<Arc<dyn RemoteStore>>,
     /// With a seed the node is deterministic: its random numbers follow from the seed, and it opens and closes logs
     /// one at a time.
     pub seed: Option<u64>,

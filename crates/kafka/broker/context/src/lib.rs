@@ -15,6 +15,7 @@ pub mod metrics;
 pub mod network;
 pub mod purgatory;
 pub mod quotas;
+pub mod remote_store;
 pub mod response;
 mod scheduler;
 pub mod session;

@@ -12,20 +12,23 @@ use andiron_broker_context::network::error_code;
 use andiron_broker_context::response::Waiter;
 use andiron_broker_context::session::Client;
 use andiron_broker_quorum::Quorum;
+use andiron_metadata::config::TIER_METADATA_PREFIX;
 use andiron_metadata::controller;
 use andiron_metadata::image::Image;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use andiron_protocol::messages::{CreateTopicsRequest, TopicName};
-use andiron_protocol::topic::{JOBS_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
+use andiron_protocol::topic::{
+    JOBS_TOPIC, OFFSETS_TOPIC, REMOTE_LOG_METADATA_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC,
+};
 
 use crate::limits::{
     AUTO_CREATION_WAIT_MS, JOBS_SEGMENT_BYTES, MISSING_BROKERS_WAIT_MS, MISSING_BROKERS_WAIT_MS_ALONE,
 };
 
-/// The topics whose replication factor has no setting, and what it is if there are enough brokers: Confluent's default.
-const FIXED_FACTOR_TOPICS: [&str; 2] = [andiron_registry::TOPIC, JOBS_TOPIC];
+/// The topics whose replication factor has no setting in the tables, and what it is if there are enough brokers: Confluent's default.
+const FIXED_FACTOR_TOPICS: [&str; 3] = [andiron_registry::TOPIC, JOBS_TOPIC, REMOTE_LOG_METADATA_TOPIC];
 const FIXED_FACTOR: i32 = 3;
 
 /// Called with the error of each topic that could not be created.
@@ -148,10 +151,10 @@ pub(crate) fn is_single_node(quorum: &Quorum) -> bool {
     broker_count(image) == 1 && image.controllers().count() <= 1 && quorum.config().settings.is_standalone()
 }
 
-/// The setting that says how many brokers an internal topic waits for. `_schemas` and the topic of jobs have none of their own.
+/// The setting that says how many brokers an internal topic waits for. Some have none of their own.
 fn factor_key(topic: &str) -> Option<&'static str> {
     match topic {
-        OFFSETS_TOPIC | andiron_registry::TOPIC | JOBS_TOPIC => Some("offsets.topic.replication.factor"),
+        _ if topic == OFFSETS_TOPIC || FIXED_FACTOR_TOPICS.contains(&topic) => Some("offsets.topic.replication.factor"),
         TRANSACTION_STATE_TOPIC => Some("transaction.state.log.replication.factor"),
         SHARE_STATE_TOPIC => Some("share.coordinator.state.topic.replication.factor"),
         _ => None,
@@ -161,9 +164,16 @@ fn factor_key(topic: &str) -> Option<&'static str> {
 /// The replication factor of an internal topic if there are enough brokers.
 fn wanted_replicas(quorum: &Quorum, topic: &str) -> Option<i32> {
     match topic {
+        REMOTE_LOG_METADATA_TOPIC => Some(of_tier_metadata(quorum, "replication.factor", FIXED_FACTOR)),
         _ if FIXED_FACTOR_TOPICS.contains(&topic) => Some(FIXED_FACTOR),
         _ => factor_key(topic).map(|key| quorum.config().settings.int(key)),
     }
+}
+
+/// A setting of `__remote_log_metadata`.
+fn of_tier_metadata(quorum: &Quorum, name: &str, default: i32) -> i32 {
+    let given = quorum.config().settings.given(&format!("{TIER_METADATA_PREFIX}{name}"));
+    given.and_then(|value| value.trim().parse().ok()).unwrap_or(default)
 }
 
 /// Whether the settings of a cluster's node count on more nodes than have registered.
@@ -235,6 +245,16 @@ fn definition(quorum: &Quorum, name: &str) -> CreatableTopic {
                 config("min.insync.replicas", settings.int("share.coordinator.state.topic.min.isr").min(factor)),
                 config("retention.ms", -1),
                 config("segment.bytes", settings.int("share.coordinator.state.topic.segment.bytes")),
+            ])
+        }
+        REMOTE_LOG_METADATA_TOPIC => {
+            topic.with_num_partitions(of_tier_metadata(quorum, "num.partitions", 50)).with_configs(vec![
+                config("cleanup.policy", "delete"),
+                config("min.insync.replicas", of_tier_metadata(quorum, "min.isr", 2).min(factor)),
+                config("remote.storage.enable", "false"),
+                config("retention.bytes", -1),
+                config("retention.ms", -1),
+                config("unclean.leader.election.enable", "false"),
             ])
         }
         andiron_registry::TOPIC => topic.with_num_partitions(1).with_configs(vec![config("cleanup.policy", "compact")]),

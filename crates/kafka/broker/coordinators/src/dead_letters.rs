@@ -14,7 +14,6 @@ use andiron_broker_partitions::replicas::ReplicaManager;
 use andiron_coordinator::share_state::ShareKey;
 use andiron_metadata::config::Effective;
 use andiron_metadata::features::{SHARE_VERSION, SHARE_VERSION_DEAD_LETTERS};
-use andiron_protocol::ErrorCode;
 
 use self::destination::{Destination, Failure};
 use self::letters::Extent;
@@ -145,10 +144,8 @@ impl DeadLetterWriter {
             return destination.create(&self.auto_topics, now, settle(all));
         };
         match letters::batch(&ranges, source, &destination, self.context().wall_clock.at(now)) {
-            Ok((batch, extent)) => {
-                self.produce(&snapshot.image, topic, key, batch, now, settle(extent));
-            }
-            Err(error) => self.settle(key, all, Err(Failure::new(ErrorCode::InvalidRecord, error))),
+            Ok((batch, extent)) => self.produce(topic, key, batch, now, settle(extent)),
+            Err(failure) => self.settle(key, all, Err(failure)),
         }
     }
 

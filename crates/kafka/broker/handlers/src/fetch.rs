@@ -16,6 +16,7 @@ use andiron_broker_partitions::fetch_session::{FetchContext, FetchSessionRequest
 use andiron_broker_partitions::partition::{Isolation, Partition, ReadLimits, ReadListener};
 use andiron_broker_partitions::replicas::ReplicaManager;
 use andiron_broker_partitions::topics::MetadataCache;
+use andiron_metadata::config::Effective;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::frame::fetch::{FetchPartition, FetchResponseData, FetchTopic, encode};
 use andiron_protocol::kafka::protocol::StrBytes;
@@ -84,6 +85,14 @@ struct ReadResult {
     bytes: usize,
     /// The response must not wait: it has an error, a diverging epoch or a preferred read replica.
     urgent: bool,
+    /// A partition waits for tiered storage.
+    is_loading: bool,
+}
+
+impl ReadResult {
+    fn is_enough(&self, bytes_min: usize) -> bool {
+        self.urgent || self.bytes >= bytes_min.max(self.is_loading.into())
+    }
 }
 
 /// Why partitions are read.
@@ -102,11 +111,13 @@ impl DelayedFetch {
 
     fn read_all(&self, purpose: Purpose) -> ReadResult {
         let size_only = purpose == Purpose::Measure;
-        let mut read = ReadResult { partitions: Vec::with_capacity(self.items.len()), bytes: 0, urgent: false };
+        let mut read =
+            ReadResult { partitions: Vec::with_capacity(self.items.len()), bytes: 0, urgent: false, is_loading: false };
         for item in &self.items {
             let left = self.bytes_max.saturating_sub(read.bytes);
             let bytes_max = left.min(usize::try_from(item.wanted.bytes_max).unwrap_or(0));
-            let partition = self.read_one(item, ReadLimits { bytes_max, at_least_one: read.bytes == 0, size_only });
+            let limits = ReadLimits { bytes_max, at_least_one: read.bytes == 0, size_only };
+            let partition = self.read_one(item, limits, &mut read.is_loading);
             read.bytes += partition.record_bytes();
             read.urgent |= !partition.error.is_none() || partition.diverging.is_some() || item.preferred.is_some();
             read.partitions.push(partition);
@@ -114,7 +125,7 @@ impl DelayedFetch {
         read
     }
 
-    fn read_one(&self, item: &FetchedPartition, limits: ReadLimits) -> PartitionResponse {
+    fn read_one(&self, item: &FetchedPartition, limits: ReadLimits, is_loading: &mut bool) -> PartitionResponse {
         let wanted = &item.wanted;
         let partition = match &item.partition {
             Ok(partition) => partition,
@@ -136,11 +147,14 @@ impl DelayedFetch {
 
         let epoch = (wanted.leader_epoch >= 0).then_some(wanted.leader_epoch);
         match partition.read(wanted.offset, limits, self.isolation, epoch, self.any_replica) {
-            Ok(read) => PartitionResponse {
-                aborted: read.aborted,
-                records: read.parts,
-                ..read.bounds.response(wanted.partition)
-            },
+            Ok(read) => {
+                *is_loading |= read.is_loading;
+                PartitionResponse {
+                    aborted: read.aborted,
+                    records: read.parts,
+                    ..read.bounds.response(wanted.partition)
+                }
+            }
             Err(refused) => {
                 if matches!(refused, PartitionReadError::Log(_)) {
                     tracing::debug!(topic = %item.name, partition = wanted.partition, ?refused, "read refused");
@@ -232,7 +246,7 @@ impl ReadListener for DelayedFetch {
         // Waking a fetch unregisters it. Register again before reading, so that no append is missed.
         woken_by.wait(&self);
         let read = self.read();
-        if read.urgent || read.bytes >= self.bytes_min {
+        if read.is_enough(self.bytes_min) {
             self.complete(read, now);
         }
     }
@@ -324,11 +338,16 @@ pub(crate) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
     });
 
     let read = fetch.read();
-    if read.urgent || read.bytes >= fetch.bytes_min || request.max_wait_ms <= 0 || fetch.items.is_empty() {
+    let mut wait_ms = i64::from(request.max_wait_ms);
+    if read.is_loading && read.bytes == 0 {
+        let effective = Effective::new(&call.config().settings, &snapshot.image);
+        wait_ms = wait_ms.max(effective.broker_long("remote.fetch.max.wait.ms"));
+    }
+    if read.is_enough(fetch.bytes_min) || wait_ms <= 0 || fetch.items.is_empty() {
         fetch.complete(read, call.now);
         return;
     }
-    wait(call, &fetch, i64::from(request.max_wait_ms));
+    wait(call, &fetch, wait_ms);
 }
 
 /// Finds or creates the fetch session of a request. The error is the code and the session id of an empty response, which a
@@ -369,7 +388,7 @@ fn wait(call: &Call<'_>, fetch: &Arc<DelayedFetch>, max_wait_ms: i64) {
     }
     let is_registered = fetch.partitions().all(|partition| partition.wait(fetch));
     let read = fetch.read();
-    if !is_registered || read.urgent || read.bytes >= fetch.bytes_min {
+    if !is_registered || read.is_enough(fetch.bytes_min) {
         fetch.complete(read, call.now);
     }
 }

@@ -5,19 +5,22 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use andiron_broker_context::Component as _;
 use andiron_broker_context::authorize::{Operation, Resource};
 use andiron_broker_context::gather::Gather;
 use andiron_broker_context::network::DEBUGGING_REPLICA;
 use andiron_broker_context::response::Responder;
 use andiron_broker_partitions::partition::{LogOffsetSnapshot, Partition, PendingAppend, check_epoch};
-use andiron_broker_partitions::topics::{MetadataCache, TopicEntry};
+use andiron_broker_partitions::tier::retry_while_loading;
+use andiron_broker_partitions::topics::MetadataCache;
 use andiron_broker_partitions::{errors, lag};
+use andiron_metadata::config::Effective;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::in_flight::IN_FLIGHT_TAG;
 use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use andiron_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use andiron_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use andiron_protocol::time_bound::{TIME_BOUND_TAG, TimeBoundRequest};
+use andiron_protocol::time_bound::{TIME_BOUND_TAG, TimeBound, TimeBoundRequest};
 
 use crate::call::Call;
 use crate::{duplicates, in_flight};
@@ -59,10 +62,7 @@ pub(crate) fn handle(call: &Call<'_>, mut request: ListOffsetsRequest, responder
         return in_flight::respond(call, responder);
     }
     if let Some((partition, request)) = time_bound_request(call, &request) {
-        return call.services.replicas.spawn_disk_job(move |_, _| {
-            let field = partition.time_bound(request).encode();
-            responder.send(&ListOffsetsResponse::default().with_unknown_tagged_field(TIME_BOUND_TAG, field));
-        });
+        return find_time_bound(call, partition, request, responder);
     }
 
     let snapshot = call.snapshot();
@@ -76,10 +76,11 @@ pub(crate) fn handle(call: &Call<'_>, mut request: ListOffsetsRequest, responder
     let duplicated = duplicated_partitions(&request.topics);
     duplicates::keep_last(&mut request.topics, |t| (t.name.clone(), &mut t.partitions), |p| p.partition_index);
 
-    let topics = request.topics.iter().map(|topic| {
+    let mut loading = Vec::new();
+    let topics = request.topics.iter().enumerate().map(|(t, topic)| {
         let entry = snapshot.topic(&topic.name);
         let allowed = call.permissions.check(Operation::Describe, Resource::Topic(&topic.name)).is_ok();
-        let partitions = topic.partitions.iter().map(|requested| {
+        let partitions = topic.partitions.iter().enumerate().map(|(p, requested)| {
             let found = if !allowed {
                 Err(ErrorCode::TopicAuthorizationFailed)
             } else if is_misaddressed {
@@ -91,23 +92,82 @@ pub(crate) fn handle(call: &Call<'_>, mut request: ListOffsetsRequest, responder
             } else if call.version < supported_from(requested.timestamp) {
                 Err(ErrorCode::UnsupportedVersion)
             } else {
-                list_offset(entry.map(AsRef::as_ref), requested, end, call.version)
+                let partition =
+                    entry.map_or(Err(ErrorCode::UnknownTopicOrPartition), |it| it.served(requested.partition_index));
+                partition.and_then(|partition| {
+                    let mut search = Search { requested: requested.clone(), end, version: call.version, searched: 0 };
+                    let found = search.attempt(partition);
+                    loading.extend(found.is_none().then(|| ((t, p), Arc::clone(partition), search)));
+                    found.unwrap_or(Err(ErrorCode::RequestTimedOut))
+                })
             };
-            let (error, (timestamp, offset, epoch)) = match found {
-                Ok(found) => (ErrorCode::None, found),
-                Err(error) => (error, UNKNOWN),
-            };
-            let result = ListOffsetsPartitionResponse::default()
-                .with_partition_index(requested.partition_index)
-                .with_error_code(error.code())
-                .with_timestamp(timestamp)
-                .with_offset(offset);
-            if call.version >= 4 { result.with_leader_epoch(epoch) } else { result }
+            response(requested.partition_index, found, call.version)
         });
         ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
     });
 
-    respond_when_committed(&snapshot, &request, topics.collect(), responder, call.now);
+    let topics = topics.collect();
+    respond_when_loaded(call, request, topics, loading, responder);
+}
+
+fn response(index: i32, found: Result<OffsetResult, ErrorCode>, version: i16) -> ListOffsetsPartitionResponse {
+    let (timestamp, offset, epoch) = found.unwrap_or(UNKNOWN);
+    let result = ListOffsetsPartitionResponse::default()
+        .with_partition_index(index)
+        .with_error_code(found.err().unwrap_or(ErrorCode::None).code())
+        .with_timestamp(timestamp)
+        .with_offset(offset);
+    if version >= 4 { result.with_leader_epoch(epoch) } else { result }
+}
+
+/// When a search gives up on tiered storage.
+fn tier_deadline(call: &Call<'_>, timeout_ms: i32) -> i64 {
+    let image = call.services.replicas.image();
+    let of_broker =
+        || Effective::new(&call.config().settings, &image).broker_long("remote.list.offsets.request.timeout.ms");
+    call.now.saturating_add(if timeout_ms > 0 { timeout_ms.into() } else { of_broker() })
+}
+
+/// Completes the searches that wait for tiered storage. Each has its place in `topics`.
+fn respond_when_loaded(
+    call: &Call<'_>,
+    request: ListOffsetsRequest,
+    mut topics: Vec<ListOffsetsTopicResponse>,
+    loading: Vec<((usize, usize), Arc<Partition>, Search)>,
+    responder: Responder,
+) {
+    if loading.is_empty() {
+        return respond_when_committed(&call.snapshot(), &request, topics, responder, call.now);
+    }
+    let (replicas, version, deadline) =
+        (Arc::clone(&call.services.replicas), call.version, tier_deadline(call, request.timeout_ms));
+    let places: Vec<_> = loading.iter().map(|(place, ..)| *place).collect();
+    let gather = Gather::new(loading.len(), move |results: Vec<Option<_>>| {
+        for ((t, p), found) in places.into_iter().zip(results).filter_map(|(place, found)| Some((place, found?))) {
+            topics[t].partitions[p] = response(topics[t].partitions[p].partition_index, found, version);
+        }
+        respond_when_committed(&replicas.snapshot(), &request, topics, responder, replicas.now());
+    });
+    for (slot, (_, partition, mut search)) in loading.into_iter().enumerate() {
+        let (gather, attempt) = (gather.clone(), move |partition: &Partition| search.attempt(partition));
+        retry_while_loading(&call.services.replicas, &partition, deadline, attempt, move |found| {
+            gather.put(slot, found)
+        });
+    }
+}
+
+fn find_time_bound(call: &Call<'_>, partition: Arc<Partition>, request: TimeBoundRequest, responder: Responder) {
+    let (replicas, local) = (Arc::clone(&call.services.replicas), Arc::clone(&partition));
+    let start = TimeBound { end: request.from, examined: request.from };
+    let mut bound = start;
+    let in_tier =
+        move |partition: &Partition| partition.extend_time_bound_in_tier(request, &mut bound).then_some(bound);
+    retry_while_loading(&call.services.replicas, &partition, tier_deadline(call, 0), in_tier, move |bound| {
+        replicas.spawn_disk_job(move |_, _| {
+            let field = local.extend_time_bound(request, bound.unwrap_or(start)).encode();
+            responder.send(&ListOffsetsResponse::default().with_unknown_tagged_field(TIME_BOUND_TAG, field));
+        });
+    });
 }
 
 /// Sends the response once every latest offset in it is committed.
@@ -171,64 +231,78 @@ fn duplicated_partitions(topics: &[ListOffsetsTopic]) -> BTreeSet<(String, i32)>
     all.filter(|partition| !seen.insert(*partition)).map(|(name, index)| (name.to_string(), index)).collect()
 }
 
-fn list_offset(
-    entry: Option<&TopicEntry>,
-    requested: &ListOffsetsPartition,
+/// The search for one offset.
+struct Search {
+    requested: ListOffsetsPartition,
     end: End,
     version: i16,
-) -> Result<OffsetResult, ErrorCode> {
-    let partition = entry.ok_or(ErrorCode::UnknownTopicOrPartition)?.served(requested.partition_index)?;
-    let bounds = match partition.served_bounds() {
-        Err(error @ ErrorCode::NotLeaderOrFollower) if end == End::Local => partition.local_bounds().ok_or(error)?,
-        served => served?,
-    };
-    let epoch = (version >= 4).then_some(requested.current_leader_epoch);
-    check_epoch(bounds.leader_epoch, epoch)?;
-    // The previous leader may have reported a higher end than this one has reached.
-    let lagging = matches!(end, End::Stable | End::Committed) && partition.epoch_start() > Some(bounds.high_watermark);
-    let end = match end {
-        End::Stable => bounds.last_stable,
-        End::Committed => bounds.high_watermark,
-        End::Written | End::Local => bounds.log_end,
-    };
+    /// See [`Partition::by_time`].
+    searched: i64,
+}
 
-    let found = match requested.timestamp {
-        LATEST => (-1, end, bounds.leader_epoch),
-        EARLIEST | EARLIEST_LOCAL => return Ok(earliest(partition, &bounds)),
-        // Nothing is tiered.
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => return Ok(UNKNOWN),
-        MAX_TIMESTAMP => by_time(partition, None, end, &bounds)?,
-        timestamp => by_time(partition, Some(timestamp), end, &bounds)?,
-    };
-    match lagging && (requested.timestamp == LATEST || found == UNKNOWN) {
-        false => Ok(found),
-        true if version >= OFFSET_NOT_AVAILABLE_FROM => Err(ErrorCode::OffsetNotAvailable),
-        true => Err(ErrorCode::LeaderNotAvailable),
+/// What [`errors::read`] gives while tiered storage is asked.
+const LOADING: ErrorCode = ErrorCode::ReplicaNotAvailable;
+
+impl Search {
+    /// `None` while it waits for tiered storage.
+    fn attempt(&mut self, partition: &Partition) -> Option<Result<OffsetResult, ErrorCode>> {
+        Some(self.find(partition)).filter(|found| *found != Err(LOADING))
     }
-}
 
-fn earliest(partition: &Partition, bounds: &LogOffsetSnapshot) -> OffsetResult {
-    // The first record of an empty log will have the current epoch, which Apache Kafka stores when it becomes leader.
-    let epoch = if bounds.log_start == bounds.log_end {
-        bounds.leader_epoch
-    } else {
-        partition.epoch_for_offset(bounds.log_start).unwrap_or(-1)
-    };
-    (-1, bounds.log_start, epoch)
-}
+    fn bounds(&self, partition: &Partition) -> Result<LogOffsetSnapshot, ErrorCode> {
+        let bounds = match partition.served_bounds() {
+            Err(error @ ErrorCode::NotLeaderOrFollower) if self.end == End::Local => {
+                partition.local_bounds().ok_or(error)?
+            }
+            served => served?,
+        };
+        check_epoch(bounds.leader_epoch, (self.version >= 4).then_some(self.requested.current_leader_epoch))?;
+        Ok(bounds)
+    }
 
-fn by_time(
-    partition: &Partition,
-    timestamp: Option<i64>,
-    end: i64,
-    bounds: &LogOffsetSnapshot,
-) -> Result<OffsetResult, ErrorCode> {
-    let found = partition.by_time(timestamp).map_err(|e| errors::read(&e))?;
-    match found {
-        Some(found) if found.offset < end => {
-            Ok((found.timestamp, found.offset, found.leader_epoch.unwrap_or(bounds.leader_epoch)))
+    fn find(&mut self, partition: &Partition) -> Result<OffsetResult, ErrorCode> {
+        let (mut bounds, timestamp) = (self.bounds(partition)?, self.requested.timestamp);
+        // The request of a follower's fetcher holds up its other partitions.
+        let is_exact = matches!(self.end, End::Stable | End::Committed);
+        if (is_exact && timestamp == EARLIEST) || matches!(timestamp, LATEST_TIERED | EARLIEST_PENDING_UPLOAD) {
+            partition.check_tier_loaded().map_err(|refused| errors::read(&refused))?;
+            bounds = self.bounds(partition)?;
         }
-        // A record beyond the end offset is not visible yet.
-        _ => Ok(UNKNOWN),
+        // The previous leader may have reported a higher end than this one has reached.
+        let lagging = is_exact && partition.epoch_start() > Some(bounds.high_watermark);
+        let end = match self.end {
+            End::Stable => bounds.last_stable,
+            End::Committed => bounds.high_watermark,
+            End::Written | End::Local => bounds.log_end,
+        };
+
+        let found = match timestamp {
+            LATEST => (-1, end, bounds.leader_epoch),
+            EARLIEST => return Ok(at_offset(partition, &bounds, bounds.log_start)),
+            EARLIEST_LOCAL => return Ok(at_offset(partition, &bounds, bounds.local_start)),
+            LATEST_TIERED | EARLIEST_PENDING_UPLOAD if !partition.has_tier() => return Ok(UNKNOWN),
+            LATEST_TIERED if partition.tiered_end() == 0 => return Ok(UNKNOWN),
+            LATEST_TIERED => return Ok(at_offset(partition, &bounds, partition.tiered_end() - 1)),
+            EARLIEST_PENDING_UPLOAD => {
+                return Ok(at_offset(partition, &bounds, partition.tiered_end().max(bounds.log_start)));
+            }
+            _ => {
+                let found = partition.by_time(Some(timestamp).filter(|it| *it != MAX_TIMESTAMP), &mut self.searched);
+                // A record beyond the end offset is not visible yet.
+                let found = found.map_err(|refused| errors::read(&refused))?.filter(|found| found.offset < end);
+                found.map_or(UNKNOWN, |it| (it.timestamp, it.offset, it.leader_epoch.unwrap_or(bounds.leader_epoch)))
+            }
+        };
+        match lagging && (timestamp == LATEST || found == UNKNOWN) {
+            false => Ok(found),
+            true if self.version >= OFFSET_NOT_AVAILABLE_FROM => Err(ErrorCode::OffsetNotAvailable),
+            true => Err(ErrorCode::LeaderNotAvailable),
+        }
     }
+}
+
+fn at_offset(partition: &Partition, bounds: &LogOffsetSnapshot, offset: i64) -> OffsetResult {
+    // The next record will have the current epoch, which Apache Kafka stores when it becomes leader.
+    let epoch = if offset == bounds.log_end { Some(bounds.leader_epoch) } else { partition.epoch_for_offset(offset) };
+    (-1, offset, epoch.unwrap_or(-1))
 }

@@ -82,6 +82,7 @@ impl Node {
 
         self.services.coordinators.reconcile(&before.image, now);
         self.services.share_delivery.reconcile(now);
+        self.tier.iter().for_each(|tier| tier.reconcile(now));
         self.retire(image, &removed, now);
     }
 

@@ -6,6 +6,7 @@ mod groups;
 mod jobs;
 mod partitions;
 mod share_groups;
+mod tier;
 mod topics;
 
 use andiron_broker_partitions::replicas::ReplicaManager;
@@ -70,6 +71,7 @@ impl Node {
         write_log_dirs(&self.replicas, out);
         topics::write(&snapshot, out);
         jobs::write_holds(&snapshot, out);
+        self.tier.iter().for_each(|tier| tier::write(tier, out));
         self.services.telemetry.write_metrics(out, now);
         if state == BrokerState::Running {
             groups::write(&self.services, &snapshot, out, now, self.wall_clock().at(now));

@@ -11,6 +11,7 @@ use andiron_broker_context::connections::Connections;
 use andiron_broker_context::loggers::Loggers;
 use andiron_broker_context::metrics::Metrics;
 use andiron_broker_context::quotas::Windows;
+use andiron_broker_context::remote_store::RemoteStore;
 use andiron_broker_context::wall_clock::WallClock;
 use andiron_broker_coordinators::Coordinators;
 use andiron_broker_coordinators::share_delivery::ShareDelivery;
@@ -20,10 +21,12 @@ use andiron_broker_partitions::fetch_session::FetchSessions;
 use andiron_broker_partitions::partition::RetentionHold;
 use andiron_broker_partitions::replicas::{ReplicaManager, ReplicaStatus};
 use andiron_broker_partitions::replication::{Fetchers, FollowerSessions, Scrub};
+use andiron_broker_partitions::tier::{Tier, TierFailure};
 use andiron_broker_quorum::Quorum;
 use andiron_broker_quorum::alter_partition::IsrProposals;
 use andiron_broker_quorum::status::{NodeStatus, QuorumStatus};
 use andiron_metadata::image::Image;
+use andiron_protocol::topic::REMOTE_LOG_METADATA_TOPIC;
 
 type ImageListener = Box<dyn Fn(&Image) + Send>;
 
@@ -35,6 +38,7 @@ pub struct Node {
     pub(crate) fetchers: Fetchers,
     pub(crate) cleaner: LogCleaner,
     pub(crate) scrub: Scrub,
+    pub(crate) tier: Option<Arc<Tier>>,
     pub(crate) quorum: Arc<Quorum>,
     pub(crate) isr_proposals: Arc<IsrProposals>,
     pub(crate) services: Services,
@@ -45,10 +49,18 @@ pub struct Node {
 
 impl Node {
     /// Builds the layers above the quorum.
-    pub(crate) fn new(me: Weak<Node>, context: Arc<Context>, quorum: Arc<Quorum>) -> Node {
+    pub(crate) fn new(
+        me: Weak<Node>,
+        context: Arc<Context>,
+        quorum: Arc<Quorum>,
+        store: Option<Arc<dyn RemoteStore>>,
+    ) -> Node {
         let (config, replicas) = (&context.config, Arc::clone(&quorum.replicas));
         let session_slots = config.settings.long("max.incremental.fetch.session.cache.slots");
         let coordinators = Coordinators::new(&quorum);
+        let auto_topics = Arc::clone(&coordinators.auto_topics);
+        let create_topic = Box::new(move |now| auto_topics.ensure_internal(REMOTE_LOG_METADATA_TOPIC, now, |_| ()));
+        let tier = store.and_then(|store| Tier::new(&replicas, store, create_topic));
         let services = Services {
             replicas: Arc::clone(&replicas),
             quorum: Arc::clone(&quorum),
@@ -65,6 +77,7 @@ impl Node {
             fetchers: Fetchers::new(config),
             cleaner: LogCleaner::new(Arc::clone(&replicas)),
             scrub: Scrub::default(),
+            tier,
             isr_proposals: IsrProposals::new(Arc::clone(&quorum)),
             connections: Connections::new(windows, config.protected_listener()),
             controller_connections: Connections::new(windows, None),
@@ -143,6 +156,11 @@ impl Node {
         let snapshot = self.replicas.snapshot();
         let holds = snapshot.partitions().filter_map(|partition| Some(partition.retention_hold()?.0));
         holds.filter(|hold| hold.held_bytes > 0).collect()
+    }
+
+    /// What fails at present in this node's tiered storage.
+    pub fn tier_failures(&self) -> Vec<TierFailure> {
+        self.tier.iter().flat_map(|tier| tier.failures()).collect()
     }
 
     /// Batches of one segment of this node's replica, committed or not; `None` if the batch at `offset` is corrupt.

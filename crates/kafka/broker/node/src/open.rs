@@ -18,14 +18,18 @@ use crate::node::Node;
 impl Node {
     /// Opens a node that has no peers. It needs no thread for [`Node::run_metadata`]: callers do that work themselves.
     pub fn open(config: BrokerConfig, disk: Arc<dyn Disk>, now: i64) -> Result<Arc<Node>, NodeError> {
-        let node = Node::open_in(config, Environment { disk, network: Arc::new(NoNetwork), seed: None }, now)?;
+        let node = Node::open_in(
+            config,
+            Environment { disk, network: Arc::new(NoNetwork), remote_store: None, seed: None },
+            now,
+        )?;
         node.quorum.run_inline();
         Ok(node)
     }
 
     /// Opens a node. The caller starts its background threads afterwards.
     pub fn open_in(mut config: BrokerConfig, environment: Environment, now: i64) -> Result<Arc<Node>, NodeError> {
-        let Environment { disk, network, seed } = environment;
+        let Environment { disk, network, remote_store, seed } = environment;
         let random = Random::new(seed);
         let mut opened = Directories::default();
         let (identity, stored, mut driver) =
@@ -37,7 +41,7 @@ impl Node {
         let node = Arc::new_cyclic(|me: &Weak<Node>| {
             let context = Arc::new(context);
             let replicas = ReplicaManager::new(Arc::clone(&context), me.clone(), disk, dirs, failed, stored);
-            Node::new(me.clone(), context, Quorum::new(driver, replicas, me.clone()))
+            Node::new(me.clone(), context, Quorum::new(driver, replicas, me.clone()), remote_store)
         });
 
         let joined = node.quorum.join_cluster(now);

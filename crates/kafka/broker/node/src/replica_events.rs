@@ -6,6 +6,7 @@ use andiron_broker_partitions::holds::{Holds, HoldsCallback};
 use andiron_broker_partitions::limits::HOLDS_TIMEOUT_MS;
 use andiron_broker_partitions::partition::{Partition, PartitionId, ReplicaListener};
 use andiron_broker_partitions::replication::start_repair;
+use andiron_broker_partitions::tier::Tier;
 use andiron_broker_quorum::status::NodeStatus;
 use andiron_jobs::api::{Request, Response};
 
@@ -47,6 +48,10 @@ impl ReplicaListener for Node {
                 done(Holds::Unknown);
             }
         });
+    }
+
+    fn tier(&self) -> Option<&Tier> {
+        self.tier.as_deref()
     }
 
     fn metrics(&self) -> &Metrics {

@@ -26,6 +26,14 @@ pub enum PartitionReadError {
     /// The reader's epoch is older, or newer, than this leader's.
     Epoch(ErrorCode),
     Log(ReadError),
+    Tier(andiron_tier::read::ReadError),
+}
+
+impl PartitionReadError {
+    /// Whether the read waits for tiered storage. The partition's readers are woken when it can go on.
+    pub fn is_loading(&self) -> bool {
+        matches!(self, PartitionReadError::Tier(andiron_tier::read::ReadError::Loading))
+    }
 }
 
 impl From<LogError> for PartitionReadError {
@@ -103,6 +111,8 @@ pub fn read(refused: &PartitionReadError) -> ErrorCode {
         PartitionReadError::Epoch(code) => *code,
         PartitionReadError::Log(ReadError::OffsetOutOfRange { .. }) => ErrorCode::OffsetOutOfRange,
         PartitionReadError::Log(ReadError::Log(error)) => log(error),
+        PartitionReadError::Tier(_) if refused.is_loading() => ErrorCode::ReplicaNotAvailable,
+        PartitionReadError::Tier(_) => ErrorCode::KafkaStorageError,
     }
 }
 

@@ -1,5 +1,5 @@
-//! A node's partitions and their logs: appends and reads, group commit, log directories, retention and compaction, and the
-//! copying of records between replicas. It reports to the layers above through [`partition::ReplicaListener`].
+//! A node's partitions and their logs: appends and reads, group commit, log directories, retention and compaction, tiered
+//! storage, and the copying of records between replicas. It reports to the layers above through [`partition::ReplicaListener`].
 
 pub mod cleaner;
 pub mod errors;
@@ -13,5 +13,6 @@ pub mod replicas;
 pub mod replication;
 mod schema_check;
 mod sync;
+pub mod tier;
 pub mod topics;
 pub mod traffic;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use andiron_backoff::Backoff;
+
 /// Fetches that may wait at one partition; further ones complete at once.
 pub(crate) const FETCH_WAITERS_MAX: usize = 10_000;
 
@@ -122,3 +124,33 @@ pub(crate) const HOLDS_POLL_MS: i64 = 20;
 
 /// The size of one read when batches are listed by their headers.
 pub(crate) const HEADER_SCAN_BYTES: usize = 4_096;
+
+/// How long a request may take in which a broker is a client of another, and how long that one may wait for its replicas.
+pub(crate) const OWN_REQUEST_MS_MAX: i64 = 8_000;
+pub(crate) const OWN_COMMIT_MS_MAX: i32 = 7_000;
+
+/// The pauses after failed reads of the metadata of tiered segments.
+pub(crate) const TIER_METADATA_RETRY: Backoff = Backoff::new(50, 2_000);
+
+/// The segments whose deletion starts, or is carried out, at a time.
+pub(crate) const TIER_DELETIONS_MAX: usize = 100;
+
+/// For so many `remote.log.manager.task.interval.ms` an unfinished copy stays after it has become useless, so that the puts of
+/// its broker do not arrive after the deletion.
+pub(crate) const TIER_GRACE_INTERVALS: i64 = 40;
+
+/// How long a failed request for an object is not repeated, and how long the parts of a damaged segment stay cached.
+pub(crate) const TIER_FAILURE_MS: i64 = 1_000;
+
+/// How long a loaded part is safe from eviction until its first use, and how long it stays without any use.
+pub(crate) const TIER_UNREAD_MS: i64 = 2_000;
+pub(crate) const TIER_IDLE_MS: i64 = 60_000;
+
+/// The least that a part counts in the cache.
+pub(crate) const TIER_ENTRY_BYTES_MIN: u64 = 4_096;
+
+/// The delay of a read for which the cache has no room, or the quota no bytes.
+pub(crate) const TIER_BUSY_MS: i64 = 50;
+
+/// How often the same failure of a partition is logged, and how long a failed read is reported.
+pub(crate) const TIER_REPORT_MS: i64 = 60_000;

@@ -9,6 +9,7 @@ mod leader;
 mod maintenance;
 mod read;
 mod scan;
+mod tiered;
 mod time_bound;
 
 use std::collections::VecDeque;
@@ -29,6 +30,7 @@ use andiron_storage::{AppendOrigin, Log, LogError, Tail, Unsynced};
 use crate::holds::HoldsCallback;
 use crate::journal::{DirJournal, JournalMark, JournaledLog};
 use crate::sync::{SyncMark, SyncQueue, SyncedLog};
+use crate::tier::Tier;
 use crate::traffic::TopicCounters;
 
 pub(crate) use flush::FlushPolicy;
@@ -40,6 +42,7 @@ pub use held::RetentionHold;
 pub(crate) use leader::FollowerRead;
 pub use read::ReadLimits;
 pub use scan::{BatchScan, ScannedBatch};
+pub(crate) use tiered::TierStatus;
 
 /// A topic id and a partition index.
 pub type PartitionId = (Uuid, i32);
@@ -71,6 +74,8 @@ pub trait ReplicaListener: Send + Sync {
     fn start_writeback(&self, id: PartitionId);
     /// Asks the coordinator of jobs what they have yet to read. This is called without locks.
     fn request_holds(&self, now: i64, done: HoldsCallback);
+    /// `None` on a broker without tiered storage.
+    fn tier(&self) -> Option<&Tier>;
     /// What the node counts.
     fn metrics(&self) -> &Metrics;
 }
@@ -146,6 +151,8 @@ pub enum Isolation {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogOffsetSnapshot {
     pub log_start: i64,
+    /// The records from `log_start` up to this offset are only in tiered storage.
+    pub local_start: i64,
     pub high_watermark: i64,
     pub last_stable: i64,
     pub log_end: i64,
@@ -171,6 +178,8 @@ pub struct LogRead {
     pub parts: Vec<FramePart>,
     /// (producer id, first offset) of transactions that were aborted among what was read, for readers of committed records.
     pub aborted: Option<Vec<(i64, i64)>>,
+    /// The records are on their way from tiered storage.
+    pub is_loading: bool,
 }
 
 pub struct Partition {
@@ -332,6 +341,7 @@ impl State {
         let high_watermark = self.replica.high_watermark();
         Some(LogOffsetSnapshot {
             log_start: log.log_start_offset(),
+            local_start: log.local_start_offset(),
             high_watermark,
             last_stable: log.last_stable_offset(high_watermark),
             log_end: log.log_end_offset(),

@@ -5,6 +5,7 @@ mod dirs;
 mod logs;
 mod lost_replicas;
 mod maintenance;
+mod produce;
 mod recovery;
 mod stored;
 mod strays;
@@ -25,7 +26,7 @@ use andiron_storage::{Disk, LogDir, LogError, TopicPartition};
 use self::maintenance::Maintenance;
 use crate::holds::HoldsRequest;
 use crate::journal::Journals;
-use crate::partition::{Partition, ReplicaListener};
+use crate::partition::{FetchPosition, Partition, ReplicaListener};
 use crate::sync::{Job, SyncQueue};
 use crate::topics::MetadataCache;
 use crate::traffic::Traffic;
@@ -65,6 +66,8 @@ pub struct ReplicaStatus {
     pub leader_epoch: Option<i32>,
     /// The log start offset.
     pub log_start: i64,
+    /// The first offset that is not only in tiered storage.
+    pub local_start: i64,
     /// The offset up to which acks=all is acknowledged.
     pub committed: i64,
     /// The high watermark.
@@ -168,6 +171,7 @@ impl ReplicaManager {
         Some(ReplicaStatus {
             leader_epoch: partition.bounds().map(|bounds| bounds.leader_epoch),
             log_start: bounds.log_start,
+            local_start: bounds.local_start,
             committed: partition.committed(),
             high_watermark: bounds.high_watermark,
             last_stable: bounds.last_stable,
@@ -189,6 +193,13 @@ impl ReplicaManager {
     pub(crate) fn request_holds(&self, request: &HoldsRequest, now: i64) {
         if let Some(node) = self.listener.upgrade() {
             request.send(now, |done| node.request_holds(now, done));
+        }
+    }
+
+    /// Without tiered storage the follower stays where it is, and its fetcher logs that.
+    pub(crate) fn restart_behind_tier(&self, partition: Arc<Partition>, position: FetchPosition, leader: i32) {
+        if let Some(tier) = self.listener.upgrade().as_ref().and_then(|node| node.tier()) {
+            tier.restart_follower(partition, position, leader);
         }
     }
 

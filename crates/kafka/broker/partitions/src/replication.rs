@@ -5,7 +5,7 @@ mod fetch_state;
 mod fetcher;
 mod follower_session;
 mod repair;
-mod throttle;
+pub(crate) mod throttle;
 
 pub use fetcher::Fetchers;
 pub use follower_session::FollowerSessions;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::definition::{self, Definition, elements};
 use super::security::AUTHORIZER_KEYS;
 use super::support::{ListenerKey, check_cordoned, refusal};
+use super::tier;
 
 /// Why a broker cannot be started with these settings.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -73,6 +74,10 @@ impl BrokerConfig {
             }
         }
 
+        if given.get(tier::URL).is_some_and(|url| !url.trim().is_empty()) {
+            given.entry(tier::ENABLE.into()).or_insert("true".into());
+        }
+
         let mut config = Self { given, ..Self::default() };
         let listeners = config.listener_protocols();
         let without_effect = chosen.into_iter().filter(|(key, value)| config.is_without_effect(key, value, &listeners));
@@ -84,6 +89,7 @@ impl BrokerConfig {
         if !config.is_only_worker() {
             config.check()?;
             config.check_security().map_err(ConfigError::Conflict)?;
+            config.tier_store()?;
         }
         Ok((config, warnings))
     }
@@ -250,7 +256,7 @@ impl BrokerConfig {
 /// The prefixes of the settings that the server passes to Spark's sessions.
 pub const SESSION_PREFIXES: [&str; 2] = ["spark.sql.", "spark.databricks."];
 
-/// The keys of providers, of the authorizer, of Spark's sessions, and of TLS on the ports other than Kafka's.
+/// The keys of providers, of the authorizer, of Spark's sessions, of tiered storage, and of TLS on the ports other than Kafka's.
 fn is_checked_by_its_reader(key: &str) -> bool {
     let of_port = ["schema.registry.", "spark.connect.", "andiron.http.", "andiron.worker."]
         .iter()
@@ -259,7 +265,7 @@ fn is_checked_by_its_reader(key: &str) -> bool {
     key.starts_with("config.providers.")
         || AUTHORIZER_KEYS.contains(&key)
         || of_port.is_some_and(is_tls)
-        || SESSION_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+        || SESSION_PREFIXES.iter().chain(&tier::PREFIXES).any(|prefix| key.starts_with(prefix))
 }
 
 pub(super) fn known(key: &str) -> Option<&'static Definition> {

@@ -118,6 +118,12 @@ impl<'a> Effective<'a> {
         }
     }
 
+    /// A config of a topic that has the configs `set`.
+    pub(crate) fn topic_with(&self, set: &Configs, name: &str) -> Option<String> {
+        let definition = definition::topic().get(name)?;
+        set.get(name).map_or_else(|| self.inherited(definition), |value| definition.parse(value).ok())
+    }
+
     /// A number of a topic's config.
     pub fn topic_long(&self, topic: &str, name: &str) -> i64 {
         self.topic(topic, name).and_then(|value| value.parse().ok()).unwrap_or(0)

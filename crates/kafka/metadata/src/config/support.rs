@@ -70,7 +70,6 @@ fn lack(name: &str) -> &'static str {
     match name {
         "alter.config.policy.class.name" | "create.topic.policy.class.name" => "the policy would not be enforced",
         "ssl.client.auth" => "the listener has no TLS",
-        "remote.log.storage.system.enable" | "remote.storage.enable" => "there is no tiered storage",
         _ => "Java classes cannot be loaded",
     }
 }
@@ -184,6 +183,11 @@ impl BrokerConfig {
                 let refusal = match resource.kind {
                     ResourceKind::BROKER if resource.name.is_empty() || resource.name[..] == node => {
                         self.dynamic_refusal(image, resource, key, value)
+                    }
+                    ResourceKind::TOPIC if key == "remote.storage.enable" && self.has_role("broker") => {
+                        let why = "this broker has no tiered storage, so it can neither read nor copy segments";
+                        (value.trim().eq_ignore_ascii_case("true") && !self.has_tier())
+                            .then(|| format!("{key}=true (topic {}): {why}", resource.name))
                     }
                     ResourceKind::TOPIC => definition::topic()
                         .get(key)

@@ -396,7 +396,6 @@ fn a_setting_that_asks_for_what_is_not_there_stops_the_start() {
         "listener.name.PLAINTEXT.ssl.client.auth=required",
         "Listener.Name.PlainText.plain.principal.builder.class=com.example.Builder",
         "security.inter.broker.protocol=SASL_SSL",
-        "remote.log.storage.system.enable=TRUE",
         "max.connections.per.ip.overrides=localhost:1,client.example",
     ] {
         let (key, refusal) = (lines.split('=').next().unwrap(), with(lines).unwrap_err());

@@ -234,7 +234,7 @@ fn write(
             }
             check_values(config::topic(), "topic", &after)?;
             check_lags(&after)?;
-            check_remote_storage(&wanted)?;
+            super::tier_configs::check(&Effective::new(broker, image), &resource.name, before, &after)?;
         }
         ResourceKind::GROUP => {
             if resource.name.is_empty() {
@@ -330,19 +330,7 @@ pub(super) fn check_topic_config(asked: &BTreeMap<String, Option<String>>, set: 
         return Err((ErrorCode::InvalidConfig, Some(message)));
     }
     check_values(config::topic(), "topic", set)?;
-    check_lags(set)?;
-    check_remote_storage(asked)
-}
-
-/// Looks only at the changes, so that a topic which has the setting already can still be altered.
-fn check_remote_storage(changes: &BTreeMap<String, Option<String>>) -> Result<(), Refusal> {
-    match changes.get("remote.storage.enable") {
-        Some(Some(value)) if value.trim().eq_ignore_ascii_case("true") => {
-            let message = "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.";
-            Err((ErrorCode::InvalidConfig, Some(message.to_owned())))
-        }
-        _ => Ok(()),
-    }
+    check_lags(set)
 }
 
 fn of_broker(name: &str) -> Option<&'static Definition> {

@@ -134,6 +134,7 @@ fn create_one(
     }
     let set = configs.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
     check_topic_config(&configs, &set)?;
+    super::tier_configs::check(&Effective::new(config, image), name, &Default::default(), &set)?;
 
     let placements = if request.assignments.is_empty() {
         match request.replication_factor {

@@ -10,6 +10,7 @@ pub(super) fn layout(key: ApiKey) -> Option<&'static Layout> {
         ApiKey::Produce => &PRODUCE,
         ApiKey::Fetch => &FETCH,
         ApiKey::ListOffsets => &LIST_OFFSETS,
+        ApiKey::OffsetForLeaderEpoch => &OFFSET_FOR_LEADER_EPOCH,
         ApiKey::ApiVersions => &API_VERSIONS,
         ApiKey::AddPartitionsToTxn => &ADD_PARTITIONS_TO_TXN,
         ApiKey::WriteTxnMarkers => &WRITE_TXN_MARKERS,
@@ -123,6 +124,23 @@ const LIST_OFFSETS: Layout = Layout {
                         field(1, Fixed(8)),
                         field(4, Fixed(4)),
                     ])),
+                ),
+            ])),
+        ),
+    ],
+};
+
+const OFFSET_FOR_LEADER_EPOCH: Layout = Layout {
+    flexible_from: 4,
+    fields: &[
+        field(2, Fixed(4)),
+        field(
+            0,
+            Array(&Struct(&[
+                field(0, Text),
+                field(
+                    0,
+                    Array(&Struct(&[field(0, Fixed(2)), field(0, Fixed(4)), field(1, Fixed(4)), field(0, Fixed(8))])),
                 ),
             ])),
         ),

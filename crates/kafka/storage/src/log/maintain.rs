@@ -55,12 +55,11 @@ impl Log {
         if offset >= self.end {
             return Ok(());
         }
-        if offset <= self.segments[0].base {
-            return self.truncate_fully_and_start_at(offset, now);
+        // The tiered records before an empty first segment stay. A cut among them leaves nothing that is known to be valid.
+        if offset < self.segments[0].base || offset <= self.start.min(self.segments[0].base) {
+            return self.truncate_fully_and_start_at(offset.min(self.start), now);
         }
-        self.give_up_roll()?;
-        self.generation += 1;
-        self.marks.clear();
+        self.begin_truncation(offset)?;
         // A segment that starts at `offset` is kept empty: the one before it may end earlier after compaction.
         let keep = self.floor_segment(offset) + 1;
         if keep < self.segments.len() {
@@ -93,15 +92,7 @@ impl Log {
     /// Durably removes all records and restarts the log at `offset`.
     pub fn truncate_fully_and_start_at(&mut self, offset: i64, now: i64) -> Result<(), LogError> {
         self.online()?;
-        self.give_up_roll()?;
-        self.generation += 1;
-        self.marks.clear();
-        let restarted = self.drop_segments_from(0).and_then(|()| self.begin_at(offset, now));
-        if self.segments.is_empty() {
-            // The log is offline now, but its offsets and size are still asked for.
-            self.segments.push(Segment::existing(self.disk.clone(), &self.dir, offset, 0, now));
-        }
-        restarted?;
+        self.replace_segments(offset, now, |_| Ok(()))?;
         self.epochs.clear();
         self.write_truncated_epochs()?;
         self.producers.clear();
@@ -111,6 +102,31 @@ impl Log {
         self.pending.dir(&self.dir);
         let synced = self.sync_pending();
         self.fail("syncing", synced)
+    }
+
+    fn begin_truncation(&mut self, offset: i64) -> Result<(), LogError> {
+        self.give_up_roll()?;
+        self.generation += 1;
+        self.tiered = self.tiered.min(offset);
+        self.marks.clear();
+        Ok(())
+    }
+
+    /// Removes all segments, calls `between`, and creates an empty segment at `offset`.
+    pub(super) fn replace_segments(
+        &mut self,
+        offset: i64,
+        now: i64,
+        between: impl FnOnce(&mut Log) -> Result<(), LogError>,
+    ) -> Result<(), LogError> {
+        self.begin_truncation(0)?;
+        let replaced =
+            self.drop_segments_from(0).and_then(|()| between(self)).and_then(|()| self.begin_at(offset, now));
+        if self.segments.is_empty() {
+            // The log is offline now, but its offsets and size are still asked for.
+            self.segments.push(Segment::existing(self.disk.clone(), &self.dir, offset, 0, now));
+        }
+        replaced
     }
 
     /// A full disk must not take the log offline here. An empty checkpoint needs no space, and is rebuilt from the log at startup.
@@ -156,7 +172,7 @@ impl Log {
         self.fail("syncing", synced)
     }
 
-    fn sync_pending(&mut self) -> std::io::Result<()> {
+    pub(super) fn sync_pending(&mut self) -> std::io::Result<()> {
         self.pending.files.drain(..).try_for_each(|(_, file)| unless_gone(file.sync_data()))?;
         self.pending.dirs.drain(..).try_for_each(|(_, dir)| unless_gone(self.disk.sync_dir(&dir)))
     }
@@ -180,7 +196,7 @@ impl Log {
         Ok(self.start)
     }
 
-    fn move_start(&mut self, offset: i64) -> Result<(), LogError> {
+    pub(super) fn move_start(&mut self, offset: i64) -> Result<(), LogError> {
         if offset > self.start {
             self.start = offset;
             self.producers.on_log_start(offset);
@@ -209,7 +225,12 @@ impl Log {
         now: i64,
     ) -> Result<(Option<DeletedFiles>, Held), LogError> {
         self.online()?;
-        let expired = self.count_expired(high_watermark, now)?;
+        if let Some(tier) = self.config.tier.filter(|tier| tier.copies || self.start < self.segments[0].base) {
+            return Ok((self.delete_tiered_segments(tier, high_watermark, now)?, Held::default()));
+        }
+        let limits =
+            if self.config.delete { (self.config.retention_ms, self.config.retention_bytes) } else { (-1, -1) };
+        let expired = self.count_expired(limits, high_watermark, now)?;
         let (mut count, held) = self.hold(0..expired, unread);
         // Also if the active segment is held: new records would postpone its expiry, beyond the limit.
         if expired == self.segments.len() {
@@ -219,17 +240,23 @@ impl Log {
                 rolled => _ = rolled?,
             }
         }
-        Ok(((count > 0).then(|| self.delete_oldest(count, now)).transpose()?, held))
+        if count == 0 {
+            return Ok((None, held));
+        }
+        let deleted = self.delete_oldest(count, now)?;
+        self.move_start(self.segments[0].base)?;
+        Ok((Some(deleted), held))
     }
 
-    /// The number of oldest segments that retention does not keep.
-    fn count_expired(&self, high_watermark: i64, now: i64) -> Result<usize, LogError> {
+    /// The number of oldest segments that a retention of so many milliseconds and bytes does not keep.
+    pub(super) fn count_expired(
+        &self,
+        (ms, bytes): (i64, i64),
+        high_watermark: i64,
+        now: i64,
+    ) -> Result<usize, LogError> {
         let mut count = 0;
-        let total = self.size();
-        let mut over = match self.config.retention_bytes {
-            bytes if bytes >= 0 && self.config.delete => total.saturating_sub(bytes as u64),
-            _ => 0,
-        };
+        let mut over = u64::try_from(bytes).map_or(0, |bytes| self.size().saturating_sub(bytes));
         for (at, segment) in self.segments.iter().enumerate() {
             let next = self.segment_end(at);
             let last_and_empty = at + 1 == self.segments.len() && segment.size == 0;
@@ -237,14 +264,8 @@ impl Log {
                 break;
             }
             let before_start = at + 1 < self.segments.len() && next <= self.start;
-            let by_size = self.config.delete && segment.size > 0 && over >= u64::from(segment.size);
-            let by_time = self.config.delete && self.config.retention_ms >= 0 && {
-                let newest = match self.io("reading", segment.max_timestamp())?.0 {
-                    timestamp if timestamp >= 0 => timestamp,
-                    _ => self.io("reading", self.disk.modified_ms(&segment.path("log")))?,
-                };
-                now.saturating_sub(newest) > self.config.retention_ms
-            };
+            let by_size = segment.size > 0 && over >= u64::from(segment.size);
+            let by_time = ms >= 0 && now.saturating_sub(self.newest_time(segment)?) > ms;
             if !(before_start || by_size || by_time) {
                 break;
             }
@@ -254,7 +275,15 @@ impl Log {
         Ok(count)
     }
 
-    fn delete_oldest(&mut self, count: usize, now: i64) -> Result<DeletedFiles, LogError> {
+    /// The time from which a segment's age counts.
+    pub(super) fn newest_time(&self, segment: &Segment) -> Result<i64, LogError> {
+        match self.io("reading", segment.max_timestamp())?.0 {
+            timestamp if timestamp >= 0 => Ok(timestamp),
+            _ => self.io("reading", self.disk.modified_ms(&segment.path("log"))),
+        }
+    }
+
+    pub(super) fn delete_oldest(&mut self, count: usize, now: i64) -> Result<DeletedFiles, LogError> {
         let mut paths = Vec::new();
         let mut bases = Vec::with_capacity(count);
         for segment in self.segments.drain(..count).collect::<Vec<_>>() {
@@ -267,7 +296,6 @@ impl Log {
         }
         let first = self.segments[0].base;
         self.marks.retain(|(_, segment, _)| *segment >= first);
-        self.move_start(first)?;
         self.pending.dir(&self.dir.clone());
         Ok(DeletedFiles { paths, remove_at: now.saturating_add(self.config.file_delete_delay_ms) })
     }

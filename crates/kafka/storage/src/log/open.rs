@@ -80,6 +80,7 @@ impl Log {
             start: 0,
             end: 0,
             synced: 0,
+            tiered: 0,
             journaled: JournalPosition::default(),
             producers: ProducerState::default(),
             snapshots: found.snapshots,
@@ -127,7 +128,7 @@ impl Log {
         let journal = open.journal.as_deref().filter(|_| !open.clean_shutdown);
         let stored_epochs = log.epochs.clone();
         log.recover(&open, !epochs_whole, journal, &mut recovered)?;
-        log.start = open.log_start_offset.max(log.segments[0].base);
+        log.start = open.log_start_offset.max(if log.config.tier.is_some() { 0 } else { log.segments[0].base });
         if log.start > log.end {
             // The log start offset was checkpointed, but the records before it were not yet durable.
             log.drop_segments_from(0)?;

@@ -83,11 +83,11 @@ impl Log {
 
     /// Fails unless a read may start at `offset`.
     pub fn check_in_range(&self, offset: i64) -> Result<(), ReadError> {
-        if offset < self.start || offset > self.end {
+        if offset < self.local_start_offset() || offset > self.end {
             return Err(ReadError::OffsetOutOfRange {
                 partition: self.partition.clone(),
                 offset,
-                start: self.start,
+                start: self.local_start_offset(),
                 end: self.end,
             });
         }

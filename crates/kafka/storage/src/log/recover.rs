@@ -38,7 +38,8 @@ impl Log {
         let mut first_scanned = if clean { self.segments.len() } else { self.floor_segment(recovery_point) };
         if !clean {
             // The checkpoint may be stale from the recovery point on; the scan rebuilds that part.
-            self.epochs.truncate_from_end(recovery_point);
+            // It cannot rebuild the epochs of tiered records, which were synced before their segments were deleted.
+            self.epochs.truncate_from_end(recovery_point.max(self.config.tier.map_or(0, |_| self.segments[0].base)));
         }
         // The end of the last batch that was read. A new epoch includes the gap that compaction left after it.
         let mut last_end = None;

@@ -73,7 +73,7 @@ impl Log {
 
     /// The offset of a corrupt batch that would make [`Log::truncate_to`] cut at a wrong place, or find a wrong log end.
     pub fn corrupt_offset_at_cut(&mut self, offset: i64) -> Result<Option<i64>, LogError> {
-        if offset <= self.start {
+        if offset <= self.local_start_offset() {
             return Ok(None);
         }
         // The truncation follows the headers, which a read from a known position skips.

@@ -40,7 +40,7 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
         flag("offsets-decoder", "Show records of __consumer_offsets."),
         flag("transaction-log-decoder", "Show records of __transaction_state."),
         flag("cluster-metadata-decoder", "Show records of the metadata log."),
-        flag("remote-log-metadata-decoder", "Not supported: Andiron has no tiered storage."),
+        flag("remote-log-metadata-decoder", "Not supported; Apache Kafka's own tool reads these records."),
         flag("share-group-state-decoder", "Show records of __share_group_state."),
         flag("skip-record-metadata", "Show keys and values only, and nothing of control records."),
         value(
@@ -126,7 +126,7 @@ impl Options<'_> {
             return Ok(*decoder);
         }
         if self.has("remote-log-metadata-decoder") {
-            let text = "--remote-log-metadata-decoder is not supported: there is no remote log here";
+            let text = "--remote-log-metadata-decoder is not supported; Apache Kafka's own tool reads these records";
             return Err(JavaException::new("java.lang.UnsupportedOperationException", text));
         }
         if self.has("share-group-state-decoder") {

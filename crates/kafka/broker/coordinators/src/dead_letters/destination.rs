@@ -5,27 +5,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use andiron_broker_context::Component as _;
-use andiron_broker_context::gather::Gather;
-use andiron_broker_context::network::error_code;
 use andiron_broker_partitions::errors::{self, PartitionAppendError};
-use andiron_broker_partitions::partition::{Partition, PendingAppend};
 use andiron_broker_partitions::topics::TopicEntry;
 use andiron_coordinator::share_state::ShareKey;
 use andiron_metadata::config::Effective;
 use andiron_metadata::image::Image;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::BatchHeader;
+use andiron_protocol::messages::TopicName;
 use andiron_protocol::messages::create_topics_request::CreatableTopic;
-use andiron_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use andiron_protocol::messages::{ProduceRequest, TopicName};
-use andiron_storage::{AppendOrigin, TransactionProof};
 
 use super::DeadLetterWriter;
 use crate::auto_topics::{AutoTopics, config};
-use crate::limits::{DEAD_LETTER_COMMIT_MS_MAX, SHARE_REQUEST_MS_MAX};
-
-/// The first version that names topics by id.
-const PRODUCE_VERSION: i16 = 13;
 
 /// Why letters were not written.
 pub(super) struct Failure {
@@ -107,7 +98,6 @@ impl DeadLetterWriter {
     /// Appends a batch with `acks=all` to the partition that belongs to the share partition.
     pub(super) fn produce(
         &self,
-        image: &Image,
         topic: &TopicEntry,
         key: &ShareKey,
         batch: Bytes,
@@ -116,47 +106,13 @@ impl DeadLetterWriter {
     ) {
         let name = Arc::clone(&topic.name);
         let done = move |error| done(check(error, "write to", &name));
-        let index = key.partition.checked_rem(topic.partitions.len() as i32).unwrap_or(0);
-        let leader = image.partition(&topic.name, index).map_or(-1, |partition| partition.leader);
-        if leader == self.config().node_id {
-            return match topic.served(index) {
-                Ok(partition) => self.append(topic, partition, &batch, now, done),
-                Err(error) => done(error),
-            };
+        let id = (topic.id, key.partition.checked_rem(topic.partitions.len() as i32).unwrap_or(0));
+        if self.replicas.leader_of(id) == self.config().node_id
+            && let Err(refused) = self.check_schemas(topic, &batch)
+        {
+            return done(errors::append(&refused).0);
         }
-
-        let Some(endpoint) = self.replicas.broker_endpoint(leader) else { return done(ErrorCode::LeaderNotAvailable) };
-        let data = PartitionProduceData::default().with_index(index).with_records(Some(batch));
-        let data = TopicProduceData::default().with_topic_id(topic.id).with_partition_data(vec![data]);
-        let request = ProduceRequest::default()
-            .with_acks(-1)
-            .with_timeout_ms(DEAD_LETTER_COMMIT_MS_MAX)
-            .with_topic_data(vec![data]);
-        self.send(&endpoint, PRODUCE_VERSION, &request, SHARE_REQUEST_MS_MAX, move |_, response, _| {
-            let topics = response.iter().flat_map(|response| &response.responses);
-            let result = topics.flat_map(|topic| &topic.partition_responses).next();
-            done(result.map_or(ErrorCode::NetworkException, |result| error_code(result.error_code)));
-        });
-    }
-
-    fn append(
-        &self,
-        topic: &TopicEntry,
-        partition: &Arc<Partition>,
-        batch: &Bytes,
-        now: i64,
-        done: impl FnOnce(ErrorCode) + Send + 'static,
-    ) {
-        let result =
-            Gather::new(1, |mut errors: Vec<ErrorCode>| done(errors.pop().unwrap_or(ErrorCode::UnknownServerError)));
-        let token = PendingAppend { waiter: Arc::new(result.clone()), slot: 0 };
-        let appended = self.check_schemas(topic, batch).and_then(|()| {
-            partition.append_in_transaction(now, &batch[..], AppendOrigin::Client, TransactionProof::None, Some(token))
-        });
-        match appended {
-            Ok(_) => partition.poll_followers(now),
-            Err(refused) => result.put(0, errors::append(&refused).0),
-        }
+        self.replicas.produce(id, batch, now, done);
     }
 
     /// As another broker would for the Produce request.

@@ -7,9 +7,10 @@ use bytes::Bytes;
 
 use andiron_broker_partitions::partition::Partition;
 use andiron_coordinator::share_state::ShareKey;
-use andiron_protocol::batch::{Batch, BatchBuilder, BatchError, BatchOptions};
+use andiron_protocol::ErrorCode;
+use andiron_protocol::batch::{Batch, BatchBuilder, BatchOptions};
 
-use super::destination::Destination;
+use super::destination::{Destination, Failure};
 use crate::limits::DEAD_LETTER_BATCH_BYTES;
 
 /// More than the lengths and deltas in a letter take.
@@ -63,13 +64,15 @@ pub(super) fn batch(
     source: &Partition,
     destination: &Destination,
     timestamp: i64,
-) -> Result<(Bytes, Extent), BatchError> {
+) -> Result<(Bytes, Extent), Failure> {
+    let build =
+        |builder: &mut BatchBuilder| builder.build().map_err(|error| Failure::new(ErrorCode::InvalidRecord, error));
     let (mut builder, mut extent) = (BatchBuilder::new(BatchOptions::default()), Extent::default());
     let mut originals = Originals::default();
     let bytes_wanted = destination.batch_bytes_max.min(DEAD_LETTER_BATCH_BYTES);
     for letters in ranges {
         for offset in letters.offsets.clone() {
-            let original = destination.copies_records.then(|| originals.get(source, offset)).flatten();
+            let original = if destination.copies_records { originals.get(source, offset)? } else { None };
             let (key, value) = original.map_or((None, None), |(key, value)| (key.as_deref(), value.as_deref()));
             let headers = letters.headers(&source.topic, offset);
             let headers = headers.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())));
@@ -78,7 +81,7 @@ pub(super) fn batch(
             if !builder.is_empty() && builder.uncompressed_size() + bytes > bytes_wanted {
                 extent.rest = (offset > *letters.offsets.start()).then_some(offset);
                 extent.ranges += usize::from(extent.rest.is_some());
-                return Ok((builder.build()?, extent));
+                return Ok((build(&mut builder)?, extent));
             }
 
             builder.append_with_headers(timestamp, key, value, headers.clone());
@@ -97,7 +100,7 @@ pub(super) fn batch(
         }
         extent.ranges += 1;
     }
-    Ok((builder.build()?, extent))
+    Ok((build(&mut builder)?, extent))
 }
 
 type KeyAndValue = (Option<Vec<u8>>, Option<Vec<u8>>);
@@ -110,10 +113,15 @@ struct Originals {
 }
 
 impl Originals {
-    /// `None` for a record that was deleted or cannot be read.
-    fn get(&mut self, source: &Partition, offset: i64) -> Option<&KeyAndValue> {
-        if !self.offsets.contains(&offset) && source.bounds()?.log_start <= offset {
-            *self = Originals::read(source, offset).unwrap_or_else(|error| {
+    /// `None` for a record that was deleted or cannot be read. Fails, to be retried, while tiered storage is asked for it.
+    fn get(&mut self, source: &Partition, offset: i64) -> Result<Option<&KeyAndValue>, Failure> {
+        if !self.offsets.contains(&offset) && source.bounds().is_some_and(|bounds| bounds.log_start <= offset) {
+            let batches = source.read_batches(offset, 1);
+            if batches.as_ref().is_err_and(|error| error.is_loading()) {
+                return Err(Failure::new(ErrorCode::ReplicaNotAvailable, "tiered storage has not sent a record"));
+            }
+            let batches = batches.map_err(|error| format!("{error:?}"));
+            *self = batches.and_then(|batches| Originals::decode(&batches, offset)).unwrap_or_else(|error| {
                 let (topic, partition) = (&*source.topic, source.index);
                 tracing::warn!(
                     topic,
@@ -125,12 +133,11 @@ impl Originals {
                 Originals::default()
             });
         }
-        self.records.get(&offset)
+        Ok(self.records.get(&offset))
     }
 
-    fn read(source: &Partition, offset: i64) -> Result<Originals, String> {
-        let bytes = source.read_batches(offset, 1).map_err(|error| format!("{error:?}"))?;
-        let batch = Batch::first(&bytes).map_err(|error| error.to_string())?;
+    fn decode(batches: &[u8], offset: i64) -> Result<Originals, String> {
+        let batch = Batch::first(batches).map_err(|error| error.to_string())?;
         let (mut scratch, mut records) = (Vec::new(), BTreeMap::new());
         for record in batch.records(&mut scratch).map_err(|error| error.to_string())? {
             let record = record.map_err(|error| error.to_string())?;

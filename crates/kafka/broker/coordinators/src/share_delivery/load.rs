@@ -100,7 +100,8 @@ impl LoadedPartition {
             OffsetReset::Earliest => bounds.log_start,
             OffsetReset::ByDuration(ms) => {
                 let since = self.context().wall_clock.at(now).saturating_sub(ms).max(0);
-                let found = self.partition.by_time(Some(since)).map_err(|refused| errors::read(&refused))?;
+                // If this waits for tiered storage, the member gets a retriable error and the state is loaded again.
+                let found = self.partition.by_time(Some(since), &mut 0).map_err(|refused| errors::read(&refused))?;
                 found.map_or(i64::MAX, |found| found.offset).min(bounds.high_watermark)
             }
         })

@@ -113,7 +113,7 @@ impl Brokers {
         let network = Arc::new(Link(id, self.messages.0.clone()));
         let seed = Some(self.now as u64 * 4 + id as u64);
         let disk = self.disks.get(&id).cloned().unwrap_or_else(|| Arc::new(RealDisk::new()));
-        let environment = Environment { disk, network, seed };
+        let environment = Environment { disk, network, remote_store: None, seed };
         self.nodes.insert(id, Node::open_in(config, environment, self.now).unwrap());
     }
 

@@ -140,6 +140,19 @@ fn a_batch_completes_only_the_fetch_that_has_waited_longest() {
 }
 
 #[test]
+fn a_bit_that_flips_before_the_response_is_sent_does_not_reach_the_member() {
+    let (f, mut member) = (begin(&[], 0), Member::new("a"));
+    append(&f, 2);
+    let (unsent, path) = (member.wait(&f, 0), f.folder.path().join("log/orders-0/00000000000000000000.log"));
+    let whole = std::fs::read(&path).unwrap();
+    let mut damaged = whole.clone();
+    damaged[70] ^= 1;
+    std::fs::write(&path, damaged).unwrap();
+    let response = decode::<ShareFetchRequest>(2, unsent.try_recv().unwrap());
+    assert_eq!(response.responses[0].partitions[0].records.as_deref(), Some(&whole[..]));
+}
+
+#[test]
 fn records_return_when_their_lock_or_the_connection_of_their_session_ends() {
     let mut f = begin(&[], 0);
     let [mut a, mut b, mut b_again] = ["a", "b", "b"].map(Member::new);

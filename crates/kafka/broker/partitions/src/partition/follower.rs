@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering;
 
 use andiron_replication::partition::Event;
-use andiron_storage::{AppendError, Log};
+use andiron_storage::{AppendError, Log, LogError, TieredState};
 
 use super::{DeferredActions, FetchPosition, Partition, State};
 use crate::sync::SyncedLog as _;
@@ -17,18 +17,20 @@ pub struct Following {
 }
 
 /// How a follower's log must be cut to match the leader's.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(crate) enum Truncation {
     /// Remove the records from this offset on.
     To(i64),
     /// Remove all records and continue at this offset.
     RestartAt(i64),
+    /// Remove all local records and continue after a tiered segment.
+    RestartBehind(TieredState),
 }
 
 impl Truncation {
-    pub(crate) fn offset(self) -> i64 {
-        let (Truncation::To(offset) | Truncation::RestartAt(offset)) = self;
-        offset
+    pub(crate) fn offset(&self) -> i64 {
+        let (Self::To(offset) | Self::RestartAt(offset) | Self::RestartBehind(TieredState { offset, .. })) = self;
+        *offset
     }
 }
 
@@ -41,7 +43,7 @@ impl State {
 
     fn replicated(&mut self, high_watermark: i64, now: i64, deferred: &mut DeferredActions) {
         let Some(log) = &self.log else { return };
-        let (log_end, high_watermark) = (log.log_end_offset(), high_watermark.max(log.log_start_offset()));
+        let (log_end, high_watermark) = (log.log_end_offset(), high_watermark.max(log.local_start_offset()));
         self.step(now, Event::Replicated { log_end, high_watermark }, deferred);
         self.restore_unreplicated();
     }
@@ -122,8 +124,13 @@ impl Partition {
 
     /// The truncation for a leader whose `epoch` ends at `end_offset`.
     pub(crate) fn truncation_for(&self, epoch: i32, end_offset: i64) -> Truncation {
-        let local_end = self.core.lock().log.as_ref().map_or(end_offset, |log| log.epoch_end(epoch).1);
-        Truncation::To(local_end.min(end_offset))
+        let core = self.core.lock();
+        let Some(log) = &core.log else { return Truncation::To(end_offset) };
+        match log.epoch_end(epoch).1.min(end_offset) {
+            // The checkpoints must not stay above the end of a log that begins again.
+            offset if offset < log.local_start_offset() => Truncation::To(offset.min(log.log_start_offset())),
+            offset => Truncation::To(offset),
+        }
     }
 
     /// Whether the log ends in uncommitted records of an earlier epoch that a leader with this log start offset cannot
@@ -136,18 +143,18 @@ impl Partition {
 
     /// Announces a call of [`Partition::truncate`]. Returns whether the checkpoints may be above the target, in which case the
     /// caller must write them first.
-    pub(crate) fn prepare_truncation(&self, truncation: Truncation) -> bool {
+    pub(crate) fn prepare_truncation(&self, truncation: &Truncation) -> bool {
         let mut core = self.core.lock();
         core.truncating_to.push(truncation.offset());
         truncation.offset() < core.log.as_ref().map_or(0, Log::synced_offset).max(core.replica.committed())
     }
 
     /// Truncates the log durably. Returns false if it did not; the next fetch then finds the same divergence.
-    pub(crate) fn truncate(&self, from: FetchPosition, truncation: Truncation, now: i64) -> bool {
+    pub(crate) fn truncate(&self, from: FetchPosition, truncation: &Truncation, now: i64) -> bool {
         // The cleaner reads committed records without the partition's lock.
         let maintenance = self.try_lock_maintenance();
         let allowed =
-            maintenance.is_some() || matches!(truncation, Truncation::To(offset) if offset >= self.committed());
+            maintenance.is_some() || matches!(truncation, Truncation::To(offset) if *offset >= self.committed());
         let done =
             allowed && self.without_journal_entries(now, || self.truncate_log(from, truncation, now)) == Some(true);
         let mut core = self.core.lock();
@@ -157,10 +164,10 @@ impl Partition {
         done
     }
 
-    fn truncate_log(&self, from: FetchPosition, truncation: Truncation, now: i64) -> bool {
+    fn truncate_log(&self, from: FetchPosition, truncation: &Truncation, now: i64) -> bool {
         self.update(now, |core, deferred| {
             let Some(log) = core.log_at(from) else { return false };
-            if let Truncation::To(offset) = truncation {
+            if let Truncation::To(offset) = *truncation {
                 let Ok(corrupt) = log.corrupt_offset_at_cut(offset) else { return false };
                 if let Some(corrupt) = corrupt {
                     self.start_repair(core, corrupt);
@@ -172,8 +179,12 @@ impl Partition {
             }
 
             let result = match truncation {
-                Truncation::To(offset) => log.truncate_to(offset, self.wall_clock.at(now)),
-                Truncation::RestartAt(offset) => log.truncate_fully_and_start_at(offset, self.wall_clock.at(now)),
+                Truncation::To(offset) => log.truncate_to(*offset, self.wall_clock.at(now)),
+                Truncation::RestartAt(offset) => log.truncate_fully_and_start_at(*offset, self.wall_clock.at(now)),
+                Truncation::RestartBehind(state) => match log.restart_behind_tier(state, self.wall_clock.at(now)) {
+                    Err(LogError::NoSpace(_)) => return false,
+                    restarted => restarted,
+                },
             };
             let (topic, partition, from, to) = (&*self.topic, self.index, from.offset, log.log_end_offset());
             match &result {

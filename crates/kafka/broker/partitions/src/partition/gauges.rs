@@ -87,6 +87,9 @@ impl Partition {
         let core = self.core.lock();
         let bounds = core.bounds()?;
         let (offset, end) = (offset.max(bounds.log_start), bounds.high_watermark);
+        if bounds.is_tiered(offset) {
+            return Some(Backlog { end, since: None });
+        }
         let key = (bounds.leader_epoch, offset);
         let cached = core.timestamps.iter().find(|(other, _)| *other == key).map(|(_, timestamp)| *timestamp);
         drop(core);

@@ -67,7 +67,7 @@ impl Partition {
         self.update(now, |core, deferred| {
             let Some(log) = core.log.as_ref().filter(|log| !log.is_offline()) else { return };
             let (log_end, durable) = (log.log_end_offset(), log.durable_offset());
-            let high_watermark = checkpointed.max(log.log_start_offset());
+            let high_watermark = checkpointed.max(log.local_start_offset());
             core.following = None;
             self.change_isr(core, now, Event::Lead { leadership, log_end, durable, high_watermark }, deferred);
             core.restore_unreplicated();
@@ -267,6 +267,9 @@ impl Partition {
     ) -> Result<FollowerRead, ErrorCode> {
         let mut core = self.core.lock();
         let (bounds, diverging) = core.check_follower(replica, from)?;
+        if diverging.is_none() && bounds.is_tiered(from.offset) {
+            return Err(ErrorCode::OffsetMovedToTieredStorage);
+        }
         core.add_follower_listener(session);
         let in_sync = core.replica.is_in_sync(replica);
         let mut parts = Vec::new();

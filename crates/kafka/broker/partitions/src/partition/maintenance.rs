@@ -34,15 +34,15 @@ impl Partition {
         let committed = core.replica.committed();
         let Some(log) = core.log.as_mut() else { return Ok(None) };
         log.expire_producers(self.wall_clock.at(now));
-        let size = log.size();
+        let (size, segments) = (log.size(), log.segment_count());
         let outcome = log.delete_unheld_segments(committed, first_unread(readers), self.wall_clock.at(now));
         let log_start_offset = log.log_start_offset();
         if matches!(outcome, Ok((Some(_), _))) {
             let (topic, partition, bytes) = (&*self.topic, self.index, size.saturating_sub(log.size()));
             tracing::info!(topic, partition, bytes, log_start_offset, "retention deleted segments");
         }
-        // A held segment may have been rolled.
-        core.needs_close |= !matches!(outcome, Ok((None, Held { bytes: 0, .. })));
+        // A segment that is held, or that is to be copied, may have been rolled.
+        core.needs_close |= log.segment_count() != segments || !matches!(outcome, Ok((None, Held { bytes: 0, .. })));
         let (deleted, held) = outcome?;
         core.held.from_retention = HeldBytes::new(held, readers);
         drop(core);

@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use andiron_broker_context::response::FramePart;
-use andiron_storage::{FileRange, LogError, ReadError, TimestampAndOffset, VerifiedRead};
+use andiron_storage::{FileRange, LogError, TimestampAndOffset, VerifiedRead};
+use andiron_tier::read::ReadRequest;
 
 use super::{Isolation, LogRead, Partition, ReadListener, State, check_epoch};
 use crate::errors::PartitionReadError;
@@ -53,6 +54,11 @@ impl Partition {
         let bounds = bounds.ok_or(PartitionReadError::NotLeader)?;
         check_epoch(bounds.leader_epoch, reader_epoch).map_err(PartitionReadError::Epoch)?;
 
+        if bounds.is_tiered(offset) {
+            drop(core);
+            let read_again = |offset| self.read(offset, limits, isolation, reader_epoch, any_replica);
+            return self.fetch_from_tier(offset, limits, isolation, bounds, read_again);
+        }
         let parts = self.read_records(&mut core, offset, bounds.readable_end(isolation), limits)?;
 
         let aborted = match (isolation, &core.log) {
@@ -64,7 +70,7 @@ impl Partition {
             }
             (Isolation::Committed, _) => Some(Vec::new()),
         };
-        Ok(LogRead { bounds, parts, aborted })
+        Ok(LogRead { bounds, parts, aborted, is_loading: false })
     }
 
     pub(super) fn read_records(
@@ -113,9 +119,14 @@ impl Partition {
         }
     }
 
-    /// Bytes of the batches from `offset` on, for a machine that reads its own log.
+    /// Bytes of the batches from `offset` on, for the node's own use.
     pub fn read_batches(&self, offset: i64, mut bytes_max: usize) -> Result<Bytes, PartitionReadError> {
         let mut core = self.core.lock();
+        if core.local_bounds().is_some_and(|bounds| bounds.is_tiered(offset)) {
+            drop(core);
+            let request = ReadRequest { offset, until: i64::MAX, below: i64::MAX, bytes_max, at_least_one: true };
+            return Ok(self.read_tier(request, Isolation::Uncommitted)?.0.batches.into());
+        }
         if self.is_replicated() {
             bytes_max =
                 self.read_verified(&mut core, offset, bytes_max, i64::MAX, true)?.range.map_or(0, |range| range.len);
@@ -136,7 +147,7 @@ impl Partition {
     /// Verifies batches from `offset` on. Returns the next offset and the bytes read; `None` at the log end or at corruption.
     pub(crate) fn scrub(&self, offset: i64, bytes_max: usize) -> Option<(i64, usize)> {
         let mut core = self.core.lock();
-        let start = core.log.as_ref().filter(|log| !log.is_offline())?.log_start_offset();
+        let start = core.log.as_ref().filter(|log| !log.is_offline())?.local_start_offset();
         let read = self.read_verified(&mut core, offset.max(start), bytes_max, i64::MAX, true).ok()?;
         Some((read.next_offset, read.range?.len))
     }
@@ -181,15 +192,26 @@ impl Partition {
         core.readers.retain(|waiting| !std::ptr::addr_eq(waiting.as_ptr(), reader));
     }
 
-    /// The first record at or after a point in time, or the one with the greatest timestamp.
-    pub fn by_time(&self, timestamp: Option<i64>) -> Result<Option<TimestampAndOffset>, PartitionReadError> {
+    /// The first record at or after a point in time, or the one with the greatest timestamp. `searched` begins as 0, and keeps the
+    /// progress of a search that waits for tiered storage.
+    pub fn by_time(
+        &self,
+        timestamp: Option<i64>,
+        searched: &mut i64,
+    ) -> Result<Option<TimestampAndOffset>, PartitionReadError> {
         let core = self.core.lock();
         let Some(log) = core.log.as_ref() else { return Err(PartitionReadError::NotLeader) };
-        let found = match timestamp {
-            Some(timestamp) => log.offset_for_timestamp(timestamp),
-            None => log.max_timestamp(),
-        };
-        found.map_err(|e| PartitionReadError::Log(ReadError::Log(e)))
+        let local = timestamp.map_or_else(|| log.max_timestamp(), |timestamp| log.offset_for_timestamp(timestamp))?;
+        if log.local_start_offset() == log.log_start_offset() {
+            return Ok(local);
+        }
+        drop(core);
+        let tiered = self.with_remote_log(|remote| {
+            let is_newest = |max: &i64| local.is_none_or(|local| local.timestamp <= *max);
+            let timestamp = if timestamp.is_some() { timestamp } else { remote.max_timestamp()?.filter(is_newest) };
+            timestamp.map_or(Ok(None), |timestamp| remote.search(timestamp, searched))
+        });
+        Ok(tiered?.or(local))
     }
 
     /// (epoch, end offset) of the greatest epoch not above `epoch`.

@@ -6,6 +6,7 @@ use std::ops::Range;
 use andiron_broker_context::response::FramePart;
 use andiron_protocol::batch::{BatchHeader, Batches, HEADER_BYTES};
 use andiron_storage::{AbortedTransaction, DiskFile, Log, LogError};
+use andiron_tier::read::ReadRequest;
 
 use super::read::{file_part, verified_part};
 use super::{Isolation, LogOffsetSnapshot, Partition, State};
@@ -59,6 +60,12 @@ impl Partition {
             return Ok(BatchScan::EmptyBelow(offset));
         }
 
+        if bounds.is_tiered(offset) {
+            drop(core);
+            let request = ReadRequest { offset, until: offsets.end, below, bytes_max, at_least_one: true };
+            return self.scan_tier(request, isolation);
+        }
+
         let log = log_of(&core)?;
         let read = log.read(offset, bytes_max, below, true).map_err(PartitionReadError::Log)?;
         let mut part = read.ranges.into_iter().next().map(file_part);
@@ -82,6 +89,19 @@ impl Partition {
             mark_aborted(&mut batches, &log.aborted_transactions(offset, end)?);
         }
         Ok(BatchScan::Batches(part, batches))
+    }
+
+    fn scan_tier(&self, request: ReadRequest, isolation: Isolation) -> Result<BatchScan, PartitionReadError> {
+        let (read, aborted) = match self.read_tier(request, isolation) {
+            Err(error) if error.is_loading() => return Ok(BatchScan::EmptyBelow(request.offset)),
+            read => read?,
+        };
+        let mut batches = list_bytes(&read.batches, request.until);
+        if batches.is_empty() {
+            return Ok(BatchScan::EmptyBelow(read.next_offset));
+        }
+        mark_aborted(&mut batches, &aborted);
+        Ok(BatchScan::Batches(FramePart::Bytes(read.batches.into()), batches))
     }
 }
 

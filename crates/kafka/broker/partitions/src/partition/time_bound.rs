@@ -44,9 +44,14 @@ impl TimeBlocks {
 }
 
 impl Partition {
-    /// Stops early at anything that cannot be read; the client's Fetch then reports it.
-    pub fn time_bound(&self, request: TimeBoundRequest) -> TimeBound {
-        let mut bound = TimeBound { end: request.from, examined: request.from };
+    /// Goes on from `bound` through the tiered records. Returns false while it waits for the tier.
+    pub fn extend_time_bound_in_tier(&self, request: TimeBoundRequest, bound: &mut TimeBound) -> bool {
+        !self.bounds().is_some_and(|bounds| bounds.is_tiered(bound.examined))
+            || !self.with_remote_log(|remote| remote.extend_time_bound(request, bound)).is_err_and(|it| it.is_loading())
+    }
+
+    /// Goes on through the local records. Stops early at anything that cannot be read; the client's Fetch then reports it.
+    pub fn extend_time_bound(&self, request: TimeBoundRequest, mut bound: TimeBound) -> TimeBound {
         let mut bytes_read = 0;
         while bound.examined < request.until
             && bytes_read < TIME_BOUND_BYTES_MAX

@@ -321,6 +321,9 @@ impl Fetcher {
                 if error == ErrorCode::OffsetOutOfRange {
                     self.state.lock().partitions.fell_out_of_range(id);
                     divergences.out_of_range.push((partition, position));
+                } else if error == ErrorCode::OffsetMovedToTieredStorage {
+                    self.state.lock().partitions.fell_out_of_range(id);
+                    replicas.restart_behind_tier(partition, position, self.leader);
                 }
             }
         }
@@ -367,22 +370,28 @@ impl Fetcher {
             return self.fetch(replicas, self.state.lock(), now);
         }
         replicas.spawn_disk_job(move |replicas, now| {
-            let mut checkpoints_too_high = false;
-            for (partition, _, truncation) in &truncations {
-                checkpoints_too_high |= partition.prepare_truncation(*truncation);
-            }
-            if checkpoints_too_high {
-                replicas.renew_checkpoints();
-            }
-            for (partition, position, truncation) in truncations {
-                if partition.truncate(position, truncation, now)
-                    && replicas.cleaned_to(&partition) > Some(partition.log_end())
-                {
-                    replicas.note_cleaned(&partition, None);
-                }
-            }
+            replicas.truncate(&truncations, now);
             self.fetch(replicas, self.state.lock(), replicas.now());
         });
+    }
+}
+
+impl ReplicaManager {
+    /// Cuts the logs of followers, unless they have moved from these positions. This waits for the disk.
+    pub(crate) fn truncate(&self, truncations: &[(Arc<Partition>, FetchPosition, Truncation)], now: i64) {
+        let mut checkpoints_too_high = false;
+        for (partition, _, truncation) in truncations {
+            checkpoints_too_high |= partition.prepare_truncation(truncation);
+        }
+        if checkpoints_too_high {
+            self.renew_checkpoints();
+        }
+        for (partition, position, truncation) in truncations {
+            if partition.truncate(*position, truncation, now) && self.cleaned_to(partition) > Some(partition.log_end())
+            {
+                self.note_cleaned(partition, None);
+            }
+        }
     }
 }
 

@@ -9,8 +9,8 @@ use andiron_metadata::config::Effective;
 
 use crate::replicas::ReplicaManager;
 
-/// The byte rate of the throttled replicas in one direction.
-pub(super) struct Throttle {
+/// The byte rate of the throttled replicas, or of tiered storage, in one direction.
+pub(crate) struct Throttle {
     /// The dynamic broker config that has the limit.
     key: &'static str,
     windows: Windows,
@@ -18,16 +18,16 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
-    pub(super) fn new(config: &BrokerConfig, key: &'static str) -> Throttle {
+    pub(crate) fn new(config: &BrokerConfig, key: &'static str) -> Throttle {
         let windows = Windows::of(config, "replication.quota.window.size.seconds", "replication.quota.window.num");
         Throttle { key, windows, rate: Mutex::default() }
     }
 
-    pub(super) fn record(&self, bytes: usize, now: i64) {
+    pub(crate) fn record(&self, bytes: usize, now: i64) {
         self.rate.lock().record(f64::MAX, bytes as f64, now, self.windows);
     }
 
-    pub(super) fn is_exceeded(&self, replicas: &ReplicaManager, now: i64) -> bool {
+    pub(crate) fn is_exceeded(&self, replicas: &ReplicaManager, now: i64) -> bool {
         let limit = Effective::new(&replicas.config().settings, &replicas.snapshot().image).broker(self.key);
         let limit = limit.and_then(|limit| limit.parse().ok());
         limit.is_some_and(|limit| self.rate.lock().record(limit, 0.0, now, self.windows) > 0)

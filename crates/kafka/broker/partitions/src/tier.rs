@@ -1,0 +1,169 @@
+//! Tiered storage (KIP-405) on a broker. The invariants, which the simulator checks:
+//!
+//! 1. A replica deletes a local segment only if committed records say that finished segments with its own leader epochs have it.
+//! 2. A finished segment is deleted only below the log start offset, or after its topic was deleted. An unfinished one, which may
+//!    yet be finished, is also deleted if segments that have finished before have all its records.
+//! 3. Only retention and DeleteRecords raise the log start offset; the lack of a segment never does. The record that starts a
+//!    deletion has the new offset, so that no later leader reports a lower one.
+//! 4. Each object is named by a committed record before it is put, and that record stays live until the object is deleted.
+//!
+//! `metadata` reads the records, and after each of its rounds `tasks` decides on the next step of each partition, which `steps`
+//! carries out. Reads go through `cache`.
+
+mod cache;
+mod follower;
+mod metadata;
+mod status;
+mod steps;
+mod tasks;
+mod waiting;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use andiron_broker_context::remote_store::{RemoteStore, StoreCallback};
+use andiron_broker_context::{Component, Context};
+use andiron_tier::Lineage;
+use andiron_tier::read::{ReadError, RemoteLog};
+
+use self::cache::{Cache, Loader};
+use self::metadata::Metadata;
+use self::status::Activity;
+use self::tasks::Task;
+use crate::partition::PartitionId;
+use crate::replicas::ReplicaManager;
+use crate::replication::throttle::Throttle;
+
+pub use status::{Operation, TierCounters, TierFailure, TopicTier};
+pub use waiting::retry_while_loading;
+
+/// Starts to create `__remote_log_metadata`, at the given time.
+pub type CreateTopic = Box<dyn Fn(i64) + Send + Sync>;
+
+/// The tier of one broker. Of its locks, only that of a task may be held while a partition runs callbacks.
+pub struct Tier {
+    me: Weak<Tier>,
+    replicas: Arc<ReplicaManager>,
+    store: Arc<dyn RemoteStore>,
+    create_topic: CreateTopic,
+    /// `rsm.config.chunk.size`
+    chunk_bytes: u32,
+    /// `remote.log.manager.task.interval.ms`
+    interval_ms: i64,
+    is_started: AtomicBool,
+    metadata: Mutex<Metadata>,
+    tasks: Mutex<BTreeMap<PartitionId, Arc<Task>>>,
+    cache: Mutex<Cache>,
+    activity: Mutex<Activity>,
+    copy_quota: Throttle,
+    fetch_quota: Throttle,
+}
+
+impl Component for Tier {
+    fn context(&self) -> &Context {
+        self.replicas.context()
+    }
+
+    fn weak(&self) -> Weak<Self> {
+        Weak::clone(&self.me)
+    }
+}
+
+impl Tier {
+    /// `None` unless the settings have tiered storage. Nothing happens before the first call of [`Tier::reconcile`].
+    pub fn new(
+        replicas: &Arc<ReplicaManager>,
+        store: Arc<dyn RemoteStore>,
+        create_topic: CreateTopic,
+    ) -> Option<Arc<Tier>> {
+        let config = replicas.config();
+        let chunk_bytes = config.settings.tier_store().ok()??.chunk_bytes;
+        Some(Arc::new_cyclic(|me| Tier {
+            me: me.clone(),
+            replicas: Arc::clone(replicas),
+            store,
+            create_topic,
+            chunk_bytes,
+            interval_ms: config.settings.long("remote.log.manager.task.interval.ms"),
+            is_started: AtomicBool::new(false),
+            metadata: Mutex::default(),
+            tasks: Mutex::default(),
+            cache: Mutex::new(Cache::new(config.settings.long("andiron.remote.storage.cache.bytes").unsigned_abs())),
+            activity: Mutex::default(),
+            copy_quota: Throttle::new(config, "remote.log.manager.copy.max.bytes.per.second"),
+            fetch_quota: Throttle::new(config, "remote.log.manager.fetch.max.bytes.per.second"),
+        }))
+    }
+
+    /// Brings the tasks in line with the node's image.
+    pub fn reconcile(&self, now: i64) {
+        self.update_tasks().into_iter().for_each(|index| self.read_metadata(index, now));
+        if !self.is_started.swap(true, Ordering::Relaxed) {
+            self.schedule(now, |tier, now| tier.run_periodically(now));
+        }
+    }
+
+    fn run_periodically(&self, now: i64) {
+        self.schedule(now.saturating_add(self.interval_ms), |tier, now| tier.run_periodically(now));
+        self.cache.lock().evict_idle(now);
+        self.forget_old_activity(now);
+        self.read_all_metadata(now);
+    }
+
+    /// Runs `work` on the tiered part of a replica's log. The partition's readers are woken when what it lacks has arrived.
+    pub(crate) fn read<T>(
+        &self,
+        id: PartitionId,
+        leader_epoch: i32,
+        lineage: &Lineage,
+        work: impl FnOnce(&RemoteLog<'_>) -> Result<T, ReadError>,
+    ) -> Result<T, ReadError> {
+        if !self.tasks.lock().get(&id).is_some_and(|task| task.is_loaded_in(leader_epoch)) {
+            return Err(ReadError::Loading);
+        }
+        let (segments, loader) = (self.segments_of(id), self.loader(id));
+        let result = work(&RemoteLog { segments: &segments, lineage, objects: &loader, chunk_bytes: self.chunk_bytes });
+        result.inspect_err(|error| self.note_read_error(id, error))
+    }
+
+    fn loader(&self, partition: PartitionId) -> Loader<'_> {
+        Loader { tier: self, partition, now: self.now() }
+    }
+
+    fn note_read_error(&self, id: PartitionId, error: &ReadError) {
+        if let ReadError::Damaged { key, .. } = error {
+            self.cache.lock().expire_segment(key, self.now());
+        }
+        if *error != ReadError::Loading {
+            self.note_failure(id, Operation::Fetch, error.to_string());
+        }
+    }
+
+    fn wake_readers(&self, id: PartitionId, now: i64) {
+        self.replicas.snapshot().partition(id).iter().for_each(|partition| partition.wake_readers(now));
+    }
+
+    /// Makes a callback for the store that gets this tier, and does not run once the node has stopped.
+    fn when_stored<T>(&self, done: impl FnOnce(&Tier, Result<T, String>, i64) + Send + 'static) -> StoreCallback<T> {
+        let me = self.weak();
+        Box::new(move |result, now| {
+            if let Some(tier) = me.upgrade().filter(|tier| tier.scheduler().is_running()) {
+                tier.scheduler().advance_clock(now);
+                done(&tier, result, now);
+            }
+        })
+    }
+
+    /// Runs work that waits for the disk on a sync thread.
+    fn spawn_disk_job(&self, job: impl FnOnce(&Tier, i64) + Send + 'static) {
+        let me = self.weak();
+        self.replicas.spawn_disk_job(move |_, now| {
+            if let Some(tier) = me.upgrade() {
+                job(&tier, now);
+            }
+        });
+    }
+}

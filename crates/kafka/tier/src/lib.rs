@@ -1,0 +1,14 @@
+//! Tiered storage (KIP-405) without I/O: Kafka's metadata records, the segments that they describe, the objects of a segment in the
+//! layout of Aiven's plug-in, reads through those objects, and what retention removes.
+
+pub mod copy;
+mod limits;
+pub mod objects;
+pub mod read;
+pub mod records;
+pub mod retention;
+mod segment;
+mod segments;
+
+pub use segment::{Lineage, RemoteSegment, Summary};
+pub use segments::{Piece, RemoteSegments, SegmentState};
