@@ -176,7 +176,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "tier: an abort marker in a later segment is missed",
         file: "crates/kafka/tier/src/read.rs",
         original: "            from = end;\n",
-        mutated: "return Ok((found, None));",
+        mutated: "from = end.max(self.lineage.local_start);",
         found_by: Check::Seed(1),
     },
     Mutant {

@@ -10,5 +10,5 @@ pub mod retention;
 mod segment;
 mod segments;
 
-pub use segment::{Lineage, RemoteSegment, Summary};
-pub use segments::{Piece, RemoteSegments, SegmentState};
+pub use segment::{Lineage, RemoteSegment, SegmentState, Summary};
+pub use segments::{Piece, RemoteSegments};

@@ -25,6 +25,15 @@ pub struct RemoteSegment {
     pub summary: Option<Summary>,
 }
 
+/// The states in their order, with Kafka's numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SegmentState {
+    CopyStarted = 0,
+    CopyFinished = 1,
+    DeleteStarted = 2,
+    DeleteFinished = 3,
+}
+
 /// What a copy has found in the records, and has written beside them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Summary {

@@ -6,16 +6,7 @@ use std::sync::Arc;
 use andiron_protocol::Uuid;
 
 use crate::records::{LogStart, Record, RemoteLogSegmentMetadataRecord, RemoteLogSegmentMetadataUpdateRecord};
-use crate::{Lineage, RemoteSegment, Summary};
-
-/// The states in their order, with Kafka's numbers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum SegmentState {
-    CopyStarted = 0,
-    CopyFinished = 1,
-    DeleteStarted = 2,
-    DeleteFinished = 3,
-}
+use crate::{Lineage, RemoteSegment, SegmentState, Summary};
 
 /// A finished segment, and the offset below which it has the records of a log.
 #[derive(Clone, Copy, Debug)]

@@ -4,9 +4,8 @@ use andiron_broker_context::Component as _;
 use andiron_broker_context::metrics::Metrics;
 use andiron_broker_partitions::holds::{Holds, HoldsCallback};
 use andiron_broker_partitions::limits::HOLDS_TIMEOUT_MS;
-use andiron_broker_partitions::partition::{Partition, PartitionId, ReplicaListener};
+use andiron_broker_partitions::partition::{Partition, PartitionId, PartitionTier, ReplicaListener};
 use andiron_broker_partitions::replication::start_repair;
-use andiron_broker_partitions::tier::Tier;
 use andiron_broker_quorum::status::NodeStatus;
 use andiron_jobs::api::{Request, Response};
 
@@ -50,8 +49,8 @@ impl ReplicaListener for Node {
         });
     }
 
-    fn tier(&self) -> Option<&Tier> {
-        self.tier.as_deref()
+    fn tier(&self) -> Option<&dyn PartitionTier> {
+        Some(self.tier.as_deref()?)
     }
 
     fn metrics(&self) -> &Metrics {

@@ -30,7 +30,6 @@ use andiron_storage::{AppendOrigin, Log, LogError, Tail, Unsynced};
 use crate::holds::HoldsCallback;
 use crate::journal::{DirJournal, JournalMark, JournaledLog};
 use crate::sync::{SyncMark, SyncQueue, SyncedLog};
-use crate::tier::Tier;
 use crate::traffic::TopicCounters;
 
 pub(crate) use flush::FlushPolicy;
@@ -43,13 +42,14 @@ pub(crate) use leader::FollowerRead;
 pub use read::ReadLimits;
 pub use scan::{BatchScan, ScannedBatch};
 pub(crate) use tiered::TierStatus;
+pub use tiered::{PartitionTier, TierWork};
 
 /// A topic id and a partition index.
 pub type PartitionId = (Uuid, i32);
 
 /// What a follower tells the leader about its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct FetchPosition {
+pub struct FetchPosition {
     pub(crate) leader_epoch: i32,
     pub(crate) log_start: i64,
     /// The follower's log end offset.
@@ -75,7 +75,7 @@ pub trait ReplicaListener: Send + Sync {
     /// Asks the coordinator of jobs what they have yet to read. This is called without locks.
     fn request_holds(&self, now: i64, done: HoldsCallback);
     /// `None` on a broker without tiered storage.
-    fn tier(&self) -> Option<&Tier>;
+    fn tier(&self) -> Option<&dyn PartitionTier>;
     /// What the node counts.
     fn metrics(&self) -> &Metrics;
 }

@@ -33,7 +33,7 @@ use self::cache::{Cache, Loader};
 use self::metadata::Metadata;
 use self::status::Activity;
 use self::tasks::Task;
-use crate::partition::PartitionId;
+use crate::partition::{FetchPosition, Partition, PartitionId, PartitionTier, TierWork};
 use crate::replicas::ReplicaManager;
 use crate::replication::throttle::Throttle;
 
@@ -69,6 +69,21 @@ impl Component for Tier {
 
     fn weak(&self) -> Weak<Self> {
         Weak::clone(&self.me)
+    }
+}
+
+impl PartitionTier for Tier {
+    fn read(&self, id: PartitionId, leader_epoch: i32, lineage: &Lineage, work: TierWork<'_>) -> Result<(), ReadError> {
+        if !self.tasks.lock().get(&id).is_some_and(|task| task.is_loaded_in(leader_epoch)) {
+            return Err(ReadError::Loading);
+        }
+        let (segments, loader) = (self.segments_of(id), self.loader(id));
+        let result = work(&RemoteLog { segments: &segments, lineage, objects: &loader, chunk_bytes: self.chunk_bytes });
+        result.inspect_err(|error| self.note_read_error(id, error))
+    }
+
+    fn restart_follower(&self, replica: Arc<Partition>, position: FetchPosition, leader: i32) {
+        self.begin_restart(replica, position, leader);
     }
 }
 
@@ -111,22 +126,6 @@ impl Tier {
         self.cache.lock().evict_idle(now);
         self.forget_old_activity(now);
         self.read_all_metadata(now);
-    }
-
-    /// Runs `work` on the tiered part of a replica's log. The partition's readers are woken when what it lacks has arrived.
-    pub(crate) fn read<T>(
-        &self,
-        id: PartitionId,
-        leader_epoch: i32,
-        lineage: &Lineage,
-        work: impl FnOnce(&RemoteLog<'_>) -> Result<T, ReadError>,
-    ) -> Result<T, ReadError> {
-        if !self.tasks.lock().get(&id).is_some_and(|task| task.is_loaded_in(leader_epoch)) {
-            return Err(ReadError::Loading);
-        }
-        let (segments, loader) = (self.segments_of(id), self.loader(id));
-        let result = work(&RemoteLog { segments: &segments, lineage, objects: &loader, chunk_bytes: self.chunk_bytes });
-        result.inspect_err(|error| self.note_read_error(id, error))
     }
 
     fn loader(&self, partition: PartitionId) -> Loader<'_> {

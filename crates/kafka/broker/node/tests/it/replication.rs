@@ -102,11 +102,11 @@ impl Brokers {
         });
     }
 
-    fn segment(&self, broker: i32) -> Vec<u8> {
+    pub(crate) fn segment(&self, broker: i32) -> Vec<u8> {
         std::fs::read(self.dir(broker).join(SEGMENT)).unwrap()
     }
 
-    fn corrupt(&self, broker: i32, mask: u8) {
+    pub(crate) fn corrupt(&self, broker: i32, mask: u8) {
         let file = std::fs::OpenOptions::new().write(true).open(self.dir(broker).join(SEGMENT)).unwrap();
         file.write_all_at(&[self.segment(broker)[70] ^ mask], 70).unwrap();
     }

@@ -11,6 +11,7 @@ use andiron_protocol::messages::{
 };
 use andiron_protocol::{ErrorCode, Uuid};
 
+use crate::brokers::Brokers;
 use crate::node::{Fixture, START, decode, name_of, send_to, text};
 use crate::produce_and_fetch::{batch, produce};
 
@@ -39,13 +40,22 @@ fn begin(settings: &[(&str, &str)], start_offset: i64) -> Fixture {
 
 /// Does what the group coordinator does for a new group, or for a reset of its offsets.
 fn initialize(f: &Fixture, state_epoch: i32, start_offset: i64) {
+    let (find, initialize) = initialization(topic_id(f), state_epoch, start_offset);
+    f.ask(6, &find);
+    assert_eq!(f.ask(0, &initialize).results[0].partitions[0].error_code, 0);
+}
+
+fn initialization(
+    id: Uuid,
+    state_epoch: i32,
+    start_offset: i64,
+) -> (FindCoordinatorRequest, InitializeShareGroupStateRequest) {
     use initialize_share_group_state_request::{InitializeStateData, PartitionData};
-    let key = format!("{GROUP}:{}:0", andiron_protocol::KafkaUuid::to_kafka(&topic_id(f)));
-    f.ask(6, &FindCoordinatorRequest::default().with_key_type(2).with_coordinator_keys(vec![text(&key)]));
+    let key = format!("{GROUP}:{}:0", andiron_protocol::KafkaUuid::to_kafka(&id));
+    let find = FindCoordinatorRequest::default().with_key_type(2).with_coordinator_keys(vec![text(&key)]);
     let partition = PartitionData::default().with_state_epoch(state_epoch).with_start_offset(start_offset);
-    let topic = InitializeStateData::default().with_topic_id(topic_id(f)).with_partitions(vec![partition]);
-    let request = InitializeShareGroupStateRequest::default().with_group_id(text(GROUP)).with_topics(vec![topic]);
-    assert_eq!(f.ask(0, &request).results[0].partitions[0].error_code, 0);
+    let topic = InitializeStateData::default().with_topic_id(id).with_partitions(vec![partition]);
+    (find, InitializeShareGroupStateRequest::default().with_group_id(text(GROUP)).with_topics(vec![topic]))
 }
 
 fn append(f: &Fixture, count: usize) {
@@ -74,6 +84,10 @@ impl Member {
     }
 
     fn request(&mut self, f: &Fixture) -> ShareFetchRequest {
+        self.request_for(topic_id(f))
+    }
+
+    fn request_for(&mut self, id: Uuid) -> ShareFetchRequest {
         let topic = share_fetch_request::FetchTopic::default().with_partitions(vec![Default::default()]);
         self.epoch += 1;
         ShareFetchRequest::default()
@@ -83,7 +97,7 @@ impl Member {
             .with_min_bytes(1)
             .with_max_records(1)
             .with_batch_size(500)
-            .with_topics(vec![topic.with_topic_id(topic_id(f))])
+            .with_topics(vec![topic.with_topic_id(id)])
     }
 
     fn wait(&mut self, f: &Fixture, ms: i32) -> Receiver<ResponseFrame> {
@@ -141,15 +155,22 @@ fn a_batch_completes_only_the_fetch_that_has_waited_longest() {
 
 #[test]
 fn a_bit_that_flips_before_the_response_is_sent_does_not_reach_the_member() {
-    let (f, mut member) = (begin(&[], 0), Member::new("a"));
-    append(&f, 2);
-    let (unsent, path) = (member.wait(&f, 0), f.folder.path().join("log/orders-0/00000000000000000000.log"));
-    let whole = std::fs::read(&path).unwrap();
-    let mut damaged = whole.clone();
-    damaged[70] ^= 1;
-    std::fs::write(&path, damaged).unwrap();
+    let mut brokers = Brokers::new("share.coordinator.state.topic.num.partitions=1");
+    brokers.create("orders", &[1, 2], &[]);
+    assert_eq!(brokers.produce(1, -1, 5), Ok(0));
+    let id = brokers.nodes[&1].image().topic("orders").unwrap().id;
+    let (find, initialize) = initialization(id, 1, 0);
+    brokers.ask(1, 6, &find);
+    brokers.run_for(500);
+    let coordinator = brokers.ask(1, 6, &find).coordinators[0].node_id.0;
+    assert_eq!(brokers.ask(coordinator, 0, &initialize).results[0].partitions[0].error_code, 0);
+
+    let (intact, unsent) =
+        (brokers.segment(1), brokers.send(1, 2, &Member::new("a").request_for(id).with_max_wait_ms(500)));
+    brokers.run_for(100);
+    brokers.corrupt(1, 1);
     let response = decode::<ShareFetchRequest>(2, unsent.try_recv().unwrap());
-    assert_eq!(response.responses[0].partitions[0].records.as_deref(), Some(&whole[..]));
+    assert_eq!(response.responses[0].partitions[0].records.as_deref(), Some(&intact[..]));
 }
 
 #[test]

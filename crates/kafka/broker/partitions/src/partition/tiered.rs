@@ -2,6 +2,7 @@
 //! lock is never held while the tier is called.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use andiron_broker_context::response::FramePart;
 use andiron_storage::{AbortedTransaction, ClosedSegment, LogError};
@@ -9,9 +10,19 @@ use andiron_tier::read::{ReadError, ReadRequest, RemoteLog, RemoteRead};
 use andiron_tier::retention::Retention;
 use andiron_tier::{Lineage, RemoteSegments};
 
-use super::{Isolation, LogOffsetSnapshot, LogRead, Partition, ReadLimits};
+use super::{FetchPosition, Isolation, LogOffsetSnapshot, LogRead, Partition, PartitionId, ReadLimits};
 use crate::errors::PartitionReadError;
 use crate::sync::SyncedLog as _;
+
+pub type TierWork<'a> = Box<dyn FnOnce(&RemoteLog<'_>) -> Result<(), ReadError> + 'a>;
+
+/// What partitions need of their broker's tiered storage.
+pub trait PartitionTier {
+    /// Runs `work` on the tiered part of a replica's log. The partition's readers are woken when what it lacks has arrived.
+    fn read(&self, id: PartitionId, leader_epoch: i32, lineage: &Lineage, work: TierWork<'_>) -> Result<(), ReadError>;
+    /// Lets a follower continue behind the records that its leader has only in the tier.
+    fn restart_follower(&self, replica: Arc<Partition>, position: FetchPosition, leader: i32);
+}
 
 /// What a task decides on, apart from the metadata.
 pub(crate) struct TierStatus {
@@ -72,7 +83,9 @@ impl Partition {
                 "the broker has no tiered storage".to_owned(),
             )));
         };
-        tier.read(self.id(), bounds.leader_epoch, &lineage, work).map_err(PartitionReadError::Tier)
+        let mut result = Err(ReadError::Loading);
+        let work: TierWork<'_> = Box::new(|remote| work(remote).map(|value| result = Ok(value)));
+        tier.read(self.id(), bounds.leader_epoch, &lineage, work).and(result).map_err(PartitionReadError::Tier)
     }
 
     /// Returns batches and, for a reader of committed records, the aborted transactions among them.

@@ -38,7 +38,7 @@ impl Drop for Restart {
 }
 
 impl Tier {
-    pub(crate) fn restart_follower(&self, replica: Arc<Partition>, position: FetchPosition, leader: i32) {
+    pub(super) fn begin_restart(&self, replica: Arc<Partition>, position: FetchPosition, leader: i32) {
         let task =
             self.tasks.lock().get(&replica.id()).cloned().filter(|task| task.is_loaded_in(position.leader_epoch));
         let Some(task) = task.filter(|task| replica.has_tier() && !task.is_restarting.swap(true, Ordering::AcqRel))
