@@ -148,13 +148,15 @@ def measured(cluster: Cluster, minio: Minio, records: int, rounds: int) -> Itera
     yield "MB fetched for one of 24 hours by SQL", f"{one_hour(cluster, records):,.0f}"
 
     leader = cluster.nodes[1]
+    # Resets the peak of its memory.
+    pathlib.Path(f"/proc/{leader.process.pid}/clear_refs").write_text("5")
     works: list[Callable[[int], int | None]] = [
         lambda _: time.sleep(5), lambda index: download(minio, index), lambda index: replay(leader.bootstrap, index, records // PARTITIONS)]
     runs = [[figure for work in works for figure in beside_producer(cluster, work)] for _ in range(rounds)]
     _, idle_p99, minio_rate, minio_p99, rate, p99 = map(statistics.median, zip(*runs))
     yield "MB/s from MinIO itself", f"{minio_rate:,.0f}"
     yield "MB/s of a replay", f"{rate:,.0f} ({rate / minio_rate:.0%})"
-    yield "the leader's peak memory, MB", f"{measure.memory_mb(leader.process.pid, 'VmHWM'):,.0f}"
+    yield "the leader's peak memory meanwhile, MB", f"{measure.memory_mb(leader.process.pid, 'VmHWM'):,.0f}"
     yield "a producer's p99, ms: alone", f"{idle_p99:.1f}"
     yield "  beside MinIO's own rate", f"{minio_p99:.1f}"
     yield "  beside the replay", f"{p99:.1f}"

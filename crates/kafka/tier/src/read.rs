@@ -11,7 +11,7 @@ use andiron_storage::{AbortedTransaction, TieredState, TimestampAndOffset};
 use bytes::Bytes;
 
 use self::walk::Walk;
-use crate::limits::{CHUNK_BYTES_MAX, READ_AHEAD_CHUNKS};
+use crate::limits::{CHUNK_BYTES_MAX, READ_AHEAD_REQUESTS, REQUEST_CHUNKS};
 use crate::objects::{Index, Object, find_index};
 use crate::{Lineage, Piece, RemoteSegment, RemoteSegments};
 
@@ -42,6 +42,9 @@ pub trait Objects {
 
     /// Requests what a later read is likely to want, if there is room. Returns it if it is there already.
     fn prefetch(&self, wanted: Wanted) -> Option<Bytes>;
+
+    /// Requests the missing ones of consecutive ranges of an object at once, if there is room for all.
+    fn prefetch_all(&self, ranges: Vec<Wanted>);
 }
 
 /// How much to read from where.
@@ -60,7 +63,8 @@ pub struct ReadRequest {
 /// Verified batches of one segment.
 #[derive(Debug, Default)]
 pub struct RemoteRead {
-    pub batches: Vec<u8>,
+    /// In pieces, which share their memory with the cache.
+    pub batches: Vec<Bytes>,
     /// Above the requested offset without any batch if the tier ends in a gap that compaction has left.
     pub next_offset: i64,
     pub has_transactions: bool,
@@ -143,7 +147,7 @@ impl RemoteLog<'_> {
     }
 
     fn read_ahead<'a>(&'a self, mut piece: Piece<'a>, mut position: u64) {
-        for _ in 0..=READ_AHEAD_CHUNKS {
+        for _ in 0..READ_AHEAD_REQUESTS {
             if position >= piece.segment.bytes {
                 let Ok(Some(next)) = self.piece_at(piece.end) else { return };
                 let manifest = self.objects.prefetch(manifest(next.segment));
@@ -155,9 +159,14 @@ impl RemoteLog<'_> {
                 }
                 (piece, position) = (next, 0);
             }
-            let chunk = self.chunk(piece.segment, position);
-            position = chunk.end;
-            self.objects.prefetch(walk::wanted(piece.segment, chunk));
+            let end = piece.segment.bytes.min((position + 1).next_multiple_of(REQUEST_CHUNKS * self.chunk_size()));
+            let mut chunks = Vec::new();
+            while position < end {
+                let chunk = self.chunk(piece.segment, position);
+                position = chunk.end;
+                chunks.push(walk::wanted(piece.segment, chunk));
+            }
+            self.objects.prefetch_all(chunks);
         }
     }
 
@@ -262,14 +271,18 @@ impl RemoteLog<'_> {
 
 /// Adds batches up to a limit of the request. Returns whether the piece has ended before that.
 fn fill(walk: &mut Walk<'_>, request: ReadRequest, read: &mut RemoteRead) -> Result<bool, ReadError> {
+    let mut total = 0;
     while read.next_offset < request.until {
         let Some((header, bytes)) = walk.next()? else { return Ok(true) };
-        let fits =
-            read.batches.len() + bytes.len() <= request.bytes_max || (read.batches.is_empty() && request.at_least_one);
+        total += bytes.len();
+        let fits = total <= request.bytes_max || (read.batches.is_empty() && request.at_least_one);
         if !fits || header.next_offset() > request.below {
             break;
         }
-        read.batches.extend_from_slice(&bytes);
+        match read.batches.last_mut().and_then(|last| Some((walk.passed(last.len() + bytes.len())?, last))) {
+            Some((joined, last)) => *last = joined,
+            None => read.batches.push(bytes),
+        }
         read.next_offset = header.next_offset();
         read.has_transactions |= header.attributes.is_transactional();
     }

@@ -43,6 +43,13 @@ impl<'a> Walk<'a> {
         self.position
     }
 
+    /// The last bytes before the position, if they are all in the current chunk.
+    pub(super) fn passed(&self, count: usize) -> Option<Bytes> {
+        let (start, chunk) = &self.chunk;
+        let end = usize::try_from(self.position.checked_sub(*start)?).ok().filter(|end| *end <= chunk.len())?;
+        Some(chunk.slice(end.checked_sub(count)?..end))
+    }
+
     /// `None` at the end of the piece.
     pub(super) fn next(&mut self) -> Result<Option<(BatchHeader, Bytes)>, ReadError> {
         let segment = self.piece.segment;
@@ -93,7 +100,7 @@ impl<'a> Walk<'a> {
         if first.len() as u64 == range.end - range.start {
             return Ok(first);
         }
-        let mut joined = first.to_vec();
+        let mut joined = Vec::with_capacity((range.end - range.start) as usize);
         while range.start + (joined.len() as u64) < range.end {
             joined.extend_from_slice(&self.within_chunk(range.start + joined.len() as u64..range.end)?);
         }

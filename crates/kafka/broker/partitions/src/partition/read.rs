@@ -125,7 +125,7 @@ impl Partition {
         if core.local_bounds().is_some_and(|bounds| bounds.is_tiered(offset)) {
             drop(core);
             let request = ReadRequest { offset, until: i64::MAX, below: i64::MAX, bytes_max, at_least_one: true };
-            return Ok(self.read_tier(request, Isolation::Uncommitted)?.0.batches.into());
+            return Ok(self.read_tier(request, Isolation::Uncommitted)?.0.batches.concat().into());
         }
         if self.is_replicated() {
             bytes_max =

@@ -96,12 +96,13 @@ impl Partition {
             Err(error) if error.is_loading() => return Ok(BatchScan::EmptyBelow(request.offset)),
             read => read?,
         };
-        let mut batches = list_bytes(&read.batches, request.until);
+        let bytes = read.batches.concat();
+        let mut batches = list_bytes(&bytes, request.until);
         if batches.is_empty() {
             return Ok(BatchScan::EmptyBelow(read.next_offset));
         }
         mark_aborted(&mut batches, &aborted);
-        Ok(BatchScan::Batches(FramePart::Bytes(read.batches.into()), batches))
+        Ok(BatchScan::Batches(FramePart::Bytes(bytes.into()), batches))
     }
 }
 

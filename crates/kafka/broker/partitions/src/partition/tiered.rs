@@ -134,9 +134,8 @@ impl Partition {
             return read_again(read.next_offset);
         }
         let aborted = aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset));
-        let parts = Some(read.batches).filter(|batches| !batches.is_empty()).map(|it| FramePart::Bytes(it.into()));
         let aborted = (isolation == Isolation::Committed).then(|| aborted.collect());
-        Ok(LogRead { bounds, parts: parts.into_iter().collect(), aborted, is_loading })
+        Ok(LogRead { bounds, parts: read.batches.into_iter().map(FramePart::Bytes).collect(), aborted, is_loading })
     }
 
     /// Tells the log what the tier has of it, and returns its state. `None` if it is deleted or offline.

@@ -75,9 +75,10 @@ impl Cache {
         Some(content)
     }
 
-    /// Adds a part that is about to be requested, if there is room. A part that a read needs may be larger than the cache.
-    fn reserve(&mut self, wanted: &Wanted, is_read: bool, now: i64) -> bool {
-        let bytes = wanted.range.map_or(0, |(start, end)| end - start).max(TIER_ENTRY_BYTES_MIN);
+    /// Adds parts that are about to be requested, if there is room for all. A part that a read needs may be larger than the cache.
+    fn reserve(&mut self, parts: &[Wanted], is_read: bool, now: i64) -> bool {
+        let size = |wanted: &Wanted| wanted.range.map_or(0, |(start, end)| end - start).max(TIER_ENTRY_BYTES_MIN);
+        let bytes: u64 = parts.iter().map(size).sum();
         while self.bytes + bytes > self.bytes_max
             && let Some(evicted) = self.least_recently_used(now)
         {
@@ -87,8 +88,8 @@ impl Cache {
             true => self.bytes < self.bytes_max,
             false => self.bytes + bytes <= self.bytes_max && self.unread_bytes + bytes <= self.bytes_max / 2,
         };
-        if has_room {
-            let (content, is_awaited, used_at) = (Err(ReadError::Loading), is_read, now);
+        for wanted in parts.iter().filter(|_| has_room) {
+            let (content, bytes, is_awaited, used_at) = (Err(ReadError::Loading), size(wanted), is_read, now);
             let entry =
                 Entry { content, bytes, is_unread: true, is_awaited, last_use: 0, used_at, expires_at: i64::MAX };
             self.insert(wanted.clone(), entry);
@@ -136,49 +137,57 @@ pub(super) struct Loader<'a> {
 }
 
 impl Loader<'_> {
-    fn load(&self, wanted: Wanted, is_read: bool) -> Result<Bytes, ReadError> {
+    /// Requests those of some consecutive parts that are missing. Returns the content of the last one that is not.
+    fn load(&self, mut parts: Vec<Wanted>, is_read: bool) -> Result<Bytes, ReadError> {
         let Loader { tier, partition, now } = *self;
-        let mut cache = tier.cache.lock();
-        if let Some(content) = cache.look_up(&wanted, is_read, now) {
-            return content;
-        }
-        let is_reserved = !tier.fetch_quota.is_exceeded(&tier.replicas, now) && cache.reserve(&wanted, is_read, now);
+        let (mut cache, mut content) = (tier.cache.lock(), Err(ReadError::Loading));
+        parts.retain(|wanted| cache.look_up(wanted, is_read, now).map(|found| content = found).is_none());
+        let Some((first, last)) = parts.first().zip(parts.last()) else { return content };
+        let is_reserved = !tier.fetch_quota.is_exceeded(&tier.replicas, now) && cache.reserve(&parts, is_read, now);
         drop(cache);
 
         if is_reserved {
-            let range = wanted.range.map(|(start, end)| start..end);
+            let (key, range) = (first.key.clone(), first.range.zip(last.range).map(|(first, last)| first.0..last.1));
             tier.fetch_quota.record(range.as_ref().map_or(0, |range| (range.end - range.start) as usize), now);
-            tier.store.get(
-                wanted.key.clone(),
-                range,
-                tier.when_stored(move |tier, result, now| tier.loaded(partition, wanted, result, now)),
-            );
+            let loaded = tier.when_stored(move |tier, result, now| tier.loaded(partition, parts, &result, now));
+            tier.store.get(key, range, loaded);
         } else if is_read {
             tier.wake_readers_soon(partition, now + TIER_BUSY_MS);
         }
-        Err(ReadError::Loading)
+        content
     }
 }
 
 impl Objects for Loader<'_> {
     fn get(&self, wanted: Wanted) -> Result<Bytes, ReadError> {
-        self.load(wanted, true)
+        self.load(vec![wanted], true)
     }
 
     fn prefetch(&self, wanted: Wanted) -> Option<Bytes> {
-        self.load(wanted, false).ok()
+        self.load(vec![wanted], false).ok()
+    }
+
+    fn prefetch_all(&self, ranges: Vec<Wanted>) {
+        let _ = self.load(ranges, false);
     }
 }
 
 impl Tier {
-    fn loaded(&self, partition: PartitionId, wanted: Wanted, result: Result<Bytes, String>, now: i64) {
-        self.count(partition, |counters| match &result {
+    fn loaded(&self, partition: PartitionId, parts: Vec<Wanted>, result: &Result<Bytes, String>, now: i64) {
+        self.count(partition, |counters| match result {
             Ok(bytes) => counters.fetched_bytes += bytes.len() as u64,
             Err(_) => counters.fetch_errors += 1,
         });
-        let content = result.map_err(|why| ReadError::Unavailable(format!("cannot read {}: {why}", wanted.key)));
-        let content = content.and_then(|bytes| verified(&wanted, bytes));
-        if self.cache.lock().fill(wanted, content, now) {
+        let first = parts.first().and_then(|wanted| wanted.range).map_or(0, |(start, _)| start);
+        let mut is_awaited = false;
+        for wanted in parts {
+            let content = match result {
+                Ok(bytes) => part_of(bytes, first, &wanted),
+                Err(why) => Err(ReadError::Unavailable(format!("cannot read {}: {why}", wanted.key))),
+            };
+            is_awaited |= self.cache.lock().fill(wanted, content, now);
+        }
+        if is_awaited {
             self.wake_readers(partition, now);
         }
     }
@@ -194,13 +203,13 @@ impl Tier {
     }
 }
 
-fn verified(wanted: &Wanted, bytes: Bytes) -> Result<Bytes, ReadError> {
-    let reason = if wanted.range.is_some_and(|(start, end)| end - start != bytes.len() as u64) {
-        "it is shorter than its metadata says"
-    } else if wanted.checksum.is_some_and(|checksum| checksum != crc32c(&bytes)) {
-        "its checksum is wrong"
-    } else {
-        return Ok(bytes);
+/// Takes a part from a response that begins at the position `first`, and verifies it.
+fn part_of(response: &Bytes, first: u64, wanted: &Wanted) -> Result<Bytes, ReadError> {
+    let range = wanted.range.map_or(0..response.len(), |(start, end)| (start - first) as usize..(end - first) as usize);
+    let reason = match response.get(range.clone()) {
+        None => "it is shorter than its metadata says",
+        Some(bytes) if wanted.checksum.is_some_and(|checksum| checksum != crc32c(bytes)) => "its checksum is wrong",
+        Some(_) => return Ok(response.slice(range)),
     };
     Err(ReadError::Damaged { key: wanted.key.clone(), reason: reason.to_owned() })
 }
