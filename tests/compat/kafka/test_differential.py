@@ -1,22 +1,18 @@
 """Every API and version, with ordinary, odd and impossible values: Andiron's responses are Apache Kafka's. See docs/development/differential.md."""
-import json
-import lzma
 import os
-import pathlib
 
 import pytest
 from differential import steps
 from differential.batches import Batch, record
 from differential.compare import LISTED, first_unlisted, unlisted
 from differential.session import Session
-from differential.suite import COMPAT, HISTORIES, SETTINGS, VERSIONS, Runner, cases_of
+from differential.suite import COMPAT, HISTORIES, SETTINGS, VERSIONS, Runner, cases_of, recording
 from differential.wire import frame, read_number
-from peers import KAFKA_VERSION, ApacheKafka
+from peers import ApacheKafka
 from server import Andiron
 
 pytestmark = [pytest.mark.kafka, pytest.mark.usefixtures("java")]
 
-RECORDING = pathlib.Path(__file__).parent / f"differential/kafka-{KAFKA_VERSION}.json.xz"
 # How many histories of each kind run without --full.
 SAMPLE = 5
 
@@ -24,10 +20,7 @@ SAMPLE = 5
 @pytest.fixture(scope="module")
 def recorded():
     """API -> label of the case -> Apache Kafka's result, and kind of history -> its label -> its steps."""
-    results = json.loads(lzma.decompress(RECORDING.read_bytes()))
-    yield results
-    if os.environ.get("UPDATE"):
-        RECORDING.write_bytes(lzma.compress(json.dumps(results).encode()))
+    yield from recording("kafka")
 
 
 @pytest.fixture(scope="module")

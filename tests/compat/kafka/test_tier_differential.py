@@ -1,20 +1,17 @@
 """Tiered topics against the recorded responses of Apache Kafka with its local tier. See docs/development/differential.md."""
-import json
-import lzma
 import os
-import pathlib
 import time
 
 import pytest
 import tiers
+from differential.suite import recording
 from differential.tier_histories import STEPS, History, try_settings
 from differential.wire import Connection
-from peers import KAFKA_VERSION, ApacheKafka
+from peers import ApacheKafka
 from server import Andiron
 
 pytestmark = [pytest.mark.kafka, pytest.mark.usefixtures("java")]
 
-RECORDING = pathlib.Path(__file__).parent / f"differential/tier-{KAFKA_VERSION}.json.xz"
 SETTINGS, HISTORIES, SAMPLE = 500, 60, 4
 # For how long the responses must stay the same before they are recorded.
 QUIET_SECONDS = 4
@@ -22,10 +19,7 @@ QUIET_SECONDS = 4
 
 @pytest.fixture(scope="module")
 def recorded():
-    results = json.loads(lzma.decompress(RECORDING.read_bytes()))
-    yield results
-    if os.environ.get("UPDATE"):
-        RECORDING.write_bytes(lzma.compress(json.dumps(results).encode()))
+    yield from recording("tier")
 
 
 @pytest.fixture(scope="module")
@@ -76,7 +70,8 @@ def differences(history, expected, deadline):
         time.sleep(0.05)
 
 
-@pytest.mark.parametrize("seeds", [pytest.param(range(SAMPLE), id="sample"), pytest.param(range(SAMPLE, HISTORIES), id="rest", marks=pytest.mark.wide)])
+@pytest.mark.parametrize("seeds", [pytest.param(range(SAMPLE), id="sample"),
+                                   pytest.param(range(SAMPLE, HISTORIES), id="rest", marks=pytest.mark.wide)])
 def test_histories(apache, seeds, connection, recorded):
     if apache and not os.environ.get("UPDATE"):
         pytest.skip("Kafka's retention depends on a race, so its histories are only recorded")

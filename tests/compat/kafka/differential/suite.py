@@ -1,7 +1,11 @@
 """All cases, and a broker that is ready to run them."""
 import json
+import lzma
+import os
 import pathlib
 import re
+
+from peers import KAFKA_VERSION
 
 from . import admin_requests, coordinator_requests, record_requests, share_requests, steps, streams_requests
 from .cases import cases
@@ -22,6 +26,15 @@ SETTINGS = {"node.id": NODE, "log.retention.ms": -1, "log.roll.ms": 2**62, "grou
             "log.index.size.max.bytes": 65536, "group.streams.initial.rebalance.delay.ms": 0,
             **{f"group.{kind}.assignment.interval.ms": 0 for kind in ("consumer", "share", "streams")},
             **{f"share.coordinator.state.topic.{name}": 1 for name in ("num.partitions", "replication.factor", "min.isr")}}
+
+
+def recording(name):
+    """The body of a fixture with Apache Kafka's recorded results. With UPDATE=1, it saves what the tests have made of them."""
+    path = pathlib.Path(__file__).parent / f"{name}-{KAFKA_VERSION}.json.xz"
+    results = json.loads(lzma.decompress(path.read_bytes()))
+    yield results
+    if os.environ.get("UPDATE"):
+        path.write_bytes(lzma.compress(json.dumps(results).encode()))
 
 
 def cases_of(api):

@@ -13,8 +13,8 @@ STEPS, MARKER_BYTES = 12, 78
 TIMES = range(TIME, TIME + 100)
 TOPIC = {**TIERED, "segment.ms": str(2**62)}
 CHOICES = {
-    "remote.storage.enable": ["true"] * 5 + ["false"], "remote.log.copy.disable": ["true", "false"], "remote.log.delete.on.disable": ["true", "false"],
-    "cleanup.policy": ["delete", "delete", "compact", "compact,delete", ""],
+    "remote.storage.enable": ["true"] * 5 + ["false"], "remote.log.copy.disable": ["true", "false"],
+    "remote.log.delete.on.disable": ["true", "false"], "cleanup.policy": ["delete", "delete", "compact", "compact,delete", ""],
     **{f"{name}.{unit}": ["-2", "-1", "0", "100", "200"][first:] for unit in ("ms", "bytes")
        for name, first in [("local.retention", 0), ("retention", 1), ("remote.copy.lag", 1)]}}
 
