@@ -1,4 +1,6 @@
 """Tiered storage on one node: its stores, its readers, and objects that are missing or damaged."""
+import json
+import signal
 import subprocess
 import time
 
@@ -198,6 +200,37 @@ def test_while_the_store_is_down_segments_stay_and_the_metrics_say_so(tiered, st
     await_tier(server.bootstrap, 2 * RECORDS)
     assert scrape(server.url)("andiron_tier_failing_partitions", operation="copy") == [0]
     assert read(server.bootstrap, 2 * RECORDS) == list(range(2 * RECORDS))
+
+
+def test_a_store_that_hangs_delays_no_producer_no_local_reader_and_no_stop(tiered, minio):
+    server = tiered(tiers.on_minio(minio, "hangs"))
+    minio.process.send_signal(signal.SIGSTOP)
+    try:
+        assert fetch_error(server.bootstrap, 0) == 0
+        write(server.bootstrap, range(RECORDS, 2 * RECORDS))
+        assert read(server.bootstrap, RECORDS, RECORDS) == list(range(RECORDS, 2 * RECORDS))
+        server.stop()
+    finally:
+        minio.process.send_signal(signal.SIGCONT)
+    await_tier(server.start().bootstrap, 2 * RECORDS)
+    assert read(server.bootstrap, 2 * RECORDS) == list(range(2 * RECORDS))
+
+
+def test_the_tier_stays_readable_after_a_move_between_directories_and_without_checkpoints(tiered, store, tmp_path):
+    folders = [tmp_path / name for name in "ab"]
+    server = tiered({**tiers.in_folder(store), "log.dirs": ",".join(map(str, folders))})
+    [target] = [folder for folder in folders if not (folder / f"{TOPIC}-0").exists()]
+    plan = tmp_path / "plan.json"
+    plan.write_text(json.dumps({"version": 1, "partitions": [{"topic": TOPIC, "partition": 0, "replicas": [1], "log_dirs": [str(target)]}]}))
+    subprocess.run([server.binary, "kafka-reassign-partitions", "--bootstrap-server", server.bootstrap, "--execute",
+                    "--reassignment-json-file", plan], check=True)
+    wait_for("the move", (target / f"{TOPIC}-0").exists)
+    assert read(server.bootstrap, RECORDS) == list(range(RECORDS))
+
+    server.kill()
+    for path in [*target.glob("*-checkpoint"), target / f"{TOPIC}-0/leader-epoch-checkpoint"]:
+        path.unlink()
+    assert read(server.start().bootstrap, RECORDS) == list(range(RECORDS))
 
 
 def test_retention_by_time_deletes_objects_and_kafka_dump_log_reads_the_records(tiered, store):
