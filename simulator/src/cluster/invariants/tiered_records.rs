@@ -28,6 +28,7 @@ struct Segment {
     partition: PartitionId,
     offsets: Range<i64>,
     state: i8,
+    broker: i32,
 }
 
 /// The highest of each offset so far.
@@ -91,7 +92,12 @@ impl TieredRecords {
                 let (topic, topic_id) = (&histories[&partition].topic, partition.0.to_kafka());
                 let stem = format!("{topic}-{topic_id}/{}/{:020}-{}", partition.1, offsets.start, id.to_kafka());
                 self.stems.insert(id, stem.clone());
-                self.segments.entry(stem).or_insert(Segment { partition, offsets, state: 0 });
+                self.segments.entry(stem).or_insert(Segment {
+                    partition,
+                    offsets,
+                    state: 0,
+                    broker: started.broker_id,
+                });
                 return Ok(None);
             }
         };
@@ -190,7 +196,8 @@ impl TieredRecords {
 
     /// Succeeds if the store has nothing but the finished segments of existing topics, within their retention.
     pub(super) fn check_tidy(&self, image: &Image) -> Result<()> {
-        for (stem, segment) in self.segments.iter().filter(|(_, segment)| segment.state != DELETE_FINISHED) {
+        let is_left = |segment: &Segment| segment.state != DELETE_FINISHED && !self.awaits_copy(segment, image);
+        for (stem, segment) in self.segments.iter().filter(|(_, segment)| is_left(segment)) {
             ensure!(image.topic_by_id(segment.partition.0).is_some(), "{stem} of a deleted topic is left");
             ensure!(segment.state == COPY_FINISHED, "{stem} is left in the state {}", segment.state);
             // An offset that DeleteRecords has set may have gone back.
@@ -198,8 +205,20 @@ impl TieredRecords {
             ensure!(starts.is_none_or(|starts| segment.offsets.end > starts.log), "{stem} is left below the log start");
         }
         for key in self.objects.keys() {
-            ensure!(self.segment_of(key)?.state == COPY_FINISHED, "{key} is left without a record");
+            ensure!(self.segment_of(key)?.state != DELETE_FINISHED, "{key} is left without a record");
         }
         Ok(())
+    }
+
+    /// Whether this is the unfinished copy of a former leader, which stays until the tier has its records. The leader may have them
+    /// in its active segment.
+    fn awaits_copy(&self, segment: &Segment, image: &Image) -> bool {
+        let (topic_id, index) = segment.partition;
+        let leader = image.topic_by_id(topic_id).map(|topic| topic.partitions[index as usize].leader);
+        let mut finished =
+            self.segments.values().filter(|it| it.partition == segment.partition && it.state == COPY_FINISHED);
+        segment.state < COPY_FINISHED
+            && leader.is_some_and(|leader| leader != segment.broker)
+            && finished.all(|it| it.offsets.end < segment.offsets.end)
     }
 }
