@@ -141,7 +141,9 @@ fn records_survive_the_replacement_of_every_disk_in_turn() -> Result<()> {
 #[test]
 fn new_disks_start_from_the_tier_and_records_are_committed_while_the_store_fails() -> Result<()> {
     let faults = vec![FaultKind::Tier];
-    let mut cluster = start(Plan { short_timeouts: true, faults, ..Plan::scripted(Topology::Separate(1)) })?;
+    let plan = Plan { short_timeouts: true, segment_ms: 1_000, faults, ..Plan::scripted(Topology::Separate(1)) };
+    let mut cluster = start(plan)?;
+    cluster.run_for(3_000)?;
     cluster.inject(FaultKind::FailingStore, 0, 5_000)?;
     for _ in 0..5 {
         let before = cluster.committed_end(ORDERS, 0);

@@ -21,8 +21,9 @@ struct FollowedPartition {
     leader_epoch: i32,
     /// The position in the leader's session, to which responses refer.
     sent: Option<FetchPosition>,
-    /// Consecutive errors.
+    /// Consecutive errors, all at the offset `failed_at`.
     failures: u32,
+    failed_at: i64,
     progress: Progress,
 }
 
@@ -66,7 +67,14 @@ impl FetchState {
         let id = partition.id();
         self.partitions.insert(
             id,
-            FollowedPartition { partition, leader_epoch, sent: None, failures: 0, progress: Progress::Behind },
+            FollowedPartition {
+                partition,
+                leader_epoch,
+                sent: None,
+                failures: 0,
+                failed_at: -1,
+                progress: Progress::Behind,
+            },
         );
         self.changed.insert(id);
     }
@@ -107,6 +115,10 @@ impl FetchState {
     /// Backs off from a partition. Returns the number of its consecutive errors.
     pub(super) fn failed(&mut self, id: PartitionId, backoff_ms_max: i64, now: i64) -> u32 {
         let Some(followed) = self.partitions.get_mut(&id) else { return 0 };
+        // A follower that has restarted at the leader's log start must fetch before retention moves that again.
+        if let Some(sent) = followed.sent.filter(|sent| sent.offset != followed.failed_at) {
+            (followed.failures, followed.failed_at) = (0, sent.offset);
+        }
         followed.failures = followed.failures.saturating_add(1);
         let failures = followed.failures;
         self.delay(id, now + backoff_ms(failures - 1, backoff_ms_max));
