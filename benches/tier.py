@@ -26,10 +26,10 @@ from server import free_port
 from stores import Minio
 
 PARTITIONS, RECORD_BYTES, SEGMENT_BYTES, LOCAL_BYTES = 3, 10_000, 32 << 20, 200 * 10**6
-# What one request asks for, of the broker and of MinIO.
-REQUEST_BYTES = 4 << 20
+# The default of a consumer's max.partition.fetch.bytes, and the range that the broker asks of MinIO.
+FETCH_BYTES, REQUEST_BYTES = 1 << 20, 4 << 20
 # Version 4 for one partition of the topic `tiered`, up to that partition's fields.
-FETCH = struct.pack(">hhihiiiibih6si", 1, 4, 0, 0, -1, 500, 1, REQUEST_BYTES, 0, 1, 6, b"tiered", 1)
+FETCH = struct.pack(">hhihiiiibih6si", 1, 4, 0, 0, -1, 500, 1, FETCH_BYTES, 0, 1, 6, b"tiered", 1)
 HOUR_MS = 3_600_000
 MIDNIGHT_MS = (int(time.time() * 1000) // HOUR_MS - 365 * 24) * HOUR_MS
 
@@ -55,10 +55,10 @@ def receive(connection: socket.socket, buffer: memoryview) -> memoryview:
 def replay(bootstrap: str, partition: int, end: int) -> int:
     """Fetches a partition, looks only at the headers of batches, and returns their bytes."""
     host, port = bootstrap.split(":")
-    buffer, offset, total = memoryview(bytearray(2 * REQUEST_BYTES)), 0, 0
+    buffer, offset, total = memoryview(bytearray(2 * FETCH_BYTES)), 0, 0
     with socket.create_connection((host, int(port))) as connection:
         while offset < end:
-            request = FETCH + struct.pack(">iqi", partition, offset, REQUEST_BYTES)
+            request = FETCH + struct.pack(">iqi", partition, offset, FETCH_BYTES)
             connection.sendall(struct.pack(">i", len(request)) + request)
             response = receive(connection, buffer[:int.from_bytes(receive(connection, buffer[:4]), "big")])
             assert struct.unpack_from(">h", response, 28) == (0,), "the fetch has failed"

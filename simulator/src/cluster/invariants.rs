@@ -126,6 +126,8 @@ pub(super) struct Corruption {
 #[derive(Default)]
 pub(super) struct Invariants {
     pub(super) corruption: Option<Corruption>,
+    /// Those whose segments were deleted instead of repaired. A power loss may bring them back.
+    deleted_corruptions: Vec<Corruption>,
     /// The state of each running node's replicas when they were last checked.
     replicas: BTreeMap<(i32, PartitionId), ReplicaStatus>,
     /// The high watermarks that replicas have not committed yet. A restart lowers a high watermark, but syncs nothing.
@@ -228,10 +230,12 @@ impl Invariants {
         if status.committed < served {
             self.unsynced.insert((id, partition), served);
         }
-        let corruption =
-            self.corruption.filter(|corruption| (corruption.node, corruption.partition) == (id, partition));
-        let from =
-            before.map_or(0, |before| before.high_watermark).max(corruption.map_or(0, |corruption| corruption.end));
+        let is_here = |corruption: &&Corruption| (corruption.node, corruption.partition) == (id, partition);
+        let was_local =
+            |end: i64| before.is_some_and(|before| (before.local_start + 1..=status.local_start).contains(&end));
+        self.deleted_corruptions.extend(self.corruption.iter().filter(is_here).filter(|it| was_local(it.end)));
+        let corrupt_ends = self.corruption.iter().chain(&self.deleted_corruptions).filter(is_here).map(|it| it.end);
+        let from = corrupt_ends.fold(before.map_or(0, |before| before.high_watermark), i64::max);
         let mut tier_records = Vec::new();
         for entry in committed_records::check_replica(history, node, from, status).context("committed_records")? {
             tier_records.extend((topic == TIER_METADATA).then(|| entry.value.clone()));

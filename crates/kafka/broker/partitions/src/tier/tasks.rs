@@ -180,12 +180,15 @@ impl Tier {
                 && replica.epoch_for_offset(start.offset - 1) <= Some(start.leader_epoch)
         };
         if let Some(start) = segments.log_start.filter(|start| status.leads && applies(start)) {
+            // The high watermark may wait for a follower, which cannot start behind segments that are deleted.
+            if start.offset.min(status.committed) > status.lineage.start {
+                self.raise_log_start(replica, start.offset.min(status.committed), now);
+            }
             if start.offset > status.committed {
                 let index = self.metadata_index(task.id);
                 self.schedule(now + REPLICATION_RETRY_MS, move |tier, now| tier.read_metadata(index, now));
                 return None;
             }
-            self.raise_log_start(replica, start.offset, now);
             status = compare()?;
         }
         if task.loaded_epoch.swap(status.leader_epoch.into(), Ordering::AcqRel) != i64::from(status.leader_epoch) {
