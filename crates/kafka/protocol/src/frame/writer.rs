@@ -1,9 +1,12 @@
-//! Writes a response field by field, so that file ranges become parts of the frame and are not copied.
+//! Writes a response field by field, so that file ranges and large records become parts of the frame and are not copied.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::FramePart;
 use crate::messages::fetch_response::NodeEndpoint;
+
+/// Records in memory up to this size are copied, because every part of a frame costs a system call.
+const COPIED_BYTES_MAX: usize = 64 << 10;
 
 pub(super) struct Writer<F> {
     pub(super) flexible: bool,
@@ -45,11 +48,10 @@ impl<F> Writer<F> {
 
         for part in records.into_iter().filter(|part| !part.is_empty()) {
             match part {
-                // Every part costs a system call.
-                FramePart::Bytes(records) => self.buffer.put_slice(&records),
-                range => {
+                FramePart::Bytes(records) if records.len() <= COPIED_BYTES_MAX => self.buffer.put_slice(&records),
+                part => {
                     self.flush();
-                    self.parts.push(range);
+                    self.parts.push(part);
                 }
             }
         }

@@ -138,10 +138,15 @@ pub(super) struct Loader<'a> {
 
 impl Loader<'_> {
     /// Requests those of some consecutive parts that are missing. Returns the content of the last one that is not.
-    fn load(&self, mut parts: Vec<Wanted>, is_read: bool) -> Result<Bytes, ReadError> {
+    fn load(&self, asked: Vec<Wanted>, is_read: bool) -> Result<Bytes, ReadError> {
         let Loader { tier, partition, now } = *self;
-        let (mut cache, mut content) = (tier.cache.lock(), Err(ReadError::Loading));
-        parts.retain(|wanted| cache.look_up(wanted, is_read, now).map(|found| content = found).is_none());
+        let (mut cache, mut content, mut parts) = (tier.cache.lock(), Err(ReadError::Loading), Vec::new());
+        for wanted in asked {
+            match cache.look_up(&wanted, is_read, now) {
+                Some(found) => content = found,
+                None => parts.push(wanted),
+            }
+        }
         let Some((first, last)) = parts.first().zip(parts.last()) else { return content };
         let is_reserved = !tier.fetch_quota.is_exceeded(&tier.replicas, now) && cache.reserve(&parts, is_read, now);
         drop(cache);
