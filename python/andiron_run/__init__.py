@@ -15,7 +15,7 @@ from typing import Any
 # The environment before the program has run.
 INHERITED = dict(os.environ)
 # The function of `adapt` for each module of PySpark.
-ADAPTERS = {"pyspark": "adapt", "pyspark.ml.wrapper": "refuse_ml", "pyspark.pandas": "adapt_pandas",
+ADAPTERS = {"pyspark": "adapt", "pyspark.ml": "adapt_ml", "pyspark.pandas": "adapt_pandas",
             **{f"pyspark.sql.classic.{name}": "replace_classic" for name in ("column", "dataframe", "window")}}
 # The releases of PySpark whose private names are those of `private.py`. pyproject.toml has the same bound.
 TESTED = ("3.5", "4.0", "4.1", "4.2", "4.3")
@@ -91,7 +91,7 @@ def install() -> None:
     if any(isinstance(finder, Finder) for finder in sys.meta_path):
         return
     sys.meta_path.insert(0, Finder())
-    for name in ("pyspark", "pyspark.pandas"):
+    for name in ("pyspark", "pyspark.ml", "pyspark.pandas"):
         if name in sys.modules:
             adapt_module(sys.modules[name])
     if "delta.tables" in sys.modules:

@@ -59,18 +59,11 @@ def adapt(_: ModuleType) -> None:
     analysis.adapt()
 
 
-def refuse_ml(wrapper: ModuleType) -> None:
-    """Each estimator and transformer begins with an object in the JVM."""
-    from andiron_run.errors import refused
+def adapt_ml(_: ModuleType) -> None:
+    if IS_3:
+        from andiron_run import v3_5_ml
 
-    def new_object(name: str, *_: Any) -> None:
-        raise refused(f"{name.rpartition('.')[2]} of pyspark.ml", "use a Python library, with `toPandas()` or a pandas UDF")
-
-    def load(kind: Any, *_: Any) -> None:
-        new_object(f"loading a {kind.__name__}")
-
-    wrapper.JavaWrapper._new_java_obj = staticmethod(new_object)
-    sys.modules["pyspark.ml.util"].MLReadable.load = classmethod(load)
+        v3_5_ml.adapt()
 
 
 def import_connect() -> None:

@@ -8,7 +8,6 @@ NEWEST = (99, 0)
 PYSPARK = {
     ((3, 5), NEWEST): {
         "_globals": "_NoValue",
-        "ml.wrapper": "_new_java_obj",
         "sql.connect.client.core": "_analyze _analyze_plan_request_with_metadata _builder _execute_plan_request_with_metadata _handle_error "
                                    "_metrics _session_id _stub _user_id",
         "sql.connect.column": "_expr",
@@ -34,6 +33,10 @@ PYSPARK = {
         "sql.udf": "_returnType",
     },
     ((3, 5), (3, 5)): {
+        "ml.evaluation": "_evaluate",
+        "ml.param.__init__": "_paramMap _resetUid _set",
+        "ml.util": "_clazz _java_loader_class _parseMetaData",
+        "ml.wrapper": "_call_java _create_from_java_class _fit _java_obj _new_java_array _new_java_obj _transfer_params_to_java _transform",
         "pandas.data_type_ops.datetime_ops": "_cast_spark_column_timestamp_to_long",
         "sql.column": "_jc",
         "sql.connect.client.core": "_build_observed_metrics _proto_to_string",
@@ -57,5 +60,5 @@ PYSPARK = {
 OWN = """
     _active _active_spark_context _attach _cached _clauses _condition _conf _evolves _fetch _fields _filters _gateway _gateway_client _getframe
     _hadoop _is_analyzed _is_cached _is_of_context _least_partitions _lock _of _of_frame _own_schema _pickled _prefix _random_call _released
-    _released_checkpoints _root _size _source _spark _split _table _target _when _with _with_ids
+    _released_checkpoints _released_models _root _size _source _spark _split _table _target _when _with _with_ids
 """

@@ -2,7 +2,6 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
 from typing import Any
 
 import numpy
@@ -46,22 +45,6 @@ def join_as_of(self: Any, other: Any, leftAsOfColumn: Any, rightAsOfColumn: Any,
     return DataFrame.withPlan(AsOfJoin(self._plan, other._plan, on, columns, options), self._session)
 
 
-@dataclass
-class Bucketizer:
-    """As a histogram uses that of pyspark.ml: the splits cover all values, and missing ones are skipped."""
-
-    splits: Any
-    inputCol: str
-    outputCol: str
-    handleInvalid: str
-
-    def transform(self, frame: Any) -> Any:
-        value = frame[f"`{self.inputCol}`"].cast("double")
-        index = F.call_udf("array_binary_search", F.lit([float(split) for split in self.splits]), value)
-        bucket = F.least(F.when(index >= 0, index).otherwise(-index - 2), F.lit(len(self.splits) - 2))
-        return frame.where(value.isNotNull() & ~F.isnan(value)).withColumn(self.outputCol, bucket.cast("double"))
-
-
 def compute_kde(sdf: Any, bw_method: Any = None, ind: Any = None) -> Any:
     """The density of the first column at the points `ind`, with a Gaussian kernel."""
     if not isinstance(bw_method, (int, float)):
@@ -74,4 +57,4 @@ def compute_kde(sdf: Any, bw_method: Any = None, ind: Any = None) -> Any:
 def adapt() -> None:
     DataFrame._joinAsOf = join_as_of
     DatetimeNTZOps._cast_spark_column_timestamp_to_long = lambda self, scol: F.call_udf("timestamp_ntz_to_long", scol)
-    plots.Bucketizer, plots.KdePlotBase.compute_kde = Bucketizer, staticmethod(compute_kde)
+    plots.KdePlotBase.compute_kde = staticmethod(compute_kde)

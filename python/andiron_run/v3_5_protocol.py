@@ -30,10 +30,10 @@ def unknown(message: Any, number: int) -> list[Any]:
     return [field.data for field in UnknownFieldSet(message) if field.field_number == number]
 
 
-def run_on(client: Any, command: int, relation: Any) -> list[Any]:
-    """The responses to a command whose first field is a relation."""
+def run(client: Any, command: int, content: bytes) -> list[Any]:
+    """The responses to a command."""
     request = client._execute_plan_request_with_metadata()
-    request.plan.command.MergeFromString(encoded(command, encoded(1, relation.SerializeToString())))
+    request.plan.command.MergeFromString(encoded(command, content))
     try:
         responses = list(client._stub.ExecutePlan(request, metadata=client._builder.metadata()))
     except grpc.RpcError as error:
@@ -48,9 +48,9 @@ def checkpoint(frame: Any, eager: bool = True) -> Any:
     # A finalizer may run on any thread, so it only notes what the next checkpoint frees.
     released = vars(client).setdefault("_released_checkpoints", [])
     while released:
-        run_on(client, REMOVE_RELATION, released.pop())
+        run(client, REMOVE_RELATION, encoded(1, released.pop().SerializeToString()))
 
-    responses = run_on(client, CHECKPOINT, frame._plan.plan(client))
+    responses = run(client, CHECKPOINT, encoded(1, frame._plan.plan(client).SerializeToString()))
     (result,) = [result for response in responses for result in unknown(response, CHECKPOINT_RESULT)]
     relation = proto.CachedRemoteRelation.FromString(BytesValue.FromString(result).value)
     node = plan.CachedRemoteRelation(relation.relation_id)

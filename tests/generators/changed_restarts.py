@@ -9,21 +9,16 @@ from __future__ import annotations
 
 import copy
 import datetime
-import functools
 import itertools
 import json
 import os
 import pathlib
 import random
 import re
-import subprocess
-import sys
-import tempfile
 from collections.abc import Callable
 from typing import Any
 
-import peers
-from harness import Difference
+from harness import Difference, speed_up
 from pyspark.sql import SparkSession, functions
 
 Query = dict[str, Any]
@@ -261,21 +256,6 @@ def run_both(spark: Any, queries: list[Query], inputs: list[Any], folder: pathli
             os.utime(folder / f"in/{number}.json", (number, number))
         answers.append(run_query(spark, query, folder))
     return answers
-
-
-@functools.cache
-def speed_up(spark: Any) -> tempfile.TemporaryDirectory[str]:
-    """Sets up Apache Spark for many small batches. The result holds a class that it needs."""
-    from stateful_cases import shrink_hadoop_settings
-
-    classes, java = tempfile.TemporaryDirectory(), spark._jvm.java
-    file = peers.HERE / "ModelessFileSystem.java"
-    subprocess.run(["javac", "-proc:none", "-cp", f"{peers.spark_home(sys.executable)}/jars/*", "-d", classes.name, file], check=True)
-    urls = spark.sparkContext._gateway.new_array(java.net.URL, 1)
-    urls[0] = java.io.File(classes.name).toURI().toURL()
-    spark.sparkContext._jsc.hadoopConfiguration().setClassLoader(java.net.URLClassLoader(urls))
-    shrink_hadoop_settings(spark, file.stem)
-    return classes
 
 
 def run(spark: Any, case: Any, folder: pathlib.Path) -> dict[str, Any]:

@@ -8,6 +8,8 @@ A generator is a module of this folder with:
     difference(case, expected, actual)        None or a Difference
     CASES, SAMPLE                             the default number of cases, and the seeds that are recorded for CI
     SPARK_SETTINGS (optional)                 settings of Apache Spark beyond those below
+    NAME (optional)                           the name of the cache and the sample, if it is not the module's
+    replayed(case, expected) (optional)       the case for Andiron, if that needs a part of Spark's answer
 
 Spark's answers are cached by case. After a change of `run`, pass --again.
 """
@@ -17,6 +19,7 @@ from __future__ import annotations
 import argparse
 import collections
 import contextlib
+import functools
 import hashlib
 import importlib
 import json
@@ -25,6 +28,7 @@ import lzma
 import os
 import pathlib
 import re
+import subprocess
 import sys
 import tempfile
 import time
@@ -87,6 +91,37 @@ def apache_spark(generator: ModuleType) -> Iterator[Any]:
             spark.stop()
 
 
+def shrink_hadoop_settings(spark: Any, file_system: str) -> None:
+    """Spark serialises Hadoop's thousand defaults and its own settings for each copy of a plan, which is most of a small batch's cost."""
+    hadoop = spark.sparkContext._jsc.hadoopConfiguration()
+    # Otherwise the defaults return whenever one of Hadoop's classes adds a file of them.
+    loads_defaults = hadoop.getClass().getDeclaredField("loadDefaults")
+    loads_defaults.setAccessible(True)
+    loads_defaults.setBoolean(hadoop, False)
+    hadoop.clear()
+
+    hadoop.set("fs.file.impl", file_system)
+    hadoop.set("fs.AbstractFileSystem.file.impl", "org.apache.hadoop.fs.local.RawLocalFs")
+    spark._jvm.org.apache.hadoop.fs.FileSystem.closeAll()
+
+    for name, _ in spark.sparkContext.getConf().getAll():
+        if not name.startswith(("spark.sql.", "spark.databricks.")):
+            spark._jsparkSession.sessionState().conf().unsetConf(name)
+
+
+@functools.cache
+def speed_up(spark: Any, file_system: str = "ModelessFileSystem") -> tempfile.TemporaryDirectory[str]:
+    """Sets up Apache Spark for many small batches. The result holds a class that it needs."""
+    classes, java = tempfile.TemporaryDirectory(), spark._jvm.java
+    file = peers.HERE / "ModelessFileSystem.java"
+    subprocess.run(["javac", "-proc:none", "-cp", f"{peers.spark_home(sys.executable)}/jars/*", "-d", classes.name, file], check=True)
+    urls = spark.sparkContext._gateway.new_array(java.net.URL, 1)
+    urls[0] = java.io.File(classes.name).toURI().toURL()
+    spark.sparkContext._jsc.hadoopConfiguration().setClassLoader(java.net.URLClassLoader(urls))
+    shrink_hadoop_settings(spark, file_system)
+    return classes
+
+
 @contextlib.contextmanager
 def andiron(binary: str) -> Iterator[Any]:
     from pyspark.sql.connect.session import SparkSession
@@ -147,7 +182,8 @@ def record(generator: ModuleType, cases: list[Any], cache: AnswerCache) -> None:
 def differences(generator: ModuleType, spark: Any, recorded: Iterable[tuple[int, Any, Any]]) -> Iterator[tuple[int, Difference]]:
     """Runs (seed, case, Spark's answer) on Andiron."""
     for seed, case, expected in recorded:
-        if found := generator.difference(case, expected, answer(generator, spark, case)):
+        given = generator.replayed(case, expected) if hasattr(generator, "replayed") else case
+        if found := generator.difference(case, expected, answer(generator, spark, given)):
             yield seed, found
 
 
@@ -176,8 +212,9 @@ def main() -> None:
     parser.add_argument("generator")
     options = parser.parse_args()
 
-    name = options.generator.replace("-", "_")
-    generator, cache = importlib.import_module(name), AnswerCache(name)
+    generator = importlib.import_module(options.generator.replace("-", "_"))
+    name = getattr(generator, "NAME", generator.__name__)
+    cache = AnswerCache(name)
     seeds = generator.SAMPLE if options.write_sample else options.only or range(options.seed, options.seed + (options.cases or generator.CASES))
     cases = {seed: json.loads(json.dumps(generator.generate(seed))) for seed in seeds}
     missing = [case for case in cases.values() if options.again or case not in cache]

@@ -42,11 +42,9 @@ def generate(seed: int) -> Case:
 
 @contextlib.contextmanager
 def apache_spark() -> Iterator[Any]:
-    from stateful_cases import shrink_hadoop_settings
-
     settings = {key: value for key, value in delta_histories.SPARK_SETTINGS.items() if "delta" not in key and "driver" not in key}
     with iceberg_tables.apache_spark(settings) as spark:
-        shrink_hadoop_settings(spark, "ModelessFileSystem")
+        harness.shrink_hadoop_settings(spark, "ModelessFileSystem")
         yield iceberg_tables.add_catalog(spark, WAREHOUSE)
 
 

@@ -261,24 +261,6 @@ def read(folder: pathlib.Path, pattern: str = "") -> list[Case]:
     return [case for case in cases if re.search(pattern, case.name)]
 
 
-def shrink_hadoop_settings(spark: Any, file_system: str) -> None:
-    """Spark serialises Hadoop's thousand defaults and its own settings for each copy of a plan, which is most of a small batch's cost."""
-    hadoop = spark.sparkContext._jsc.hadoopConfiguration()
-    # Otherwise the defaults return whenever one of Hadoop's classes adds a file of them.
-    loads_defaults = hadoop.getClass().getDeclaredField("loadDefaults")
-    loads_defaults.setAccessible(True)
-    loads_defaults.setBoolean(hadoop, False)
-    hadoop.clear()
-
-    hadoop.set("fs.file.impl", file_system)
-    hadoop.set("fs.AbstractFileSystem.file.impl", "org.apache.hadoop.fs.local.RawLocalFs")
-    spark._jvm.org.apache.hadoop.fs.FileSystem.closeAll()
-
-    for name, _ in spark.sparkContext.getConf().getAll():
-        if not name.startswith(("spark.sql.", "spark.databricks.")):
-            spark._jsparkSession.sessionState().conf().unsetConf(name)
-
-
 @contextlib.contextmanager
 def apache_runner(binary: str) -> Iterator[Runner]:
     """Apache Spark, set up for many small batches."""
@@ -290,7 +272,7 @@ def apache_runner(binary: str) -> Iterator[Runner]:
         with harness.apache_spark(sys.modules[__name__]) as spark:
             # RocksDB needs the defaults.
             if not IS_SPARK_4:
-                shrink_hadoop_settings(spark, source.stem)
+                harness.shrink_hadoop_settings(spark, source.stem)
             yield Runner(spark, server.bootstrap, work)
 
 

@@ -1,3 +1,4 @@
+import org.apache.hadoop.fs.LocalFileSystem;
 import org.apache.hadoop.fs.Path;
 import org.apache.hadoop.fs.RawLocalFileSystem;
 import org.apache.hadoop.fs.permission.FsPermission;
@@ -11,5 +12,12 @@ public class ModelessFileSystem extends RawLocalFileSystem {
     @Override
     public String getScheme() {
         return "file";
+    }
+
+    /** For RDDs of files, which need this subclass. */
+    public static class WithChecksums extends LocalFileSystem {
+        public WithChecksums() {
+            super(new ModelessFileSystem());
+        }
     }
 }

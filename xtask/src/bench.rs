@@ -76,6 +76,8 @@ enum Benchmark {
     Sweep,
     /// Record to record through a query, a small batch into Delta, idle queries; beside Apache Spark 4.3
     Pipeline,
+    /// A forest and a text pipeline of pyspark.ml on a stream, beside Apache Spark 3.5 and 4.3
+    Ml,
     /// Latency and CPU of the transactional Kafka sink, beside the plain one
     Sink,
     /// CPU per batch, memory, threads and files of streams over 20,000 batches
@@ -103,6 +105,7 @@ impl Benchmark {
                 | Self::Clickbench
                 | Self::Sweep
                 | Self::Pipeline
+                | Self::Ml
                 | Self::Sink
                 | Self::Endurance
                 | Self::Jobs
@@ -128,6 +131,13 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
         None => None,
     };
     let binary = crate::python::andiron(true)?;
+    if matches!(bench.what, Benchmark::Ml) {
+        return ["spark-3.5", "pipeline"].into_iter().try_for_each(|requirements| {
+            let mut command = Command::new(crate::python::environment(requirements)?);
+            command.arg(crate::tidy::root()?.join("benches/ml.py")).arg(&binary).args(&bench.options);
+            crate::python::run(command.env("ANDIRON_CACHE", crate::python::cache()?))
+        });
+    }
     // Only Spark 4 has real-time mode, and Delta's sink fails there.
     let needs_spark_4 = matches!(bench.what, Benchmark::Pipeline) && !bench.options.iter().any(|part| part == "delta");
     let requirements = if needs_spark_4 && against.is_none() { "pipeline" } else { "spark-3.5" };

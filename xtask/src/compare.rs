@@ -46,6 +46,8 @@ enum Generator {
     Caches,
     /// Pairs of writer and reader schemas for Avro, Protobuf, JSON and parquet
     SchemaPairs,
+    /// Pipelines of pyspark.ml that Spark 3.5 and 4.3 train and save, over rows with nulls and unseen values
+    MlPipelines,
     /// Date patterns with texts
     Patterns,
     /// Chains of filters and projections whose expressions fail on the removed rows
@@ -77,6 +79,9 @@ pub fn run(compare: &Compare) -> anyhow::Result<()> {
         | Generator::SchemaPairs => with_pyspark("spark-3.5", name.get_name(), &compare.options),
         Generator::IcebergHistories => with_turns(&compare.options),
         Generator::Operators => with_pyspark("spark-4.3-suite", name.get_name(), &compare.options),
+        Generator::MlPipelines => ["spark-3.5", "spark-4.3-suite"]
+            .iter()
+            .try_for_each(|it| with_pyspark(it, name.get_name(), &compare.options)),
         Generator::Statements => with_parser(&compare.options),
         Generator::Patterns | Generator::Chains | Generator::Queries => with_sql(name.get_name(), &compare.options),
     }

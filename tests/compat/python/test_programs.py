@@ -483,15 +483,6 @@ for attempt in (lambda: sc.parallelize([1]).reduce(max), lambda: sc.textFile("x"
     assert [("df.agg" in lines[0]), ("spark.read.text(path)" in lines[1]), ("no JVM" in lines[2])] == [True] * 3, lines
 
 
-def test_machine_learning_is_refused_by_name(binary, tmp_path):
-    (tmp_path / "features.py").write_text('''
-from pyspark.ml.feature import VectorAssembler
-from pyspark.sql import SparkSession
-VectorAssembler(inputCols=["id"]).transform(SparkSession.builder.getOrCreate().range(1)).collect()
-''')
-    assert "VectorAssembler of pyspark.ml is not available" in run(binary, tmp_path, "features.py").stderr
-
-
 def test_the_server_keeps_a_frame_until_the_program_drops_it(binary, tmp_path):
     (tmp_path / "drop.py").write_text('''
 import gc

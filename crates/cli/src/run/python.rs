@@ -49,6 +49,7 @@ pub(crate) const BRIDGE: &[(&str, &str)] = &[
     ("andiron_run/results.py", include_str!("../../../../python/andiron_run/results.py")),
     ("andiron_run/session.py", include_str!("../../../../python/andiron_run/session.py")),
     ("andiron_run/v3_5.py", include_str!("../../../../python/andiron_run/v3_5.py")),
+    ("andiron_run/v3_5_ml.py", include_str!("../../../../python/andiron_run/v3_5_ml.py")),
     ("andiron_run/v3_5_pandas.py", include_str!("../../../../python/andiron_run/v3_5_pandas.py")),
     ("andiron_run/v3_5_protocol.py", include_str!("../../../../python/andiron_run/v3_5_protocol.py")),
     ("andiron_run/values.py", include_str!("../../../../python/andiron_run/values.py")),

@@ -10,11 +10,11 @@ use andiron_engine::{
     observed::{profile_message, to_message},
 };
 use andiron_plan::proto::{
-    self as proto, execute_plan_response as response, execute_plan_response::ResponseType, expression, plan,
+    self as proto, execute_plan_response as response, execute_plan_response::ResponseType, plan,
 };
 use andiron_plan::{
     connect,
-    spec::{Command, Relation},
+    spec::{Command, Plugged, Relation},
 };
 use bytes::Bytes;
 use futures::StreamExt;
@@ -96,8 +96,7 @@ async fn execute(session: &Arc<ConnectSession>, operation: &Operation, plan: pla
             rows(session, operation, &relation).await
         }
         plan::OpType::Command(message) => {
-            let command = connect::command_with(&message, &|hash| artifact(session, hash), dialect(session))
-                .map_err(SparkError::from)?;
+            let command = connect::command_with(&message, &**session, dialect(session)).map_err(SparkError::from)?;
             let sql = sql_input(message);
             run_command(session, operation, command, sql).await
         }
@@ -105,17 +104,23 @@ async fn execute(session: &Arc<ConnectSession>, operation: &Operation, plan: pla
     }
 }
 
-/// Lowers a relation, with access to the session's artifacts.
+/// Lowers a relation, with access to the session's artifacts and models.
 pub(super) fn lower(session: &ConnectSession, message: &proto::Relation) -> Result<Relation, SparkError> {
-    Ok(connect::relation_with(message, &|hash| artifact(session, hash), dialect(session))?)
+    Ok(connect::relation_with(message, session, dialect(session))?)
 }
 
 fn dialect(session: &ConnectSession) -> andiron_plan::sql::Dialect {
     session.session.conf().dialect()
 }
 
-fn artifact(session: &ConnectSession, hash: &str) -> Option<Bytes> {
-    session.artifacts.lock().get(&format!("cache/{hash}")).cloned()
+impl connect::SessionObjects for ConnectSession {
+    fn artifact(&self, hash: &str) -> Option<Bytes> {
+        self.artifacts.lock().get(&format!("cache/{hash}")).cloned()
+    }
+
+    fn transformation(&self, message: &proto::MlRelation) -> Plugged {
+        self.session.transformation(message)
+    }
 }
 
 async fn rows(session: &ConnectSession, operation: &Operation, relation: &Relation) -> Result<(), ExecutionEnd> {
@@ -168,17 +173,10 @@ async fn run_command(
         Command::StreamingQuery(command) => streaming::query(session, operation, &command).await,
         Command::StreamingQueryManager(command) => streaming::manager(session, operation, &command).await,
         Command::StreamingListenerBus { add } => streaming::listener_bus(session, operation, add).await,
-        Command::MlCleanCache => {
-            // The result is the number of removed models. An exiting client sends this command last and reads one
-            // response. If that were ResultComplete, the end of the stream would arrive during interpreter shutdown,
-            // where Python's gRPC can hang.
-            let none = expression::Literal {
-                literal_type: Some(expression::literal::LiteralType::Integer(0)),
-                ..Default::default()
-            };
-            let result =
-                proto::MlCommandResult { result_type: Some(proto::ml_command_result::ResultType::Param(none)) };
-            Ok(operation.respond(ResponseType::MlCommandResult(result)).await?)
+        // Each has a response before ResultComplete. An exiting client clears its models last and reads one response, and
+        // Python's gRPC can hang if the end of the stream arrives during the interpreter's shutdown.
+        Command::Ml(command) => {
+            Ok(operation.respond(ResponseType::MlCommandResult(session.session.ml_command(&command).await?)).await?)
         }
         Command::GetResources => {
             let none = proto::GetResourcesCommandResult::default();

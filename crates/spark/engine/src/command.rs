@@ -74,14 +74,13 @@ pub(crate) async fn run(session: &ResolverSession, command: &Command) -> Result<
             session.catalog().forget(relation_id);
             Ok(CommandOutcome::Done)
         }
-        Command::MlCleanCache | Command::GetResources => Ok(CommandOutcome::Done),
+        Command::GetResources => Ok(CommandOutcome::Done),
         Command::Checkpoint { input, .. } => cache_command::checkpoint(session, input).await,
         Command::WriteStreamStart(_)
         | Command::StreamingQuery(_)
         | Command::StreamingQueryManager(_)
-        | Command::StreamingListenerBus { .. } => {
-            Err(SparkError::internal("a streaming command was sent to the session instead of the query manager"))
-        }
+        | Command::StreamingListenerBus { .. }
+        | Command::Ml(_) => Err(SparkError::internal("a command with its own kind of result was run as a plain one")),
         Command::RegisterFunction(udf) => {
             session.catalog().functions.remove(&udf.name.to_lowercase());
             session.user_code().register(udf.clone());

@@ -7,8 +7,9 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, Pending};
-use andiron_plan::proto::StorageLevel;
-use andiron_plan::spec::{Command, Relation, RelationNode, StructType};
+use andiron_ml::Models;
+use andiron_plan::proto::{MlCommand, MlCommandResult, MlRelation, StorageLevel};
+use andiron_plan::spec::{Command, Plugged, Relation, RelationNode, StructType};
 use andiron_planner::resolved::BatchStream;
 use andiron_python::{UserCode, WorkerSetup};
 use andiron_resolver::ResolverSession;
@@ -32,6 +33,7 @@ pub struct Session {
     engine: Arc<Engine>,
     resolver: ResolverSession,
     queries: QueryManager,
+    models: Models,
     job: Option<Arc<dyn JobRun>>,
 }
 
@@ -64,12 +66,13 @@ impl Session {
             resolver.conf().set_job(Arc::clone(job) as _);
         }
         resolver.conf().start_with(&settings);
-        Self { engine, resolver, queries: QueryManager::default(), job }
+        Self { engine, resolver, queries: QueryManager::default(), models: Models::default(), job }
     }
 
     fn cloned_as(&self, id: &str) -> Self {
         let resolver = self.resolver.cloned_as(id, Runner::new(&self.engine, self.user_code().clone()));
-        Self { engine: Arc::clone(&self.engine), resolver, queries: QueryManager::default(), job: self.job.clone() }
+        let (models, job) = (self.models.for_copy(), self.job.clone());
+        Self { engine: Arc::clone(&self.engine), resolver, queries: QueryManager::default(), models, job }
     }
 
     pub fn job(&self) -> Option<&Arc<dyn JobRun>> {
@@ -171,6 +174,19 @@ impl Session {
             let batches = batches.map(move |batch| types::to_client(&batch?, &target)).boxed();
             Ok(Execution { schema, arrow_schema, batches })
         })
+    }
+
+    pub fn has_models(&self) -> bool {
+        !self.models.is_empty()
+    }
+
+    /// Binds a relation of `pyspark.ml` to the session's model.
+    pub fn transformation(&self, message: &MlRelation) -> Plugged {
+        andiron_ml::transformation(&self.models, message, self.conf())
+    }
+
+    pub fn ml_command<'a>(&'a self, command: &'a MlCommand) -> Pending<'a, MlCommandResult> {
+        Box::pin(andiron_ml::run(&self.models, command, self.conf(), self.engine.memory().pool()))
     }
 
     /// Runs a command.

@@ -176,6 +176,9 @@ pub fn pretty(expr: &Expr) -> String {
         Expr::Star { target, .. } if target.is_empty() => "*".to_owned(),
         Expr::Star { target, .. } => format!("{}.*", target.join(".")),
         Expr::Regex { pattern, .. } => pattern.clone(),
+        Expr::Function(call) if matches!(call.name.as_str(), "vector_to_array" | "array_to_vector") => {
+            format!("UDF({})", call.arguments.first().map(pretty).unwrap_or_default())
+        }
         Expr::Function(function) if function.collects_nulls => format!("{} RESPECT NULLS", function_text(function)),
         Expr::Function(function) => function_text(function),
         // A typed literal, such as `DATE '2024-01-02'`.
@@ -215,6 +218,7 @@ pub fn pretty(expr: &Expr) -> String {
         Expr::LambdaVariable { .. } => "namedlambdavariable()".to_owned(),
         Expr::NamedArgument { value, .. } => pretty(value),
         Expr::PythonUdf(udf) => format!("{}({})", udf.name, list(&udf.arguments)),
+        Expr::Plugged { arguments, .. } => format!("UDF({})", list(arguments)),
         Expr::Case { operand, branches, otherwise } => {
             let (mut text, operand) = ("CASE".to_owned(), operand.as_deref().map(|operand| repeated(pretty(operand))));
             for (condition, value) in branches {

@@ -42,6 +42,10 @@ impl QueryMemory {
         self.bytes
     }
 
+    pub fn pool(&self) -> &Arc<dyn MemoryPool> {
+        &self.pool
+    }
+
     pub fn spill_folders(&self) -> Arc<SpillFolders> {
         Arc::clone(&self.spills)
     }

@@ -19,6 +19,7 @@ use andiron_functions::scalar::table::Settings;
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_python::UserCode;
 use andiron_values::SparkError;
+use andiron_values::plugged::KernelDecoder;
 use arrow::datatypes::{DataType, FieldRef, SchemaRef};
 use datafusion_catalog::TableProvider;
 use datafusion_common::{Result, TableReference, not_impl_err, plan_err};
@@ -30,7 +31,7 @@ use datafusion_proto::protobuf::LogicalExprNode;
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 
-use crate::external;
+use crate::{SENT_BYTES_MAX, external, stays};
 
 /// An expression in DataFusion's protobuf form.
 type EncodedExpr = Vec<u8>;
@@ -47,6 +48,7 @@ enum ScalarSpec {
 enum EncodedKernel {
     Plain(Box<ScalarKernel>),
     Bound(Arc<Binding>),
+    Plugged(String),
     Lambda { kind: lambda::Kind, lambdas: Vec<EncodedLambda>, settings: Settings, nullable: bool },
 }
 
@@ -90,6 +92,10 @@ impl CallCodec {
     fn encode_kernel(&self, kernel: &ScalarKernel) -> Result<EncodedKernel> {
         Ok(match kernel {
             ScalarKernel::Bound(call) => EncodedKernel::Bound(Arc::clone(&call.binding)),
+            ScalarKernel::Plugged(kernel) => match kernel.0.encode().map_err(SparkError::into_datafusion)? {
+                text if text.len() > SENT_BYTES_MAX => return Err(stays(format!("{kernel:?} is too large to send"))),
+                text => EncodedKernel::Plugged(text),
+            },
             ScalarKernel::Lambda(LambdaCall { kind, lambdas, settings, nullable }) => {
                 let lambdas = lambdas.iter().cloned().map(|Lambda { body, variables, captured }| {
                     Ok(EncodedLambda { body: self.encode_expr(&body)?, variables, captured })
@@ -105,6 +111,10 @@ impl CallCodec {
         Ok(match kernel {
             EncodedKernel::Plain(kernel) => *kernel,
             EncodedKernel::Bound(binding) => ScalarKernel::Bound(self.bind(Arc::unwrap_or_clone(binding), returns)?),
+            EncodedKernel::Plugged(text) => match self.context.session_config().get_extension::<KernelDecoder>() {
+                Some(decoder) => ScalarKernel::Plugged(decoder.0(&text).map_err(SparkError::into_datafusion)?),
+                None => return not_impl_err!("decoding a plugged kernel"),
+            },
             EncodedKernel::Lambda { kind, lambdas, settings, nullable } => {
                 let lambdas = lambdas.into_iter().map(|EncodedLambda { body, variables, captured }| {
                     Ok(Lambda { body: self.decode_expr(&body)?, variables, captured })

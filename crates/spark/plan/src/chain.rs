@@ -16,7 +16,7 @@ pub(crate) fn operands<'a, T>(mut chain: &'a T, split: impl Fn(&'a T) -> Option<
 
 /// Joins operands in order, in the tree shape that Spark's parser builds for AND and OR. Returns `None` for no
 /// operands.
-pub(crate) fn balanced<T>(mut operands: Vec<T>, join: &impl Fn(T, T) -> T) -> Option<T> {
+pub fn balanced<T>(mut operands: Vec<T>, join: &impl Fn(T, T) -> T) -> Option<T> {
     if operands.len() <= 1 {
         return operands.pop();
     }

@@ -24,15 +24,21 @@ use crate::{
     PlanError,
     depth::Depth,
     proto,
-    spec::{Command, Expr, Options, Relation},
+    spec::{Command, Expr, Options, Plugged, Relation},
     sql::Dialect,
 };
 
 pub use types::{data_type_from_proto, data_type_to_proto, schema_to_proto};
 pub use wire::decode;
 
-/// Looks up an artifact that the client has uploaded as `cache/<hash>`.
-pub type Artifacts<'a> = dyn Fn(&str) -> Option<Bytes> + 'a;
+/// The objects of a session that messages refer to. A lowered plan holds them, so the client may then release them.
+pub trait SessionObjects {
+    /// An artifact that the client has uploaded as `cache/<hash>`.
+    fn artifact(&self, hash: &str) -> Option<Bytes>;
+
+    /// The transformation of a relation of `pyspark.ml`. Its errors are raised when it is resolved.
+    fn transformation(&self, message: &proto::MlRelation) -> Plugged;
+}
 
 /// Lowers a relation and parses the SQL text in it.
 pub fn relation(message: &proto::Relation) -> Result<Relation, PlanError> {
@@ -43,22 +49,22 @@ pub fn command(message: &proto::Command) -> Result<Command, PlanError> {
     Lower::default().command(message)
 }
 
-/// Like [`relation`], and replaces cached local relations by their uploaded rows.
+/// Like [`relation`], and replaces references by the objects of a session.
 pub fn relation_with(
     message: &proto::Relation,
-    artifacts: &Artifacts<'_>,
+    session: &dyn SessionObjects,
     dialect: Dialect,
 ) -> Result<Relation, PlanError> {
-    Lower { artifacts: Some(artifacts), dialect, ..Lower::default() }.relation(message)
+    Lower { session: Some(session), dialect, ..Lower::default() }.relation(message)
 }
 
-/// Like [`command`], and replaces cached local relations by their uploaded rows.
+/// Like [`command`], and replaces references by the objects of a session.
 pub fn command_with(
     message: &proto::Command,
-    artifacts: &Artifacts<'_>,
+    session: &dyn SessionObjects,
     dialect: Dialect,
 ) -> Result<Command, PlanError> {
-    Lower { artifacts: Some(artifacts), dialect, ..Lower::default() }.command(message)
+    Lower { session: Some(session), dialect, ..Lower::default() }.command(message)
 }
 
 pub fn expression(message: &proto::Expression) -> Result<Expr, PlanError> {
@@ -69,7 +75,7 @@ pub fn expression(message: &proto::Expression) -> Result<Expr, PlanError> {
 #[derive(Default)]
 struct Lower<'a> {
     depth: Depth,
-    artifacts: Option<&'a Artifacts<'a>>,
+    session: Option<&'a dyn SessionObjects>,
     dialect: Dialect,
 }
 

@@ -12,5 +12,6 @@ pub mod sql;
 mod syntax;
 pub mod types;
 
+pub use chain::balanced;
 pub use depth::with_stack;
 pub use error::PlanError;

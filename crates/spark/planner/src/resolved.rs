@@ -40,8 +40,8 @@ pub struct OutputColumn {
     pub qualifiers: Vec<String>,
     /// The client's plan ids of the relations that have this column.
     pub plan_ids: Vec<i64>,
-    /// Spark's field metadata.
-    pub metadata: andiron_plan::types::Metadata,
+    /// Spark's field metadata. It is shared, because that of a vector may describe each of its features.
+    pub metadata: Arc<andiron_plan::types::Metadata>,
     /// The fields of an interval, which its Arrow type does not hold.
     pub interval_fields: Option<types::IntervalFields>,
     /// The column's type, if that is or contains a type that Arrow lacks: see [`SparkType::is_refinement`].
@@ -112,7 +112,7 @@ impl Resolved {
                 name: column.name.clone(),
                 data_type: column.spark_type(field)?,
                 nullable: field.is_nullable(),
-                metadata: column.metadata.clone(),
+                metadata: column.metadata.as_ref().clone(),
             })
         });
         Ok(StructType { fields: fields.collect::<Result<_, SparkError>>()? })

@@ -110,7 +110,7 @@ fn width(text: &str) -> usize {
         matches!(u32::from(c), 0x1100..=0x115F | 0x2E80..=0xA4CF | 0xAC00..=0xD7A3 | 0xF900..=0xFAFF)
             || matches!(u32::from(c), 0xFE30..=0xFE6F | 0xFF00..=0xFF60 | 0xFFE0..=0xFFE6)
     };
-    text.chars().map(|c| if is_wide(c) { 2 } else { 1 }).sum()
+    text.chars().map(|c| if is_wide(c) { 2 } else { c.len_utf16() }).sum()
 }
 
 pub fn table_text(cells: &Cells, truncate: usize) -> String {

@@ -34,6 +34,7 @@ mod statistics;
 mod subqueries;
 mod time_windows;
 mod to_schema;
+mod transform;
 mod watermarks;
 mod zip;
 
@@ -482,6 +483,7 @@ impl<'a> Resolver<'a> {
             Node::Statistic { kind, .. } => self.statistic(input, kind).await,
             Node::GroupMapWithState(map) => self.group_map_with_state(input, map, names, depth).await,
             Node::Transpose { index_columns, .. } => self.transpose(input, index_columns).await,
+            Node::Transform { transformation, .. } => self.transform(input, transformation).await,
             other => self.transformed(other, input),
         }
     }

@@ -45,6 +45,7 @@ pub fn check_input(node: &Node, input: &LogicalPlan) -> Result<(), SparkError> {
         | Node::ToDf { .. }
         | Node::LateralView { .. }
         | Node::Hint { .. }
+        | Node::Transform { .. }
         | Node::Repartition { .. }
         | Node::RepartitionByExpression { .. }
         | Node::WithWatermark { .. }

@@ -39,7 +39,7 @@ pub fn scanned(mut rows: Resolved, declared: &StructType, reading: Reading) -> R
         let mut value = Value { expr: expr.clone().unalias(), data_type: field.data_type().clone() };
 
         if reading != Reading::Ignores {
-            column.metadata.extend(lengths::note(data_type));
+            Arc::make_mut(&mut column.metadata).extend(lengths::note(data_type));
         }
         let chars = Lengths::of(data_type).of_chars();
         if reading == Reading::Pads && chars != Lengths::Any {

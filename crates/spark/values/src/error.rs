@@ -437,6 +437,12 @@ impl SparkError {
         .with("inputType", format!("\"{input}\""))
     }
 
+    /// A row for which one of the functions of `pyspark.ml` fails. Spark has them as user-defined functions.
+    pub fn failed_udf(function: &str, reason: impl fmt::Display) -> Self {
+        let message = format!("User defined function (`{function}`) failed due to: {reason}");
+        Self::new(Exception::Spark, "FAILED_EXECUTE_UDF", "39000", message)
+    }
+
     pub fn path_not_found(path: &str) -> Self {
         Self::analysis("PATH_NOT_FOUND", "42K03", format!("Path does not exist: {path}.")).with("path", path)
     }

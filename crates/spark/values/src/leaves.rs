@@ -7,6 +7,7 @@ use arrow::array::{Array, ArrayRef, AsArray, ListArray, MapArray, RecordBatch, S
 use arrow::datatypes::{DataType, FieldRef};
 
 use crate::SparkError;
+use crate::linalg::is_vector_or_matrix;
 use crate::types::is_variant;
 
 /// Whether an atomic type at any depth passes the test.
@@ -18,7 +19,7 @@ pub fn has_leaf(data_type: &DataType, test: fn(&DataType) -> bool) -> bool {
     }
 }
 
-/// Converts a column of an atomic type, given its Spark type.
+/// Converts a column of an atomic type, of vectors or of matrices, given its Spark type.
 pub type MapLeaf<'a> = &'a dyn Fn(&ArrayRef, &SparkType) -> Result<ArrayRef, SparkError>;
 
 /// Converts each atomic part of a column of the type `declared`.
@@ -35,7 +36,7 @@ pub fn map_leaves(column: &ArrayRef, declared: &SparkType, map: MapLeaf<'_>) -> 
 
     let nulls = column.nulls().cloned();
     Ok(match (column.data_type(), declared) {
-        (_, SparkType::Udt(udt)) => map_leaves(column, &udt.sql_type, map)?,
+        (_, SparkType::Udt(udt)) if !is_vector_or_matrix(declared) => map_leaves(column, &udt.sql_type, map)?,
         (DataType::List(field), SparkType::Array { element, .. }) => {
             let list = column.as_list::<i32>();
             let values = map_leaves(list.values(), element, map)?;

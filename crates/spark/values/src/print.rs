@@ -92,6 +92,11 @@ pub fn interval_texts(column: &ArrayRef, declared: &SparkType) -> Result<ArrayRe
     Ok(Arc::new(StringViewArray::from_iter(amounts.iter().map(|amount| Some(interval_text(amount?, declared))))))
 }
 
+/// Formats the values whose text depends on more than their Arrow type: intervals, vectors and matrices.
+pub fn declared_texts(column: &ArrayRef, declared: &SparkType) -> Result<ArrayRef, SparkError> {
+    interval_texts(&crate::linalg::texts(column, declared)?, declared)
+}
+
 /// Formats a decimal as Java does, with an exponent if it is small. Other columns are returned unchanged.
 pub fn java_decimal_texts(column: &ArrayRef) -> ArrayRef {
     let DataType::Decimal128(_, scale @ 7..) = column.data_type() else { return Arc::clone(column) };
@@ -187,7 +192,7 @@ impl Printer {
 
     /// The printer of `show` for a column of the type `declared`.
     pub fn of_column(input: &ArrayRef, zone: Zone, declared: &SparkType) -> Result<Self, SparkError> {
-        Self::new(&map_leaves(&crate::nulls::masked(input)?, declared, &interval_texts)?, zone, true)
+        Self::new(&map_leaves(&crate::nulls::masked(input)?, declared, &declared_texts)?, zone, true)
     }
 
     /// Sets the text that is printed for null.

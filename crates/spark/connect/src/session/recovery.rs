@@ -127,6 +127,7 @@ pub(crate) fn report(session: &ConnectSession, reporter: &Reporter) {
         has_state: recovery.must_notify
             || recovery.running_calls > 0
             || session.session.has_state()
+            || session.session.has_models()
             || !session.artifacts.lock().is_empty(),
         operations: operations.into_iter().collect(),
         queries: active.chain(recovery.lost_queries.iter().cloned()).collect(),

@@ -101,7 +101,9 @@ impl Engine {
 
     /// Lets the engine use workers and be one. Sessions that have run a query before stay without workers.
     pub fn join_cluster(&self, options: ClusterOptions) -> std::io::Result<&Node> {
-        let node = Node::new(options, self.context(), &connectors::CODECS.concat())?;
+        let (context, decoder) = (self.context(), andiron_ml::kernel_decoder(Arc::clone(self.memory().pool())));
+        context.state_ref().write().config_mut().set_extension(Arc::new(decoder));
+        let node = Node::new(options, context, &connectors::CODECS.concat())?;
         Ok(self.node.get_or_init(|| node))
     }
 

@@ -8,6 +8,7 @@ mod collections;
 mod conditions;
 mod json;
 mod lambdas;
+mod ml;
 mod numbers;
 mod operators;
 mod python;
@@ -57,6 +58,7 @@ static RULES: LazyLock<HashMap<&'static str, &'static Rule>> = LazyLock::new(|| 
         arithmetic::RULES,
         collections::RULES,
         conditions::RULES,
+        ml::RULES,
         numbers::RULES,
         operators::RULES,
         texts::RULES,

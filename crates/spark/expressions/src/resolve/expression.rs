@@ -67,6 +67,7 @@ impl Scope<'_> {
                 "Invalid usage of '*' in an expression.",
             )),
             E::PythonUdf(udf) => self.python_call(udf, &udf.arguments),
+            E::Plugged { kernel, arguments } => self.plugged_call(kernel, arguments),
             E::LambdaVariable { name } => match self.variables.iter().find(|v| self.same_name(&v.name, name)) {
                 Some(found) => Ok(Typed { expr: column(&found.internal), data_type: found.data_type.clone() }),
                 None => Err(SparkError::unresolved_column(name, &[])),

@@ -7,8 +7,8 @@ use andiron_functions::scalar::table::Nulls;
 use andiron_plan::spec::{DataType as SparkType, Expr, Function, Literal, StructField};
 use andiron_values::intervals::{has_ansi_interval, widest};
 use andiron_values::leaves::map_leaves;
-use andiron_values::print::interval_texts;
-use andiron_values::{SparkError, types};
+use andiron_values::print::declared_texts;
+use andiron_values::{SparkError, linalg, types};
 use arrow::array::new_empty_array;
 use arrow::datatypes::DataType;
 
@@ -30,11 +30,20 @@ impl Scope<'_> {
 
     /// Replaces the intervals within a nested value by their text, which depends on their fields.
     pub(super) fn with_printed_intervals(&self, expr: &Expr, value: Typed) -> Result<Typed, SparkError> {
-        let Some(declared) = self.with_interval_fields([expr], &value.data_type).filter(SparkType::has_refinement)
-        else {
-            return Ok(value);
-        };
-        let printed = map_leaves(&new_empty_array(&value.data_type), &declared, &interval_texts)?;
+        self.printed_as(self.with_interval_fields([expr], &value.data_type).map(|it| it.without_udts()), value)
+    }
+
+    /// Replaces its vectors and matrices too.
+    pub(super) fn with_declared_texts(&self, expr: &Expr, value: Typed) -> Result<Typed, SparkError> {
+        match linalg::may_occur_in(&value.data_type) {
+            true => self.printed_as(Some(self.spark_type(expr, &value)?), value),
+            false => self.with_printed_intervals(expr, value),
+        }
+    }
+
+    fn printed_as(&self, declared: Option<SparkType>, value: Typed) -> Result<Typed, SparkError> {
+        let Some(declared) = declared.filter(SparkType::has_refinement) else { return Ok(value) };
+        let printed = map_leaves(&new_empty_array(&value.data_type), &declared, &declared_texts)?;
         let args = vec![value.expr, Typed::text(&andiron_plan::types::to_json(&declared)).expr];
         Ok(self.run("interval_texts", KernelId::IntervalTexts, Nulls::Given, printed.data_type().clone(), args))
     }

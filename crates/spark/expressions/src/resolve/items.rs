@@ -16,7 +16,7 @@ pub struct Item {
     pub name: String,
     pub qualifiers: Vec<String>,
     pub plan_ids: Vec<i64>,
-    pub metadata: Metadata,
+    pub metadata: Arc<Metadata>,
     pub interval_fields: Option<types::IntervalFields>,
     pub udt: Option<Arc<spec::DataType>>,
 }
@@ -28,7 +28,7 @@ impl Item {
             name: name.into(),
             qualifiers: Vec::new(),
             plan_ids: Vec::new(),
-            metadata: Metadata::new(),
+            metadata: Arc::default(),
             interval_fields: None,
             udt: None,
         }
@@ -59,7 +59,7 @@ impl Scope<'_> {
         let declared = self.with_interval_fields([computed], &value.data_type);
         let interval_fields = declared.as_ref().and_then(types::interval_fields);
         Ok(Item {
-            metadata: self.metadata_of(expr)?,
+            metadata: Arc::new(self.metadata_of(expr)?),
             interval_fields,
             udt: declared.filter(|_| interval_fields.is_none()).map(Arc::new),
             ..Item::new(name, value)

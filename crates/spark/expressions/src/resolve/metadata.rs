@@ -106,7 +106,7 @@ impl Scope<'_> {
             }
             Expr::Alias { expr, .. } => self.metadata_of(expr)?,
             Expr::Attribute { name, plan_id, .. } => match (self.attribute(name, *plan_id), name.as_slice()) {
-                (Ok((_, Some(column))), _) => column.metadata.clone(),
+                (Ok((_, Some(column))), _) => column.metadata.as_ref().clone(),
                 (_, [parent @ .., last]) if self.has_field_metadata() && !parent.is_empty() => {
                     field(self.attribute(parent, *plan_id).map(|(value, _)| value), last).unwrap_or_default()
                 }
@@ -132,7 +132,7 @@ impl Scope<'_> {
         for member in members {
             match member {
                 Expr::Star { .. } | Expr::Regex { .. } => {
-                    all.extend(self.star_items(member)?.into_iter().map(|item| item.metadata))
+                    all.extend(self.star_items(member)?.into_iter().map(|item| Arc::unwrap_or_clone(item.metadata)))
                 }
                 _ => all.push(self.metadata_of(member)?),
             }

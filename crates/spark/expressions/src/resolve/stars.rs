@@ -50,7 +50,7 @@ impl Scope<'_> {
                 (_, Ok((ref value, _))) if let Some(fields) = struct_fields(&value.data_type) => {
                     let field = |at: usize| {
                         let item = Item::new(fields[at].name(), self.field_at(value.clone(), fields, at)?);
-                        Ok((Item { metadata: metadata::of_field(&fields[at]), ..item }, None))
+                        Ok((Item { metadata: metadata::of_field(&fields[at]).into(), ..item }, None))
                     };
                     return (0..fields.len()).map(field).collect();
                 }

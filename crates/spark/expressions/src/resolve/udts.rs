@@ -9,7 +9,8 @@ use std::sync::Arc;
 use andiron_plan::spec::{DataType as SparkType, Expr, Literal, StructField};
 use andiron_plan::types::{Metadata, from_json, to_json};
 use andiron_planner::resolved::udt_of;
-use andiron_values::{SparkError, types};
+use andiron_values::plugged::SharedKernel;
+use andiron_values::{SparkError, linalg, types};
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::DFSchema;
 
@@ -19,7 +20,7 @@ use super::scope::{HIDDEN, Scope, Typed};
 use super::walk::{map_children, parts};
 
 /// The type and the metadata of each column that an expression is resolved to.
-pub type Columns = Result<Vec<(DataType, Metadata)>, SparkError>;
+pub type Columns = Result<Vec<(DataType, Arc<Metadata>)>, SparkError>;
 
 /// A placeholder is a struct whose fields are named after the type's JSON. Their number differs between intervals, so
 /// that those have no common type, which would be the first of them.
@@ -47,7 +48,7 @@ impl Scope<'_> {
     pub(super) fn spark_type(&self, expr: &Expr, value: &Typed) -> Result<SparkType, SparkError> {
         let data_type = types::from_arrow_type(&value.data_type)?;
         let declared = self
-            .udts(expr, |scope, expr| Ok(vec![(scope.expr(expr)?.data_type, Metadata::new())]))
+            .udts(expr, |scope, expr| Ok(vec![(scope.expr(expr)?.data_type, Arc::default())]))
             .pop()
             .and_then(|(udt, _)| udt);
         Ok(declared.map(|declared| data_type.with_udts_of(&declared)).unwrap_or(data_type))
@@ -57,7 +58,9 @@ impl Scope<'_> {
     pub fn set_udts(&self, items: &mut [Item], expr: &Expr, resolve: impl FnOnce(&Scope<'_>, &Expr) -> Columns) {
         for (item, (udt, metadata)) in items.iter_mut().zip(self.udts(expr, resolve)) {
             item.udt = item.udt.take().or(udt);
-            item.metadata.extend(metadata);
+            if !metadata.is_empty() && !Arc::ptr_eq(&item.metadata, &metadata) {
+                Arc::make_mut(&mut item.metadata).extend(Arc::unwrap_or_clone(metadata));
+            }
         }
     }
 
@@ -65,7 +68,7 @@ impl Scope<'_> {
         &self,
         expr: &Expr,
         resolve: impl FnOnce(&Scope<'_>, &Expr) -> Columns,
-    ) -> Vec<(Option<Arc<SparkType>>, Metadata)> {
+    ) -> Vec<(Option<Arc<SparkType>>, Arc<Metadata>)> {
         if self.columns.iter().all(|column| column.udt.is_none())
             && !self.creates_udt(expr)
             && !self.creates_field_metadata(expr)
@@ -104,6 +107,9 @@ impl Scope<'_> {
             _ if let Some(declared) = self.routine_type(expr) => Some(declared),
             Expr::PythonUdf(udf) if udf.is_table_function() => Some(SparkType::array(udf.output_type.clone()?, false)),
             Expr::PythonUdf(udf) => udf.output_type.clone(),
+            Expr::Plugged { kernel, .. } => Some(SharedKernel::of(kernel).ok()?.0.returns()),
+            Expr::Function(call) if call.name == "array_to_vector" => Some(linalg::vector_type()),
+            Expr::Function(call) if call.name == "vector_to_array" => Some(SparkType::array(SparkType::Double, false)),
             Expr::Function(call) if call.name == "unwrap_udt" => Some(SparkType::Null),
             Expr::Function(call) => self.user_code.function(&call.name.to_lowercase())?.output_type,
             _ => None,

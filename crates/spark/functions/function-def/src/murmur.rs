@@ -6,8 +6,13 @@ pub struct Murmur(pub u32);
 impl Murmur {
     #[inline]
     pub fn mix(self, word: u32) -> Self {
-        let word = word.wrapping_mul(0xcc9e_2d51).rotate_left(15).wrapping_mul(0x1b87_3593);
-        Self((self.0 ^ word).rotate_left(13).wrapping_mul(5).wrapping_add(0xe654_6b64))
+        Self(self.mix_tail(word).0.rotate_left(13).wrapping_mul(5).wrapping_add(0xe654_6b64))
+    }
+
+    /// How standard Murmur3 mixes the bytes after the last whole word.
+    #[inline]
+    pub fn mix_tail(self, word: u32) -> Self {
+        Self(self.0 ^ word.wrapping_mul(0xcc9e_2d51).rotate_left(15).wrapping_mul(0x1b87_3593))
     }
 
     #[inline]

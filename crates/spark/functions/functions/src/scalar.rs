@@ -29,6 +29,7 @@ pub mod lists;
 mod lookups;
 pub mod maps;
 pub mod math;
+mod ml_vectors;
 pub mod new_lists;
 pub mod number_format;
 pub mod prune;

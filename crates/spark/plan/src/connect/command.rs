@@ -45,10 +45,7 @@ impl Lower<'_> {
                 Ok(Command::RemoveCachedRemoteRelation { relation_id: relation_id.clone() })
             }
             CommandType::MergeIntoTableCommand(m) => self.merge_into_table_command(m),
-            CommandType::MlCommand(ml) => match ml.command {
-                Some(proto::ml_command::Command::CleanCache(_)) => Ok(Command::MlCleanCache),
-                _ => other("of pyspark.ml"),
-            },
+            CommandType::MlCommand(command) => Ok(Command::Ml(Box::new(proto::MlCommand::clone(command)))),
             CommandType::Extension(any) if super::delta::is_command(any) => super::delta::command(any),
             CommandType::Extension(any) => {
                 Ok(Command::Extension(Extension { type_url: any.type_url.clone(), value: any.value.clone().into() }))

@@ -107,9 +107,25 @@ impl Lower<'_> {
 
             RelType::CommonInlineUserDefinedDataSource(_) => return other("CommonInlineUserDefinedDataSource"),
             RelType::RelationChanges(_) => return other("RelationChanges"),
-            RelType::MlRelation(_) => return other("of pyspark.ml"),
+            RelType::MlRelation(m) => self.ml_relation(m)?,
             RelType::Unknown(proto::Unknown {}) => return Err(PlanError::invalid("a relation of an unknown kind")),
         })
+    }
+
+    fn ml_relation(&mut self, m: &proto::MlRelation) -> Result<RelationNode, PlanError> {
+        use proto::{fetch::method::args::ArgsType, ml_relation::MlType};
+        let Some(session) = self.session else { return Ok(RelationNode::Other { name: "of pyspark.ml" }) };
+        let input = match required(m.ml_type.as_ref(), "the kind of an ML relation")? {
+            MlType::Transform(transform) => self.input(&transform.input)?,
+            MlType::Fetch(fetch) => {
+                let mut arguments = fetch.methods.iter().flat_map(|method| &method.args);
+                match arguments.next().and_then(|argument| argument.args_type.as_ref()) {
+                    Some(ArgsType::Input(input)) => Box::new(self.relation(input)?),
+                    _ => Box::new(RelationNode::OneRow.into()),
+                }
+            }
+        };
+        Ok(RelationNode::Transform { input, transformation: session.transformation(m) })
     }
 
     /// The client has checked the arguments. An approximate search may be exact.
@@ -128,18 +144,18 @@ impl Lower<'_> {
     /// Lowers rows that were uploaded as a serialized `LocalRelation`.
     fn cached_local_relation(&mut self, m: &proto::CachedLocalRelation) -> Result<RelationNode, PlanError> {
         let proto::CachedLocalRelation { hash } = m;
-        let Some(artifacts) = self.artifacts else {
+        let Some(session) = self.session else {
             let data_hashes = vec![hash.clone()];
             return Ok(RelationNode::CachedLocalRelation { data_hashes, schema_hash: None, is_chunked: false });
         };
-        let message = super::decode::<proto::LocalRelation>(uploaded(artifacts, hash)?)?;
+        let message = super::decode::<proto::LocalRelation>(uploaded(session, hash)?)?;
         Ok(RelationNode::LocalRelation(local_relation(&message, self.dialect)?))
     }
 
     /// Lowers rows that were uploaded as Arrow streams, with an optional schema.
     fn chunked_local_relation(&mut self, m: &proto::ChunkedCachedLocalRelation) -> Result<RelationNode, PlanError> {
         let proto::ChunkedCachedLocalRelation { data_hashes, schema_hash } = m;
-        let Some(artifacts) = self.artifacts else {
+        let Some(session) = self.session else {
             return Ok(RelationNode::CachedLocalRelation {
                 data_hashes: data_hashes.clone(),
                 schema_hash: schema_hash.clone(),
@@ -149,7 +165,7 @@ impl Lower<'_> {
 
         let schema = match schema_hash {
             Some(hash) => {
-                let text = uploaded(artifacts, hash)?;
+                let text = uploaded(session, hash)?;
                 parsed_schema(
                     Some(
                         std::str::from_utf8(&text)
@@ -163,7 +179,7 @@ impl Lower<'_> {
 
         let mut parts = Vec::with_capacity(data_hashes.len());
         for hash in data_hashes {
-            let data = Some(uploaded(artifacts, hash)?);
+            let data = Some(uploaded(session, hash)?);
             parts.push(RelationNode::LocalRelation(LocalRelation { data, schema: schema.clone() }));
         }
         let union = |left: RelationNode, right: RelationNode| RelationNode::SetOperation {
@@ -295,8 +311,9 @@ impl Lower<'_> {
     }
 }
 
-fn uploaded(artifacts: &super::Artifacts<'_>, hash: &str) -> Result<bytes::Bytes, PlanError> {
-    artifacts(hash)
+fn uploaded(session: &dyn super::SessionObjects, hash: &str) -> Result<bytes::Bytes, PlanError> {
+    session
+        .artifact(hash)
         .ok_or_else(|| PlanError::invalid(format!("not found any cached local relation with the hash {hash}")))
 }
 

@@ -47,13 +47,13 @@ pub enum Command {
     MergeIntoTable(Box<MergeIntoTable>),
     /// `spark.sparkContext.resources`.
     GetResources,
-    /// Clears the machine-learning cache, which is always empty.
-    MlCleanCache,
+    /// A command of `pyspark.ml`.
+    Ml(Box<crate::proto::MlCommand>),
     /// A command of an extension, such as Delta.
     Extension(Extension),
     /// An unsupported command of Spark Connect.
     Other {
-        /// Its name in the protocol, such as `MlCommand`.
+        /// Its name in the protocol, such as `ExecuteExternalCommand`.
         name: &'static str,
     },
 }

@@ -78,6 +78,11 @@ pub enum Expr {
         value: Box<Expr>,
     },
     PythonUdf(Box<PythonUdf>),
+    /// A call in the expansion of a [`super::RelationNode::Transform`].
+    Plugged {
+        kernel: super::Plugged,
+        arguments: Vec<Expr>,
+    },
     /// CASE, which Spark Connect sends as the function `when`.
     Case {
         /// The operand of `CASE operand WHEN value`; `None` if the branches have conditions.
@@ -288,6 +293,7 @@ impl Expr {
             Self::LambdaVariable { .. } => "UnresolvedNamedLambdaVariable",
             Self::NamedArgument { .. } => "NamedArgumentExpression",
             Self::PythonUdf(_) => "PythonUDF",
+            Self::Plugged { .. } => "ScalaUDF",
             Self::Case { .. } => "CaseWhen",
             Self::Subquery { .. } => "SubqueryExpression",
             Self::Extension(_) => "Extension",

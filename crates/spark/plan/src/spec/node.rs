@@ -28,6 +28,7 @@ impl RelationNode {
             | Self::HtmlString { input, .. }
             | Self::Sample { input, .. }
             | Self::Hint { input, .. }
+            | Self::Transform { input, .. }
             | Self::Unpivot { input, .. }
             | Self::UnpivotSeveral { input, .. }
             | Self::Pipe { input, .. }
@@ -125,6 +126,7 @@ impl RelationNode {
             Self::HtmlString { .. } => "HtmlString",
             Self::Sample { .. } => "Sample",
             Self::Hint { .. } => "Hint",
+            Self::Transform { .. } => "MlRelation",
             Self::Unpivot { .. } | Self::UnpivotSeveral { .. } => "Unpivot",
             Self::Pipe { .. } => "PipeOperator",
             Self::Transpose { .. } => "Transpose",

@@ -254,6 +254,11 @@ pub enum RelationNode {
         /// Whether the rows are sorted before sampling.
         deterministic_order: bool,
     },
+    /// A relation of `pyspark.ml`, which the resolver expands to others.
+    Transform {
+        input: Box<Relation>,
+        transformation: super::Plugged,
+    },
     /// A planner hint, such as `broadcast`. It may be ignored.
     Hint {
         input: Box<Relation>,

@@ -24,6 +24,7 @@ pub fn parts(expr: &E) -> Vec<&E> {
         E::ExtractValue { child, extraction } => vec![child, extraction],
         E::UpdateFields { child, value, .. } => std::iter::once(&**child).chain(value.as_deref()).collect(),
         E::PythonUdf(udf) => udf.arguments.iter().collect(),
+        E::Plugged { arguments, .. } => arguments.iter().collect(),
         E::Case { operand, branches, otherwise } => operand
             .as_deref()
             .into_iter()

@@ -19,7 +19,7 @@ fn generated_types(scope: &Scope<'_>, expr: &spec::Expr) -> super::udts::Columns
     let Generated { list, are_fields, .. } = scope.generated(call)?;
     Ok(match element_of(&list.data_type) {
         DataType::Struct(fields) if are_fields => {
-            fields.iter().map(|field| (field.data_type().clone(), super::metadata::of_field(field))).collect()
+            fields.iter().map(|field| (field.data_type().clone(), super::metadata::of_field(field).into())).collect()
         }
         element => vec![(element, Default::default())],
     })

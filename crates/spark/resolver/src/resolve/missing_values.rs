@@ -55,7 +55,7 @@ impl Resolver<'_> {
                     }
                     // `df.column` still refers to the values before they were filled.
                     item.plan_ids.clear();
-                    item.metadata.clear();
+                    item.metadata = Default::default();
                     let filled = coalesce(vec![item.value.expr, value.expr], data_type.clone());
                     item.value = Typed { expr: filled, data_type };
                 }
@@ -142,7 +142,7 @@ impl Resolver<'_> {
             if !conditions.is_empty() {
                 values.push(item.value.clone());
                 item.value = scope.case(conditions, values, "replace")?;
-                item.metadata.clear();
+                item.metadata = Default::default();
             }
             items.push(item);
         }

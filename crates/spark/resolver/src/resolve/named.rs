@@ -287,7 +287,8 @@ impl Resolver<'_> {
             rows = renamed(rows, &Vec::from_iter(aliases.iter().map(|(name, _)| name.clone())))?;
         }
         for (column, (_, comment)) in rows.columns.iter_mut().zip(aliases) {
-            column.metadata.extend(comment.clone().map(|comment| ("comment".to_owned(), comment.into())));
+            std::sync::Arc::make_mut(&mut column.metadata)
+                .extend(comment.clone().map(|comment| ("comment".to_owned(), comment.into())));
         }
         Ok(rows)
     }

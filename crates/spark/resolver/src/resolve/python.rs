@@ -163,7 +163,7 @@ impl Resolver<'_> {
             let (name, data_type) = (self.ids.column(), types::to_arrow(&field.data_type)?);
             results.push(Field::new(&name, data_type.clone(), field.nullable));
             let item = Item::new(&field.name, Typed { expr: column(&name), data_type });
-            items.push(Item { metadata: field.metadata.clone(), udt: udt_of(&field.data_type), ..item });
+            items.push(Item { metadata: field.metadata.clone().into(), udt: udt_of(&field.data_type), ..item });
         }
         Ok((results.into(), items))
     }

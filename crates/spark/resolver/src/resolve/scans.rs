@@ -50,7 +50,7 @@ impl Resolver<'_> {
                 internal,
                 qualifiers: Vec::new(),
                 plan_ids: Vec::new(),
-                metadata: field_metadata(field),
+                metadata: Arc::new(field_metadata(field)),
                 interval_fields: None,
                 udt: None,
             });
@@ -162,9 +162,11 @@ impl Resolver<'_> {
         let declared = declared.or_else(|| connector.stored_schema(&*bindings::opened(&table)));
         let Some(declared) = declared else { return self.table_rows(table) };
         let mut rows = scanned(self.table_rows(table)?, &declared, reading)?;
-        for (name, comment) in declared.fields.iter().filter_map(|it| Some((&it.name, it.metadata.get("comment")?))) {
-            if let Some(column) = rows.columns.iter_mut().find(|column| column.name == *name) {
-                column.metadata.insert("comment".to_owned(), comment.clone());
+        for key in ["comment", andiron_values::linalg::ATTRIBUTES_KEY] {
+            for (name, value) in declared.fields.iter().filter_map(|it| Some((&it.name, it.metadata.get(key)?))) {
+                if let Some(column) = rows.columns.iter_mut().find(|column| column.name == *name) {
+                    Arc::make_mut(&mut column.metadata).insert(key.to_owned(), value.clone());
+                }
             }
         }
         if declared.fields.iter().any(|field| field.data_type.has_refinement()) {
@@ -233,7 +235,7 @@ impl Resolver<'_> {
         for (i, c) in rows.columns.iter_mut().enumerate() {
             c.name.clone_from(target.field(i).name());
             if let Some(field) = local.schema.as_ref().and_then(|s| s.fields.get(i)) {
-                c.metadata = field.metadata.clone();
+                c.metadata = Arc::new(field.metadata.clone());
                 c.interval_fields = types::interval_fields(&field.data_type);
                 c.udt = udt_of(&field.data_type);
             }

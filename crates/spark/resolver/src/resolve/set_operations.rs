@@ -106,7 +106,7 @@ impl Resolver<'_> {
             }
             // A column that is cast is a new one.
             if !is_same_type(&values[0].data_type, &value.data_type) {
-                metadata.clear();
+                metadata = Default::default();
             }
             let internal = self.ids.column();
             let names =

@@ -52,6 +52,7 @@ fn is_narrow(node: &Node) -> bool {
             | Node::ToSchema { .. }
             | Node::SubqueryAlias { .. }
             | Node::Hint { .. }
+            | Node::Transform { .. }
             | Node::FillNa { .. }
             | Node::DropNa { .. }
             | Node::ReplaceNa { .. }

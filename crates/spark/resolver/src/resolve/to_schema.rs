@@ -28,7 +28,12 @@ impl Resolver<'_> {
             metadata.extend(field.metadata.clone());
             let kept = input.columns.iter().find(|column| self.same_name(&column.name, &field.name));
             let plan_ids = kept.map(|column| column.plan_ids.clone()).unwrap_or_default();
-            items.push(Item { metadata, plan_ids, udt: udt_of(&field.data_type), ..Item::new(&field.name, value) });
+            items.push(Item {
+                metadata: metadata.into(),
+                plan_ids,
+                udt: udt_of(&field.data_type),
+                ..Item::new(&field.name, value)
+            });
         }
         self.projection(input.plan.clone(), items)
     }

@@ -102,7 +102,9 @@ impl ParquetEncoder {
         let schema = types::arrow_schema(&plain)?;
         let has_intervals = schema.fields().iter().any(|field| has_ansi_interval(field.data_type()));
         let mut properties = parquet_properties(&schema)?.set_compression(compression);
-        if columns.has_udt() || has_intervals || plain != *columns || has_variants(&schema) {
+        let has_attributes =
+            columns.fields.iter().any(|field| field.metadata.contains_key(andiron_values::linalg::ATTRIBUTES_KEY));
+        if columns.has_udt() || has_attributes || has_intervals || plain != *columns || has_variants(&schema) {
             let stored = KeyValue::new(SPARK_SCHEMA_KEY.to_owned(), to_json(&DataType::Struct(columns.clone())));
             properties = properties.set_key_value_metadata(Some(vec![spark_version(), stored]));
         }

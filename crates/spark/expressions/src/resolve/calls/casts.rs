@@ -74,7 +74,7 @@ impl Scope<'_> {
         }
         check_cast(from, &to, ansi, is_try)?;
 
-        let value = if is_text(&to) && from.is_nested() { self.with_printed_intervals(expr, value)? } else { value };
+        let value = if is_text(&to) && from.is_nested() { self.with_declared_texts(expr, value)? } else { value };
         let from = &value.data_type;
         let source_fields = self.with_interval_fields([expr], from).as_ref().and_then(types::interval_fields);
         if let Some(fields) = types::interval_fields(target).or(source_fields).filter(|_| from != &DataType::Null) {

@@ -93,7 +93,12 @@ impl Scope<'_> {
         let argument = |column: &OutputColumn| {
             let data_type = column.spark_type(self.schema.field_with_unqualified_name(&column.internal)?)?;
             Ok((
-                Argument { name: column.name.clone(), keyword: None, data_type, metadata: column.metadata.clone() },
+                Argument {
+                    name: column.name.clone(),
+                    keyword: None,
+                    data_type,
+                    metadata: column.metadata.as_ref().clone(),
+                },
                 self.column_value(column)?,
             ))
         };

@@ -191,6 +191,10 @@ fn call_effects(call: &ScalarFunction) -> Effects {
             calls_python: call.python.is_some(),
             ..expensive(Failure::Common)
         },
+        Some(ScalarKernel::Plugged(kernel)) => Effects {
+            determinism: if kernel.0.is_deterministic() { Determinism::Deterministic } else { Determinism::Stateful },
+            ..expensive(Failure::Common)
+        },
         Some(ScalarKernel::Lambda(call)) => {
             let checks_results = matches!(call.kind, Kind::TransformKeys | Kind::ArraySort);
             let bodies = Effects::of_all(call.lambdas.iter().map(|lambda| &lambda.body));

@@ -31,13 +31,13 @@ pub fn with_fields(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     run(&Cast { input: &args[0], to: call.returns, mode: call.mode(), zone: call.rules.zone }, Some(declared))
 }
 
-/// Formats the intervals within a nested value, whose type is the second argument, as JSON.
+/// Formats the intervals, vectors and matrices within a nested value, whose type is the second argument, as JSON.
 pub fn nested_texts(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let declared = match text(&args[1])?.iter().flatten().next() {
         Some(json) => andiron_plan::types::from_json(json)?,
         None => andiron_values::types::from_arrow_type(args[0].data_type())?,
     };
-    map_leaves(&masked(&args[0])?, &declared, &interval_texts)
+    map_leaves(&masked(&args[0])?, &declared, &andiron_values::print::declared_texts)
 }
 
 pub(super) fn run(cast: &Cast<'_>, declared: Option<SparkType>) -> ArrayResult {

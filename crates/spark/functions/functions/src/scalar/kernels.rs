@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::table::{FunctionDef, KernelFn};
 use super::{
     calendar, cast, ciphers, codes, csv, digests, finish, hash, internal, interval_cast, intervals, json_path, lists,
-    lookups, maps, math, new_lists, number_format, random, regex, search, text, text_format, urls, vectors, words,
+    lookups, maps, math, ml_vectors, new_lists, number_format, random, regex, search, text, text_format, urls, vectors,
+    words,
 };
 
 static DEFINITIONS: LazyLock<HashMap<&str, &FunctionDef>> = LazyLock::new(|| {
@@ -138,6 +139,8 @@ kernels! {
     Round => math::round,
     Shift => math::shift,
     Xor => math::xor,
+    ArrayToVector => ml_vectors::from_array,
+    VectorToArray => ml_vectors::to_array,
     Array => new_lists::array,
     ArrayConcat => new_lists::array_concat,
     ArrayField => new_lists::array_field,

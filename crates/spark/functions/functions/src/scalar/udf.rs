@@ -12,6 +12,7 @@ use andiron_function_def::prepared::Prepared;
 use andiron_values::SparkError;
 use andiron_values::collation::{self, Comparison};
 use andiron_values::nulls::masked;
+use andiron_values::plugged::SharedKernel;
 use arrow::array::{ArrayRef, AsArray as _, UInt32Array};
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion_common::Result as DataFusionResult;
@@ -51,7 +52,9 @@ pub enum ScalarKernel {
     Strings(StringKernel),
     /// `from_csv` and `to_csv`.
     Csv(Arc<super::csv::CsvKernel>),
-    /// `CallCodec` encodes `Bound` and `Lambda` itself, because serde alone cannot rebuild them.
+    /// `CallCodec` encodes the last three itself, because serde alone cannot rebuild them.
+    #[serde(skip)]
+    Plugged(SharedKernel),
     #[serde(skip)]
     Bound(BoundCall),
     #[serde(skip)]
@@ -124,6 +127,7 @@ impl SparkFunction {
             // Keeps constant folding from calling Python or a schema registry while a query is planned.
             ScalarKernel::FromJson(..) | ScalarKernel::JsonFailures(_) | ScalarKernel::Bound(_) => Volatility::Volatile,
             ScalarKernel::Table(_) if is_random(&name) => Volatility::Volatile,
+            ScalarKernel::Plugged(_) => Volatility::Volatile,
             ScalarKernel::Lambda(call) if call.lambdas.iter().any(|lambda| lambda.body.is_volatile()) => {
                 Volatility::Volatile
             }
@@ -208,6 +212,7 @@ impl ScalarUDFImpl for SparkFunction {
                 Nulls::Always => true,
             },
             ScalarKernel::Lambda(call) => call.nullable,
+            ScalarKernel::Plugged(kernel) => kernel.0.is_nullable(any_nullable()),
             ScalarKernel::Strings(StringKernel::Representative) => args.arg_fields[0].is_nullable(),
             ScalarKernel::Strings(StringKernel::Search(name, _)) if name == "split_part" => true,
             ScalarKernel::Strings(_) => any_nullable(),
@@ -226,6 +231,7 @@ impl ScalarUDFImpl for SparkFunction {
 
         let per_row = is_random(&self.name)
             || raises_error(&self.name)
+            || matches!(self.kernel, ScalarKernel::Plugged(_))
             || (matches!(self.kernel, ScalarKernel::Lambda(_)) && self.signature.volatility == Volatility::Volatile)
             || matches!(&self.kernel, ScalarKernel::Bound(call) if call.kernel().is_per_row());
         let constant = !per_row && args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
@@ -318,6 +324,7 @@ impl SparkFunction {
             }
             ScalarKernel::Strings(kernel) => first().and_then(|_| kernel.run(args, &self.returns)),
             ScalarKernel::Csv(kernel) => kernel.run(first()?),
+            ScalarKernel::Plugged(kernel) => kernel.0.run(&args.iter().map(masked).collect::<Result<Vec<_>, _>>()?),
             ScalarKernel::Bound(call) if call.binding.finds_failures => {
                 Ok(call.kernel().failures(first()?)?.to_column(rows))
             }
