@@ -6,6 +6,7 @@ import pytest
 import tiers
 from load import PARTITIONS, Idempotent, Reader, Transactional, at_work, nothing_is_lost
 from nodes import wait_for
+from secured import SecuredCluster, add_scram, prefixed, scram_login
 from stores import Proxy
 from test_tier import EARLIEST_LOCAL, RECORDS, TOPIC, await_tier, list_offset, read, write
 
@@ -62,6 +63,22 @@ def hand_over(cluster, nodes):
             assert read(node.bootstrap, end) == list(range(end))
         write(node.bootstrap, range(end, end + RECORDS))
         await_tier(node.bootstrap, end + RECORDS)
+
+
+def test_brokers_that_are_no_super_users_use_the_tier_over_tls(new_cluster, tmp_path):
+    cluster = new_cluster(SecuredCluster, settings=tiers.in_folder(tmp_path / "tier"))
+    cluster.format_options += add_scram("broker")
+    for node in cluster.nodes.values():
+        node.properties.update(prefixed("BROKER", {"scram-sha-512.sasl.jaas.config": scram_login("broker")["sasl.jaas.config"]}))
+    cluster.start()
+    cluster.allow("broker", "--operation=ClusterAction", "--operation=Describe", "--cluster")
+    cluster.allow("broker", "--operation=Read", "--topic=*")
+    cluster.allow("broker", "--operation=Write", "--operation=Create", "--topic=__remote_log_metadata")
+    cluster.create(TOPIC, 1, config=tiers.TIERED)
+    write(cluster.bootstrap, range(RECORDS), **cluster.client)
+    for node in cluster.running():
+        wait_for("the deletion of local segments", lambda node=node: 0 < len(node.log_bytes(TOPIC, 0)) <= tiers.SEGMENT_BYTES)
+    assert read(cluster.bootstrap, RECORDS, **cluster.client) == list(range(RECORDS))
 
 
 def test_a_new_replica_copies_only_the_local_records(new_cluster, tmp_path):

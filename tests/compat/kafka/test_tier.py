@@ -30,9 +30,9 @@ def value(number, size=RECORD_BYTES):
     return b"%d " % number + bytes(size)
 
 
-def write(bootstrap, numbers, topic=TOPIC, size=RECORD_BYTES):
+def write(bootstrap, numbers, topic=TOPIC, size=RECORD_BYTES, **client):
     """Ten records for each hour of a year ago."""
-    producer = Producer({"bootstrap.servers": bootstrap, "batch.size": 50_000, "enable.idempotence": True})
+    producer = Producer({"bootstrap.servers": bootstrap, "batch.size": 50_000, "enable.idempotence": True, **client})
     for number in numbers:
         producer.produce(topic, value(number, size), partition=0, timestamp=YEAR_AGO_MS + number * HOUR_MS // 10)
     assert producer.flush(60) == 0
@@ -47,9 +47,9 @@ def await_tier(bootstrap, end=RECORDS):
     wait_for("the deletion of local segments", lambda: list_offset(bootstrap, EARLIEST_LOCAL) >= end - tiers.SEGMENT_BYTES // RECORD_BYTES)
 
 
-def read(bootstrap, count, start=0):
+def read(bootstrap, count, start=0, **client):
     """The numbers of so many records."""
-    reader = Consumer({"bootstrap.servers": bootstrap, "group.id": "reader", "enable.auto.commit": False, "auto.offset.reset": "error"})
+    reader = Consumer({"bootstrap.servers": bootstrap, "group.id": "reader", "enable.auto.commit": False, "auto.offset.reset": "error", **client})
     reader.assign([TopicPartition(TOPIC, 0, start)])
     try:
         return [message.error() or int(message.value().split()[0]) for message in reader.consume(count, 60)]

@@ -1,6 +1,9 @@
 //! The parts of objects that reads have asked for, within `andiron.remote.storage.cache.bytes`. The least recently used one goes
 //! first. Parts that are read ahead may take half of the room.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
