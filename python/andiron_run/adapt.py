@@ -64,6 +64,17 @@ def adapt_ml(_: ModuleType) -> None:
         from andiron_run import v3_5_ml
 
         v3_5_ml.adapt()
+    reader = sys.modules["pyspark.ml.util"].DefaultParamsReader
+    original = reader.loadMetadata
+
+    def load_metadata(path: str, *arguments: Any, **keywords: Any) -> Any:
+        """The client parses it, and would not name the file."""
+        try:
+            return original(path, *arguments, **keywords)
+        except (KeyError, TypeError, ValueError) as error:
+            raise ValueError(f"The saved model is damaged: {path}/metadata has no line of JSON that describes a stage") from error
+
+    reader.loadMetadata = staticmethod(load_metadata)
 
 
 def import_connect() -> None:

@@ -126,7 +126,7 @@ def predictor(rng: random.Random, classes: int, is_text: bool) -> tuple[Stage, d
     elastic, forest = linear | some(rng, elasticNetParam=[0.0, 0.5, 1.0]), tree | {"numTrees": rng.choice([1, 3, 7])}
     boosted = tree | {"maxDepth": rng.choice([1, 3]), "maxIter": rng.choice([1, 3])}
     gini = some(rng, impurity=["gini", "entropy"])
-    estimators = {
+    estimators: dict[str, dict[str, Any]] = {
         "LogisticRegression": elastic | some(rng, family=["auto", "multinomial"]),
         "DecisionTreeClassifier": tree | gini, "RandomForestClassifier": forest | gini,
         "NaiveBayes": {"modelType": rng.choice(["multinomial", "complement", "bernoulli"] if is_text else ["gaussian"])},
@@ -176,8 +176,24 @@ def spoiled(rng: random.Random, rows: list[dict[str, Any]], values: dict[str, li
     return [row | {name: rng.choice(values[name]) for name in names if rng.random() < 0.2} for row in rows]
 
 
+def many_categories(rng: random.Random) -> dict[str, Any]:
+    """Trees over features with about as many categories as a word has bits, and with many more."""
+    counts = {"s": rng.choice([62, 63, 64, 127]), "t": rng.choice([40, 65, 130])}
+
+    def rows(count: int, unseen: int) -> list[dict[str, Any]]:
+        labels = [{name: str(number * 7919 % (size + unseen)) for name, size in counts.items()} for number in range(count)]
+        return [row(rng, rng.randrange(99), 2) | given for given in labels]
+
+    trees = {"maxBins": 140, "maxDepth": 4, "numTrees": 3, "labelCol": "target", "leafCol": "leaf"}
+    stages = [("StringIndexer", {"inputCols": ["s", "t"], "outputCols": ["i", "j"], "handleInvalid": "keep"}),
+              ("VectorAssembler", {"inputCols": ["i", "j"], "outputCol": "features"}), ("RandomForestRegressor", trees)]
+    return {"spark": MAJOR, "stages": stages, "changes": {}, "rows": rows(150, 0), "mistake": ("drop", "a"), "tuning": None, "scored": [rows(70, 5)]}
+
+
 def generate(seed: int) -> dict[str, Any]:
     rng = random.Random(f"{MAJOR}-{seed}")
+    if seed % 50 == 32:
+        return many_categories(rng)
     classes, family = rng.choice([2, 2, 3]), rng.choices(["tabular", "text", "ratings"], [66, 30, 4])[0]
     changes: dict[str, Any] = {}
     if family == "ratings":
@@ -196,13 +212,14 @@ def generate(seed: int) -> dict[str, Any]:
             params["labelCol"] = "class"
         stages.append((name, params | {"featuresCol": features}))
         if params.get("labelCol") == "class" and "predictionCol" not in params | changes:
-            source = rng.choice([{"inputCol": "class"}, {"inputCol": "prediction", "labels": ["u", "v"]}])
+            source: dict[str, Any] = rng.choice([{"inputCol": "class"}, {"inputCol": "prediction", "labels": ["u", "v"]}])
             stages.append(("IndexToString", {"outputCol": "name"} | source))
 
     rows = [row(rng, number, classes) for number in range(30)]
     scored = [row(rng, rng.randrange(30), classes) for _ in range(10)]
-    unseen = {"s": ["pink", "RED", ""], "t": ["w"], "n": [7, -1], "a": [9.5, -INFINITY, 4.0], "b": [-0.0, 1e300], "text": ["", " ", "zebra  "],
-              "id": [99], "label": [0.5], "v": [["dense", [5.0] * 6], ["sparse", 6, [], []], ["sparse", 6, [1], [0.5]]]}
+    unseen: dict[str, list[Any]] = {
+        "s": ["pink", "RED", ""], "t": ["w"], "n": [7, -1], "a": [9.5, -INFINITY, 4.0], "b": [-0.0, 1e300], "text": ["", " ", "zebra  "],
+        "id": [99], "label": [0.5], "v": [["dense", [5.0] * 6], ["sparse", 6, [], []], ["sparse", 6, [1], [0.5]]]}
     missing = {name: [None] for name in ("s", "t", "n", "flag", "text")} | {name: [None, NAN] for name in "abf"} | {"v": [None, ["dense", [NAN] * 6]]}
     mistake = rng.choice([("drop", rng.choice(["s", "a", "v", "text", "kind", "n"])), ("add", rng.choice(["prediction", "assembled", "s_index"])),
                           ("cast", rng.choice(["a", "n"]), rng.choice(["string", "long", "decimal(9,2)"])), ("short",)])

@@ -2,6 +2,7 @@
 
     python ml_program.py > ml-3.txt
 """
+# ruff: noqa: F401
 import hashlib
 import json
 import re

@@ -75,6 +75,17 @@ def test_pipelines_score_as_on_apache_spark(spark, step):
     assert unexplained(spark, harness.read_sample(ml_pipelines.NAME)[::step]) == []
 
 
+@every(8)
+def test_the_models_of_the_other_release_give_its_predictions(active, tmp_path, step):
+    cases = harness.read_sample(f"ml_pipelines/spark-{7 - ml_pipelines.MAJOR}")
+    for seed, case, expected in cases[::step] + [entry for entry in cases if entry[1]["tuning"]]:
+        if expected["training"] or case["changes"] or not isinstance(rows := expected["scores"][0].get("rows"), list):
+            continue
+        ml_pipelines.unpack(expected["files"], tmp_path / str(seed))
+        scored = ml_pipelines.load(case, tmp_path / str(seed)).transform(ml_pipelines.frame(active, case["scored"][0]))
+        assert ml_pipelines.first_difference([row[-1] for row in rows], ml_pipelines.plain([row[-1] for row in scored.collect()]), str(seed)) is None
+
+
 @every(10)
 def test_workers_score_as_the_driver_does(start_workers, step):
     cluster = start_workers(count=1)
@@ -122,8 +133,15 @@ def score(batch, number):
 
 spark.readStream.json("orders", {SCHEMA!r}).writeStream.foreachBatch(score).trigger(availableNow=True).start().awaitTermination()
 print(risk.stages[0].labels)
+
+open("models/risk/metadata/part-00000", "w").write("{{")
+try:
+    PipelineModel.load("models/risk")
+except ValueError as error:
+    print(str(error).partition(" has ")[0])
 ''')
-    assert run(binary, tmp_path, "batches.py") == "[1.0, 0.0] 2\n[0.0, 1.0] 2\n['DE', 'FR', 'US']\n"
+    assert run(binary, tmp_path, "batches.py").splitlines() == [
+        "[1.0, 0.0] 2", "[0.0, 1.0] 2", "['DE', 'FR', 'US']", "The saved model is damaged: models/risk/metadata"]
 
 
 def test_a_query_and_a_view_keep_a_model_that_the_program_has_dropped(active, andiron, tmp_path, models):

@@ -14,8 +14,8 @@ use crate::function::{Function, failure, null_input};
 
 /// The rows that descend together.
 const BLOCK_ROWS: usize = 32;
-/// The bit of the values that are no category, or one beyond the bits before it.
-const OTHER_CATEGORY: u32 = u64::BITS - 1;
+/// The limit of a node whose mask is the position of its set in [`Forest::sets`].
+const IN_SETS: u64 = u64::MAX;
 
 /// The test of an inner node.
 #[derive(Clone)]
@@ -31,10 +31,15 @@ pub(crate) enum Split {
 enum Encoding {
     /// Keys are in the order of their values, with NaN last.
     Ordered,
-    /// One bit for the category.
-    Bit,
-    /// 1 if it goes right: for these categories, and with `true` for all other values instead.
-    Listed(Vec<f64>, bool),
+    /// The category among so many, or their number for any other value.
+    Category(usize),
+    /// The same as a single bit.
+    Bit(usize),
+}
+
+#[inline]
+fn category(value: f64, count: usize) -> u64 {
+    if f64::from(value as u32) == value { u64::from(value as u32).min(count as u64) } else { count as u64 }
 }
 
 impl Encoding {
@@ -47,10 +52,8 @@ impl Encoding {
                 bits if value < 0.0 => !bits,
                 bits => bits | (1 << 63),
             },
-            Self::Bit => {
-                1 << if f64::from(value as u32) == value { OTHER_CATEGORY.min(value as u32) } else { OTHER_CATEGORY }
-            }
-            Self::Listed(listed, is_inverse) => u64::from(listed.contains(&value) != *is_inverse),
+            Self::Category(count) => category(value, *count),
+            Self::Bit(count) => 1 << category(value, *count),
         }
     }
 }
@@ -64,13 +67,6 @@ struct Node {
     left: u32,
 }
 
-impl Node {
-    #[inline]
-    fn next(&self, key: u64) -> u32 {
-        self.left + u32::from(key & self.mask > self.limit)
-    }
-}
-
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Forest {
     nodes: Vec<Node>,
@@ -80,9 +76,20 @@ pub(crate) struct Forest {
     slots: Vec<(usize, Encoding)>,
     /// For each feature up to the last that is tested, its slots.
     slots_by_feature: Vec<Vec<u32>>,
+    /// For the splits of 64 or more categories, a bit for each that goes right.
+    sets: Vec<u64>,
 }
 
 impl Forest {
+    #[inline]
+    fn next(&self, node: &Node, key: u64) -> u32 {
+        let goes_right = match node.limit {
+            IN_SETS => (self.sets[(node.mask + key / 64) as usize] >> (key % 64)) & 1 == 1,
+            limit => key & node.mask > limit,
+        };
+        node.left + u32::from(goes_right)
+    }
+
     /// Adds nodes, which are leaves until they are split. Returns the number of the first.
     fn add_leaves(&mut self, count: u32) -> u32 {
         let first = self.nodes.len() as u32;
@@ -103,24 +110,13 @@ impl Forest {
             Split::Threshold(threshold) => (Encoding::Ordered, u64::MAX, Encoding::Ordered.key(*threshold)),
             Split::Categories(left, count) => {
                 // Spark keeps the smaller side as a set, so a value that is no category goes to the larger one.
-                let others_go_right = left.len() <= count / 2;
-                let right = || (0..*count).map(|category| category as f64).filter(|it| !left.contains(it));
-                match *count <= OTHER_CATEGORY as usize {
-                    true => (
-                        Encoding::Bit,
-                        right().fold(if others_go_right { u64::MAX << count } else { 0 }, |mask, it| {
-                            mask | Encoding::Bit.key(it)
-                        }),
-                        0,
-                    ),
-                    false => (
-                        Encoding::Listed(
-                            if others_go_right { left.clone() } else { right().collect() },
-                            others_go_right,
-                        ),
-                        1,
-                        0,
-                    ),
+                let (mut right, other) = (vec![u64::MAX; count / 64 + 1], (left.len() > count / 2).then_some(*count));
+                left.iter().map(|it| *it as usize).chain(other).for_each(|it| right[it / 64] &= !(1 << (it % 64)));
+                if let [mask] = right[..] {
+                    (Encoding::Bit(*count), mask, 0)
+                } else {
+                    self.sets.extend(&right);
+                    (Encoding::Category(*count), (self.sets.len() - right.len()) as u64, IN_SETS)
                 }
             }
         };
@@ -160,7 +156,7 @@ impl Forest {
                         "A tree tests the feature {feature}, but a vector has the size {size}."
                     )));
                 }
-                at = node.next(keys[node.slot as usize][row]);
+                at = self.next(&node, keys[node.slot as usize][row]);
             }
         }
         Ok(())
@@ -192,7 +188,7 @@ impl Forest {
                 for _ in 0..*depth {
                     for (row, at) in places.iter_mut().enumerate() {
                         let node = &self.nodes[*at as usize];
-                        *at = node.next(keys[node.slot as usize][row]);
+                        *at = self.next(node, keys[node.slot as usize][row]);
                     }
                 }
                 visit(first, tree, places);

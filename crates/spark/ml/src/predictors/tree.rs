@@ -7,7 +7,7 @@ use andiron_java::number::double;
 use andiron_values::SparkError;
 
 use super::forest::{Forest, Split};
-use crate::limits::TREE_DEPTH_MAX;
+use crate::limits::{CATEGORIES_MAX, TREE_DEPTH_MAX};
 use crate::saved::Row;
 
 pub(crate) struct TreeNode {
@@ -43,7 +43,7 @@ impl TreeNode {
                 (test.get("featureIndex")?, test.get("leftCategoriesOrThreshold")?);
             let split = match (usize::try_from(test.get::<i32>("numCategories")?), values.as_slice()) {
                 (Err(_), [threshold]) if !threshold.is_nan() => Split::Threshold(*threshold),
-                (Ok(count), _) if values.iter().all(|it| (0.0..count as f64).contains(it)) => {
+                (Ok(count @ ..=CATEGORIES_MAX), _) if values.iter().all(|it| (0.0..count as f64).contains(it)) => {
                     Split::Categories(values, count)
                 }
                 _ => return Err(row.damaged("a split is invalid")),
