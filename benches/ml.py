@@ -109,6 +109,8 @@ class Scoring(pipeline.System):
         rate, sums = self.load(model).rate(records)
         figures, self.limits = {f"{model}: rows per CPU second": rate}, {}
         if trigger := pipeline.TRIGGERS.get("real-time"):
+            # A sync of the checkpoint would wait for the records of the runs above.
+            os.sync()
             figures[f"{model}: p99 in real-time mode, ms"] = self.latency(self.scored, trigger)["p99, ms"]
         print(figures, flush=True)
         return figures, sums
@@ -122,7 +124,7 @@ def local_spark() -> Iterator[tuple[Any, int]]:
     settings = {"spark.ui.enabled": "false", "spark.ui.showConsoleProgress": "false", "spark.driver.memory": "4g",
                 "spark.driver.extraClassPath": os.pathsep.join(jars)}
     spark = SparkSession.builder.master("local[2]").config(map=settings).getOrCreate()
-    spark.sparkContext.setLogLevel("ERROR")
+    spark.sparkContext.setLogLevel("OFF")
     java = spark.sparkContext._gateway.proc
     try:
         yield spark, java.pid

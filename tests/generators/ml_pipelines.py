@@ -393,6 +393,6 @@ def difference(case: dict[str, Any], expected: dict[str, Any], actual: dict[str,
     if not text:
         return None
     reason = next((reason for pattern, reason in KNOWN.items() if re.match(pattern, text)), None)
-    if text.startswith(".scores[3].error") and "None.get" in expected["scores"][3]["text"]:
-        reason = "Spark's VectorIndexerModel fails while it builds the message of its error"
+    if re.match(r"\.scores\[3\]\S*error: Spark UNCLASSIFIED", text) and "VectorIndexerModel" in str(expected["scores"][3]):
+        reason = "Spark's VectorIndexerModel has an internal error for vectors of a wrong size"
     return Difference(f"{' '.join(name for name, _ in case['stages'])}\n  {text}", reason)
