@@ -44,7 +44,7 @@ fn the_cache_stays_within_its_size_and_keeps_what_it_has_requested() {
                     None => {}
                 },
             }
-            assert_eq!(cache.bytes, cache.entries.values().map(|entry| entry.bytes).sum(), "seed {seed}");
+            assert_eq!(cache.bytes, cache.entries.values().map(|entry| entry.bytes).sum::<u64>(), "seed {seed}");
             assert!(cache.bytes < BYTES_MAX + 5 * TIER_ENTRY_BYTES_MIN, "seed {seed}");
         }
 
