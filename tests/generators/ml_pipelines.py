@@ -314,8 +314,6 @@ def described(stage: Any, features: Any) -> dict[str, Any]:
         answer["trees"] = [[tree.toDebugString, plain(tree.featureImportances)] for tree in stage.trees[:2]]
     if hasattr(stage, "clusterCenters"):
         answer["clusterCenters"] = plain(stage.clusterCenters())
-    if hasattr(stage, "recommendForAllUsers"):
-        answer["recommended"] = [outcome(stage.recommendForAllUsers, 2), outcome(stage.recommendForAllItems, 9)]
     return answer
 
 
@@ -358,6 +356,9 @@ def run(spark: Any, case: dict[str, Any], folder: pathlib.Path) -> dict[str, Any
         prepared = type(model)(model.stages[:model.stages.index(last)]).transform(frame(spark, case["rows"][:3])).select(last.getFeaturesCol())
         features, answer["shown"] = prepared.first()[0], [row[0] for row in prepared.select(prepared[0].cast("string")).collect()]
     answer["stages"] = [described(stage, features) for stage in model.stages]
+    if hasattr(last, "recommendForAllUsers"):
+        answer["recommended"] = [outcome(last.recommendForAllUsers, 2), outcome(last.recommendForAllItems, 9),
+                                 outcome(last.recommendForUserSubset, frames[2], 3), outcome(last.recommendForItemSubset, frames[1], 1)]
     for name, value in case["changes"].items():
         getattr(last, f"set{name[0].upper()}{name[1:]}")(value)
     answer["scores"] = [outcome(score, model, rows) for rows in [*frames, mistaken(spark, case)]]

@@ -184,6 +184,15 @@ def test_vectors_from_a_delta_table_are_scored(active, tmp_path, models):
     assert forest.transform(stored).select("prediction", vector_to_array(F.col("features"))).collect() == [(1.0, [450.0, 2.0]), (0.0, [20.0, 3.0])]
 
 
+def test_k_means_takes_arrays_too(active, tmp_path):
+    case, expected = next(entry[1:] for entry in harness.read_sample(ml_pipelines.NAME) if entry[1]["stages"][-1][0] == "KMeans")
+    ml_pipelines.unpack(expected["files"], tmp_path)
+    *preparation, model = ml_pipelines.load(case, tmp_path).stages
+    rows, name = PipelineModel(preparation).transform(ml_pipelines.frame(active, case["scored"][0])), model.getFeaturesCol()
+    scored = model.transform(rows.withColumn(name, vector_to_array(rows[name])))
+    assert [row[-1] for row in scored.collect()] == [row[-1] for row in expected["scores"][0]["rows"]]
+
+
 def test_a_stream_needs_the_sizes_of_its_vectors(active):
     rows = active.readStream.format("rate").load().select(array_to_vector(F.array("value")).alias("v"))
     assembler = feature.VectorAssembler(inputCols=["v"], outputCol="f")

@@ -3,9 +3,6 @@
 /// The features of a vector for which a column's metadata has a name each.
 pub(crate) const ATTRIBUTES_MAX: usize = 1 << 22;
 
-/// The features of a model, times its classes or clusters. Some models hold a value for each, even if their files are sparse.
-pub(crate) const WEIGHTS_MAX: usize = 1 << 28;
-
 /// The categories of a feature that a tree tests. Each split holds a bit for each.
 pub(crate) const CATEGORIES_MAX: usize = 1 << 20;
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use datafusion_execution::memory_pool::MemoryReservation;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReader;
 
-use crate::limits::{MEMORY_PER_DATA_BYTE, WEIGHTS_MAX};
+use crate::limits::MEMORY_PER_DATA_BYTE;
 use crate::params::Params;
 use crate::value::{FromValue, OwnedVector, Value};
 
@@ -29,6 +29,7 @@ pub(crate) struct Saved {
 pub(crate) struct Row {
     pub value: Value,
     file: Arc<str>,
+    memory: Arc<MemoryReservation>,
 }
 
 fn damaged(file: &str, reason: impl std::fmt::Display) -> SparkError {
@@ -49,19 +50,18 @@ impl Row {
     }
 
     pub fn part(&self, name: &str) -> Result<Self, SparkError> {
-        Ok(Self { value: self.get(name)?, file: Arc::clone(&self.file) })
+        Ok(Self { value: self.get(name)?, file: Arc::clone(&self.file), memory: Arc::clone(&self.memory) })
     }
 
     /// A vector that may be made dense.
     pub fn vector(&self, name: &str) -> Result<OwnedVector, SparkError> {
         let vector: OwnedVector = self.get(name)?;
-        self.check_weights(vector.size).map(|()| vector)
+        self.reserve(vector.size).map(|()| vector)
     }
 
-    pub fn check_weights(&self, count: usize) -> Result<(), SparkError> {
-        let refused =
-            || SparkError::unsupported(format!("a model with more than {WEIGHTS_MAX} weights ({})", self.file));
-        if count <= WEIGHTS_MAX { Ok(()) } else { Err(refused()) }
+    /// Counts doubles that the model will hold, even if its file is sparse.
+    pub fn reserve(&self, count: usize) -> Result<(), SparkError> {
+        Ok(self.memory.try_grow(count.saturating_mul(size_of::<f64>()).min(isize::MAX as usize))?)
     }
 }
 
@@ -74,8 +74,9 @@ impl Saved {
         };
         let file: Arc<str> = store.root().join(&key).plain().into();
         content.drain(..if content.starts_with("\u{feff}".as_bytes()) { 3 } else { 0 });
-        let metadata =
-            Row { value: Value::parse(content).ok_or_else(|| damaged(&file, "it is not JSON in UTF-8"))?, file };
+        let value = Value::parse(content).ok_or_else(|| damaged(&file, "it is not JSON in UTF-8"))?;
+        memory.free();
+        let metadata = Row { value, file, memory: Arc::new(memory) };
 
         let (found, version): (String, String) = (metadata.get("class")?, metadata.get("sparkVersion")?);
         if found != class {
@@ -89,8 +90,7 @@ impl Saved {
             )));
         }
         let params = Params::saved(&metadata.value).ok_or_else(|| metadata.damaged("its parameters are invalid"))?;
-        memory.free();
-        Ok(Self { store, params, metadata, tables: Vec::new(), memory: Arc::new(memory) })
+        Ok(Self { store, params, memory: Arc::clone(&metadata.memory), metadata, tables: Vec::new() })
     }
 
     /// Reads the Parquet files of a folder, and counts them as the model's memory.
@@ -118,7 +118,7 @@ impl Saved {
             let file: Arc<str> = self.store.root().join(key).plain().into();
             for (batch, row) in batches.iter().flat_map(|batch| (0..batch.len()).map(move |row| (batch, row))) {
                 let value = Value::read(batch, row).map_err(|error| damaged(&file, error.message()))?;
-                visit(Row { value, file: Arc::clone(&file) })?;
+                visit(Row { value, file: Arc::clone(&file), memory: Arc::clone(&self.memory) })?;
                 count += 1;
             }
         }

@@ -121,7 +121,9 @@ impl Stage for Rate {
                 let whole = column.cast(DataType::Integer);
                 let is_known = frame.call(HasFactors(Arc::clone(own)), vec![whole.clone()]);
                 frame.filter(vec![Expr::function("=", vec![column.expr, whole.clone()]), is_known]);
-                frame.then(|input| RelationNode::Project { input, expressions: vec![whole.alias(&names[side])] });
+                // No id is null here, and Spark's schema says so.
+                let known = Expr::function("coalesce", vec![whole, Expr::Literal(Literal::Integer(0))]);
+                frame.then(|input| RelationNode::Project { input, expressions: vec![known.alias(&names[side])] });
                 frame.then(|input| RelationNode::Distinct { input });
             }
             _ => return Ok(false),

@@ -26,7 +26,6 @@ struct KMeans {
 pub(crate) fn load(saved: &Saved) -> Result<Model, SparkError> {
     let rows = saved.rows("data")?;
     let (clusters, size) = (rows.len(), rows[0].vector("clusterCenter")?.size);
-    rows[0].check_weights(clusters * size)?;
     let mut centers = vec![None; clusters];
     for row in &rows {
         let (index, center): (usize, _) = (row.get("clusterIdx")?, row.vector("clusterCenter")?);

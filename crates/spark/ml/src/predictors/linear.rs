@@ -32,7 +32,7 @@ impl Weights {
             matrix.rows == intercepts.len() && matrix.rows > 0,
             &format!("`{name}` has not one row for each class"),
         )?;
-        row.check_weights(matrix.rows * matrix.columns)?;
+        row.reserve(matrix.rows * matrix.columns)?;
         let mut values = vec![0.0; matrix.rows * matrix.columns];
         matrix.entries().for_each(|(output, feature, value)| values[feature * matrix.rows + output] = value);
         Ok(Self { values, intercepts, is_sparse: matrix.layout.is_some() })

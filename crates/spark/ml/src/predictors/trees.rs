@@ -54,7 +54,7 @@ pub(crate) fn load(saved: &Saved, family: Family, classifies: bool) -> Result<Mo
     let shape = Shape { features: saved.metadata.get("numFeatures")?, classes };
     saved.metadata.check(classes != Some(0), "`numClasses` is 0")?;
     // The forest has a list for each feature.
-    saved.metadata.check_weights(shape.features * 3)?;
+    saved.metadata.reserve(shape.features * 3)?;
 
     let members = if family == Family::Single { vec![(1.0, saved.params.clone())] } else { listed_trees(saved)? };
     let mut nodes = Vec::from_iter(members.iter().map(|_| Vec::new()));
