@@ -107,7 +107,7 @@ def test_the_example_goes_on_after_a_kill_as_a_job(binary, start, tmp_path, mode
     server = start(cwd=tmp_path, kafka_port=free_port(), connect_port=free_port())
     produce(server.bootstrap, "orders", ORDERS[:1])
     jobs = Jobs(binary, server.remote, tmp_path)
-    jobs.submit("scores", "score.py", script)
+    jobs.submit("scores", "score.py", script.replace("localhost:9092", server.bootstrap))
     jobs.wait("scores", lambda _: list(tmp_path.rglob("commits/0")))
     server.kill()
     server.start()
