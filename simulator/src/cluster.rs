@@ -25,7 +25,7 @@ use invariants::Invariants;
 use jobs::Engines;
 use machine::{Machine, MachineEvent};
 use network::{NetworkEvent, SimNetwork};
-pub use plan::{JOBS, ORDERS, Plan, ShareGroup, Tier, Topology};
+pub use plan::{ARCHIVE, JOBS, ORDERS, Plan, ShareGroup, Tier, Topology};
 pub use search::{Search, Summary, new_seed, run_seed};
 use store::{SimStore, StoreEvent};
 use trace::trace;

@@ -17,7 +17,7 @@ pub(super) const BALANCES: &str = "balances";
 /// The topic that is truncated, deleted and created again.
 pub(super) const SCRATCH: &str = "scratch";
 /// The tiered topic that has a retention by size, and is deleted and created again.
-pub(super) const ARCHIVE: &str = "archive";
+pub const ARCHIVE: &str = "archive";
 pub(super) const ARCHIVE_BYTES: usize = 2_500;
 pub(super) const TIER_METADATA: &str = andiron_protocol::topic::REMOTE_LOG_METADATA_TOPIC;
 pub(super) const OFFSETS: &str = "__consumer_offsets";

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use andiron_simulator::Loss;
-use andiron_simulator::cluster::{Cluster, FaultKind, JOBS, ORDERS, Plan, Search, Topology, new_seed, trace};
+use andiron_simulator::cluster::{ARCHIVE, Cluster, FaultKind, JOBS, ORDERS, Plan, Search, Topology, new_seed, trace};
 use anyhow::{Result, ensure};
 
 #[test]
@@ -155,6 +155,33 @@ fn new_disks_start_from_the_tier_and_records_are_committed_while_the_store_fails
         cluster.run_until(15_000, Cluster::check_healthy)?;
     }
     assert!(cluster.finish()?.checked["copied segments"] > 10);
+    Ok(())
+}
+
+/// With these seeds the leader restarts with a high watermark below the log start that the tier's metadata has.
+#[test]
+fn followers_join_a_leader_whose_checkpoints_are_behind_the_tier() -> Result<()> {
+    for seed in [10, 30, 42] {
+        let faults = vec![FaultKind::Tier];
+        let mut cluster = start(Plan { seed, short_timeouts: true, faults, ..Plan::scripted(Topology::Separate(1)) })?;
+        let leader = cluster.leader(ARCHIVE, 0);
+        let replicas = cluster.image().partition(ARCHIVE, 0).into_iter().flat_map(|found| found.replicas.clone());
+        let followers = Vec::from_iter(replicas.filter(|id| *id != leader));
+
+        cluster.crash(followers[0], Loss::Process);
+        cluster.run_for(10_000 + 170 * seed as i64)?;
+        cluster.inject(FaultKind::ReplacedDisk, followers[1], 5_000)?;
+        cluster.crash(leader, Loss::Process);
+        cluster.run_for(4_000)?;
+        cluster.start_after(leader, 0);
+        cluster.start_after(followers[0], 0);
+        let joined = cluster.run_until(30_000, |cluster| {
+            let has_follower = cluster.image().partition(ARCHIVE, 0).is_some_and(|found| found.isr.len() > 1);
+            ensure!(has_follower, "no follower has joined the ISR");
+            Ok(())
+        });
+        assert!(joined.is_ok(), "with seed {seed}: {joined:?}");
+    }
     Ok(())
 }
 

@@ -186,4 +186,18 @@ pub(super) const MUTANTS: &[Mutant] = &[
         mutated: "|log| log.closed_segment(offsets.clone()).inspect(|_| log.raise_tiered_end(offsets.end)))",
         found_by: Check::Seed(1),
     },
+    Mutant {
+        name: "tier: a follower backs off while retention moves the log start past it",
+        file: "crates/kafka/broker/partitions/src/replication/fetch_state.rs",
+        original: "(followed.failures, followed.failed_at) = (0, sent.offset);",
+        mutated: "",
+        found_by: Check::Seed(6379),
+    },
+    Mutant {
+        name: "tier: a leader and its follower wait for each other behind deleted segments",
+        file: "crates/kafka/broker/partitions/src/tier/tasks.rs",
+        original: "if start.offset.min(status.committed) > status.lineage.start {",
+        mutated: "if start.offset <= status.committed {",
+        found_by: Check::Tests("cluster::followers_join_a_leader"),
+    },
 ];
