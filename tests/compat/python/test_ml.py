@@ -17,6 +17,7 @@ from markdown_pages import ROOT, blocks
 from pyspark.errors import PySparkException
 from pyspark.ml import Pipeline, PipelineModel, classification, evaluation, feature, stat
 from pyspark.ml.functions import array_to_vector, vector_to_array
+from pyspark.mllib import linalg as mllib
 from pyspark.sql import SparkSession
 from pyspark.sql import functions as F
 from samples import every
@@ -191,6 +192,15 @@ def test_k_means_takes_arrays_too(active, tmp_path):
     rows, name = PipelineModel(preparation).transform(ml_pipelines.frame(active, case["scored"][0])), model.getFeaturesCol()
     scored = model.transform(rows.withColumn(name, vector_to_array(rows[name])))
     assert [row[-1] for row in scored.collect()] == [row[-1] for row in expected["scores"][0]["rows"]]
+
+
+@pytest.mark.parametrize("name", ["vector_to_array", "array_to_vector"])
+def test_a_registered_function_with_the_name_of_a_conversion_keeps_its_type(andiron, name):
+    spark = SparkSession.builder.remote(andiron.remote).create()
+    spark.udf.register(name, lambda number: mllib.Vectors.dense(number), mllib.VectorUDT())
+    rows = spark.sql(f"SELECT {name}(id) FROM range(1, 2)")
+    assert (type(rows.schema[0].dataType), rows.first()[0]) == (mllib.VectorUDT, mllib.Vectors.dense(1))
+    spark.stop()
 
 
 def test_a_stream_needs_the_sizes_of_its_vectors(active):

@@ -108,10 +108,12 @@ impl Scope<'_> {
             Expr::PythonUdf(udf) if udf.is_table_function() => Some(SparkType::array(udf.output_type.clone()?, false)),
             Expr::PythonUdf(udf) => udf.output_type.clone(),
             Expr::Plugged { kernel, .. } => Some(SharedKernel::of(kernel).ok()?.0.returns()),
+            Expr::Function(call) if let Some(udf) = self.user_code.function(&call.name.to_lowercase()) => {
+                udf.output_type
+            }
             Expr::Function(call) if call.name == "array_to_vector" => Some(linalg::vector_type()),
             Expr::Function(call) if call.name == "vector_to_array" => Some(SparkType::array(SparkType::Double, false)),
             Expr::Function(call) if call.name == "unwrap_udt" => Some(SparkType::Null),
-            Expr::Function(call) => self.user_code.function(&call.name.to_lowercase())?.output_type,
             _ => None,
         }
     }
