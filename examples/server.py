@@ -12,6 +12,9 @@ import time
 PORTS_PER_BLOCK = 8
 # A bound UDP port reserves the block of TCP ports that begins there against other test processes.
 RESERVATIONS = []
+OPTIMIZER = "spark.andiron.optimizer.enabled"
+# With UNOPTIMIZED=1, the sessions of every server start without the optimizer: docs/development/generators.md.
+IS_UNOPTIMIZED = os.environ.get("UNOPTIMIZED") == "1"
 
 
 def free_ports(count):
@@ -62,7 +65,7 @@ class Andiron:
         self.overrides = [
             f"listeners=PLAINTEXT://127.0.0.1:{kafka_port},CONTROLLER://127.0.0.1:0",
             f"spark.connect.grpc.binding.port={connect_port}", f"log.dirs={self.log_dir}",
-            "schema.registry.listeners=http://127.0.0.1:0", *overrides]
+            "schema.registry.listeners=http://127.0.0.1:0", *([f"{OPTIMIZER}=false"] if IS_UNOPTIMIZED else []), *overrides]
         self.process = self.bootstrap = self.remote = self.registry = None
 
     def start(self):

@@ -48,6 +48,8 @@ enum Generator {
     SchemaPairs,
     /// Pipelines of pyspark.ml that Spark 3.5 and 4.3 train and save, over rows with nulls and unseen values
     MlPipelines,
+    /// Queries in which any operator stands on any other, judged by DuckDB
+    WholeQueries,
     /// Date patterns with texts
     Patterns,
     /// Chains of filters and projections whose expressions fail on the removed rows
@@ -78,6 +80,7 @@ pub fn run(compare: &Compare) -> anyhow::Result<()> {
         | Generator::Caches
         | Generator::SchemaPairs => with_pyspark("spark-3.5", name.get_name(), &compare.options),
         Generator::IcebergHistories => with_turns(&compare.options),
+        Generator::WholeQueries => with_duckdb(&compare.options),
         Generator::Operators => with_pyspark("spark-4.3-suite", name.get_name(), &compare.options),
         Generator::MlPipelines => ["spark-3.5", "spark-4.3-suite"]
             .iter()
@@ -100,6 +103,14 @@ fn with_turns(options: &[String]) -> anyhow::Result<()> {
     let mut script = Command::new(python::environment("spark-3.5")?);
     script.arg("-B").arg(crate::tidy::root()?.join("tests/compat/script.py")).arg("iceberg_histories");
     script.arg("--andiron").arg(python::andiron(false)?).args(options);
+    python::run(script.env("ANDIRON_CACHE", python::cache()?))
+}
+
+/// The generator that DuckDB judges.
+fn with_duckdb(options: &[String]) -> anyhow::Result<()> {
+    let mut script = Command::new(python::environment("spark-3.5")?);
+    script.arg("-B").arg(crate::tidy::root()?.join("tests/generators/whole_queries.py"));
+    script.arg(python::andiron(false)?).args(options);
     python::run(script.env("ANDIRON_CACHE", python::cache()?))
 }
 
