@@ -28,7 +28,7 @@ IDIOMS = (
     (("totals", "joined_back", "subtotals"), "ordered"),
     (("totals", "share"), "paged"),
     (("extremes",), "best_values"),
-    (("ahead", "ahead"), "paged"),
+    (("totals", "ahead", "ahead"), "paged"),
     (("pinned", "cube"), "ordered"),
     (("collect", "join"), "aggregated"),
     (("join", "tagged"), "aggregated"),

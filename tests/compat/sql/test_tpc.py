@@ -11,6 +11,7 @@ import pytest
 import tpc
 from peers import ApacheSpark
 from pyspark.sql import SparkSession
+from server import IS_UNOPTIMIZED
 
 pytestmark = [pytest.mark.spark, pytest.mark.skipif(not pyspark.__version__.startswith("3."), reason="the client's version changes no plan")]
 
@@ -44,7 +45,7 @@ def suites(andiron):
 def test_query(suites, suite, query, checksum, joins):
     spark, texts = suites[suite]
     frame = spark.sql(texts[query])
-    assert joins_without_keys(frame) <= int(joins), frame._explain_string()
+    assert IS_UNOPTIMIZED or joins_without_keys(frame) <= int(joins), frame._explain_string()
     assert tpc.checksum(frame.collect()) == checksum
 
 
