@@ -96,7 +96,7 @@ impl ConnectServer {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(service_state.engine.options().partitions.max(limits::THREADS_MIN))
             .thread_name("andiron-spark")
-            .thread_stack_size(limits::THREAD_STACK_BYTES)
+            .thread_stack_size(andiron_engine::QUERY_STACK_BYTES)
             .enable_all()
             .build()?;
         let authenticator = Authenticator::new(token);

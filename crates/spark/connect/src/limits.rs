@@ -50,9 +50,6 @@ pub(super) const SHUTDOWN_MAX: Duration = Duration::from_millis(300);
 /// The minimum number of runtime threads, which applies on a machine with one core.
 pub(super) const THREADS_MIN: usize = 2;
 
-/// The stack size of each runtime thread. Only the part that is used is ever touched.
-pub(super) const THREAD_STACK_BYTES: usize = 8 * 1024 * 1024;
-
 /// How long the end of a query waits for its client's listeners to take the event.
 pub(super) const LISTENER_WAIT: Duration = Duration::from_secs(1);
 

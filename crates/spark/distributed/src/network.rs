@@ -65,6 +65,7 @@ impl Network {
                 std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(CORES_PER_THREAD)),
             )
             .thread_name("andiron-network")
+            .thread_stack_size(andiron_values::limits::QUERY_STACK_BYTES)
             .enable_all()
             .build()?;
         let (threads, connector) = (runtime.handle().clone(), Connector { transport, timeout });

@@ -21,6 +21,7 @@ pub use andiron_names::pretty;
 pub use andiron_planner::observe::Observations;
 pub use andiron_planner::resolved::{BatchStream, OutputColumn, Resolved, StreamingSource};
 pub use andiron_resolver::resolve::{runs_input, seeded_functions};
+pub use andiron_values::limits::QUERY_STACK_BYTES;
 pub use andiron_values::{Exception, Options, SparkError, conf, options, settings};
 pub use command::CommandOutcome;
 pub use explain::ExplainMode;

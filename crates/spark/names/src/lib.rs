@@ -165,6 +165,22 @@ fn infix(name: &str) -> Option<&str> {
     })
 }
 
+/// The levels of an expression that [`for_errors`] prints.
+const PRINTED_DEPTH_MAX: usize = 32;
+
+/// The text of a call for the errors that its resolution may have. A deep one has only its name, or each level of it would
+/// print all that is below.
+pub fn for_errors(expr: &Expr) -> String {
+    fn is_deeper(expr: &Expr, levels: usize) -> bool {
+        levels == 0 || andiron_plan::spec::walk::parts(expr).into_iter().any(|part| is_deeper(part, levels - 1))
+    }
+    match expr {
+        Expr::Function(call) if is_deeper(expr, PRINTED_DEPTH_MAX) => format!("{}(...)", call.name),
+        Expr::Case { .. } if is_deeper(expr, PRINTED_DEPTH_MAX) => "CASE ... END".to_owned(),
+        other => pretty(other),
+    }
+}
+
 /// Prints an expression as Spark does in column names and error messages.
 pub fn pretty(expr: &Expr) -> String {
     match expr {

@@ -19,7 +19,6 @@ use datafusion_common::tree_node::TreeNodeRecursion;
 use datafusion_datasource::file_scan_config::FileScanConfig;
 use datafusion_execution::{SendableRecordBatchStream, TaskContext};
 use datafusion_physical_expr::PhysicalExpr;
-use datafusion_physical_plan::filter::FilterExec;
 use datafusion_physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
 use datafusion_physical_plan::repartition::RepartitionExec;
 use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
@@ -37,6 +36,7 @@ use crate::operator::with_children;
 use crate::parquet_scan::{footer, parquet_scan, with_flat_reader};
 use crate::python_task::{PythonTaskExec, calls_python};
 use crate::repartition::ParallelRepartitionExec;
+use crate::sort::LargeSortExec;
 use crate::steps::{StepsExec, is_step, split_steps};
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -102,11 +102,7 @@ fn bound_operator(plan: Plan, width: usize) -> DataFusionResult<Plan> {
         return Ok(BatchSizeExec::around(plan, Role::Repartition));
     }
 
-    match plan.downcast_ref::<FilterExec>() {
-        // This filter has a limit, so `StepsExec` does not run it.
-        Some(filter) => Ok(Arc::new(filter.with_batch_size(1)?)),
-        None => Ok(GroupingExec::around(plan)),
-    }
+    Ok(GroupingExec::around(LargeSortExec::replace(plan)?.data))
 }
 
 /// The number of rows of this size that fill a batch.

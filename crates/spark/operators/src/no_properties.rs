@@ -1,7 +1,7 @@
 //! Passes rows through, without any properties about constant, equal or sorted columns.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use datafusion_common::tree_node::TreeNodeRecursion;
 use datafusion_common::{Result, Statistics};
@@ -19,13 +19,15 @@ type Plan = Arc<dyn ExecutionPlan>;
 pub struct NoPropertiesExec {
     input: Plan,
     properties: Arc<PlanProperties>,
+    /// Those of all partitions. The planner asks for them once for each operator above.
+    statistics: OnceLock<Arc<Statistics>>,
 }
 
 impl NoPropertiesExec {
     pub fn above(input: Plan) -> Plan {
         let properties =
             PlanProperties::clone(input.properties()).with_eq_properties(EquivalenceProperties::new(input.schema()));
-        Arc::new(Self { input, properties: Arc::new(properties) })
+        Arc::new(Self { input, properties: Arc::new(properties), statistics: OnceLock::new() })
     }
 }
 
@@ -68,11 +70,13 @@ impl ExecutionPlan for NoPropertiesExec {
     }
 
     fn child_stats_requests(&self, partition: Option<usize>) -> Vec<ChildStats> {
-        vec![ChildStats::At(partition)]
+        let is_known = partition.is_none() && self.statistics.get().is_some();
+        vec![if is_known { ChildStats::Skip } else { ChildStats::At(partition) }]
     }
 
-    fn statistics_from_inputs(&self, inputs: &[Arc<Statistics>], _: &StatisticsArgs) -> Result<Arc<Statistics>> {
-        Ok(Arc::clone(&inputs[0]))
+    fn statistics_from_inputs(&self, inputs: &[Arc<Statistics>], args: &StatisticsArgs) -> Result<Arc<Statistics>> {
+        let of_input = || Arc::clone(&inputs[0]);
+        Ok(if args.partition().is_some() { of_input() } else { Arc::clone(self.statistics.get_or_init(of_input)) })
     }
 }
 

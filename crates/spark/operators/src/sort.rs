@@ -1,5 +1,6 @@
-//! Sorts without a limit.
+//! Sorts that spill.
 
+mod first_rows;
 mod keys;
 mod runs;
 mod within;
@@ -25,6 +26,7 @@ use futures::StreamExt;
 use crate::compact::compact;
 use crate::memory::{pool_bytes, sort_batch_bytes};
 use crate::operator::lazy;
+use first_rows::FirstRows;
 
 pub(crate) use keys::SortKeys;
 pub use within::SortWithinExec;
@@ -35,16 +37,18 @@ pub(crate) struct LargeSortExec {
     pub(crate) sort: Arc<dyn ExecutionPlan>,
     order: LexOrdering,
     input: Arc<dyn ExecutionPlan>,
+    limit: Option<FirstRows>,
 }
 
 impl LargeSortExec {
-    /// Replaces a sort without a limit. Other plans are unchanged.
+    /// Replaces a sort, after it has passed its dynamic filter to a scan. Other plans are unchanged.
     pub(crate) fn replace(plan: Arc<dyn ExecutionPlan>) -> DataFusionResult<Transformed<Arc<dyn ExecutionPlan>>> {
-        let Some(sort) = plan.downcast_ref::<SortExec>().filter(|sort| sort.fetch().is_none()) else {
+        let Some(sort) = plan.downcast_ref::<SortExec>() else {
             return Ok(Transformed::no(plan));
         };
         let (order, input) = (sort.expr().clone(), Arc::clone(sort.input()));
-        Ok(Transformed::yes(Arc::new(Self { sort: plan, order, input })))
+        let limit = sort.fetch().map(|count| FirstRows::new(&plan, count)).transpose()?;
+        Ok(Transformed::yes(Arc::new(Self { sort: plan, order, input, limit })))
     }
 }
 
@@ -68,6 +72,10 @@ impl ExecutionPlan for LargeSortExec {
         vec![&self.input]
     }
 
+    fn fetch(&self) -> Option<usize> {
+        self.sort.fetch()
+    }
+
     fn apply_expressions(
         &self,
         f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DataFusionResult<TreeNodeRecursion>,
@@ -84,7 +92,10 @@ impl ExecutionPlan for LargeSortExec {
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
         let rows = self.input.execute(partition, Arc::clone(&context))?;
-        Ok(sorted(rows, self.order.clone(), context))
+        match &self.limit {
+            Some(first_rows) => first_rows.of(rows, self.order.clone(), partition, context),
+            None => Ok(sorted(rows, self.order.clone(), context)),
+        }
     }
 }
 

@@ -1,4 +1,5 @@
-//! Replaces the operators of DataFusion that buffer rows without a memory limit.
+//! Replaces the operators of DataFusion that buffer rows without a memory limit. Sorts and aggregations follow
+//! later, in [`crate::batch_size`], because filters must first pass through them.
 
 use std::sync::Arc;
 
@@ -10,13 +11,11 @@ use datafusion_physical_plan::ExecutionPlan;
 use crate::join::SpillingJoinExec;
 use crate::join::keyless::KeylessJoinExec;
 use crate::repartition::ParallelRepartitionExec;
-use crate::sort::LargeSortExec;
 use crate::window::Window;
 
 pub fn within_memory(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let plan = plan.transform_up(KeylessJoinExec::replace).data()?;
     let plan = plan.transform_up(ParallelRepartitionExec::replace).data()?;
     let plan = plan.transform_up(SpillingJoinExec::replace).data()?;
-    let plan = plan.transform_up(Window::replace).data()?;
-    plan.transform_up(LargeSortExec::replace).data()
+    plan.transform_up(Window::replace).data()
 }

@@ -80,7 +80,6 @@ pub fn for_workers(state: &SessionState, cores: usize) -> SessionState {
     optimizer.enable_dynamic_filter_pushdown = false;
     optimizer.enable_join_dynamic_filter_pushdown = false;
     optimizer.enable_topk_dynamic_filter_pushdown = false;
-    optimizer.enable_aggregate_dynamic_filter_pushdown = false;
     state
 }
 

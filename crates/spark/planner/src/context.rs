@@ -1,5 +1,8 @@
 //! The DataFusion context of a session: its options, rules and memory pool.
 
+#[cfg(test)]
+mod tests;
+
 use std::sync::Arc;
 
 use andiron_operators::memory::QueryMemory;
@@ -11,13 +14,16 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::execution::SessionStateBuilder;
 use datafusion::execution::context::SessionContext;
 use datafusion::functions_aggregate::{bit_and_or_xor, bool_and_or, count, first_last, grouping, min_max, sum};
+use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
+use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 use datafusion::prelude::SessionConfig;
 use datafusion::{functions, functions_table, functions_window};
 
+use crate::optimizer::Rules;
 use crate::{cached, optimizer, physical, workarounds};
 
 /// Creates a DataFusion context with our rules and planner.
-pub fn context(partitions: usize, memory: &QueryMemory) -> SessionContext {
+pub fn context(partitions: usize, memory: &QueryMemory, rules: Rules) -> SessionContext {
     let mut config = SessionConfig::new()
         .with_target_partitions(partitions)
         .with_batch_size(BATCH_ROWS)
@@ -52,9 +58,14 @@ pub fn context(partitions: usize, memory: &QueryMemory) -> SessionContext {
     let state = with_functions(SessionStateBuilder::new(), config.options())
         .with_config(config)
         .with_runtime_env(runtime)
-        .with_analyzer_rule(Arc::new(cached::UseCachedRows))
-        .with_optimizer_rules(optimizer::rules());
-    SessionContext::new_with_state(physical::planned(state).build())
+        .with_analyzer_rules(vec![
+            Arc::new(workarounds::BalanceConditions),
+            Arc::new(ResolveGroupingFunction::new()),
+            Arc::new(TypeCoercion::new()),
+            Arc::new(cached::UseCachedRows),
+        ])
+        .with_optimizer_rules(optimizer::rules(rules));
+    SessionContext::new_with_state(physical::planned(state, rules).build())
 }
 
 /// Registers the functions of DataFusion that a plan can have, from us or from its optimizer. Workers find them by name.

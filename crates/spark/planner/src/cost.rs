@@ -27,6 +27,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNod
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan};
 
+use crate::optimizer::Rules;
 use estimate::Estimate;
 use graph::JoinGraph;
 
@@ -36,7 +37,11 @@ pub(crate) use strategy::StrategyPlanner;
 type Estimated = (LogicalPlan, Estimate);
 
 /// Rewrites an optimized plan. If it has used statistics, it also returns the state with which to plan the result.
-pub(crate) async fn optimized(plan: LogicalPlan, session: &dyn Session) -> Result<(LogicalPlan, Option<SessionState>)> {
+pub(crate) async fn optimized(
+    plan: LogicalPlan,
+    session: &dyn Session,
+    rules: Rules,
+) -> Result<(LogicalPlan, Option<SessionState>)> {
     let (mut joins, mut has_cross_join, mut has_aggregate) = (0, false, false);
     plan.apply_into_subqueries(|node| {
         if let LogicalPlan::Join(join) = node {
@@ -50,11 +55,14 @@ pub(crate) async fn optimized(plan: LogicalPlan, session: &dyn Session) -> Resul
     let Some(state) = state.filter(|_| joins > 0 || has_aggregate) else { return Ok((plan, None)) };
 
     let plan = plan.transform_up_into_subqueries(|node| null_safe::with_keys(node, state)).data()?;
-    let (plan, has_statistics) = tables::with_statistics(plan, state).await?;
+    let (plan, has_statistics) = match rules {
+        Rules::All => tables::with_statistics(plan, state).await?,
+        Rules::Necessary => (plan, false),
+    };
     let rewriter = Rewriter { has_statistics, pool_bytes: pool_bytes(state.runtime_env().memory_pool.as_ref()) };
     if !has_statistics {
         let plan = if has_cross_join && joins > 1 { rewriter.query(plan)? } else { plan };
-        return Ok((existence::all_grouped(plan)?, None));
+        return Ok((if rules == Rules::All { existence::all_grouped(plan)? } else { plan }, None));
     }
 
     // DataFusion must not revise these decisions.

@@ -78,6 +78,10 @@ pub fn event_time_delay<'a>(mut plan: &'a LogicalPlan, mut name: &'a str) -> Opt
 
 /// Whether an output column is the result of `session_window`, under any name.
 pub fn is_session_window<'a>(mut plan: &'a LogicalPlan, mut name: &'a str) -> bool {
+    // Without this test, each aggregation of a chain would follow its keys down to the table.
+    if !plan.schema().field_with_unqualified_name(name).is_ok_and(|field| field.data_type().is_nested()) {
+        return false;
+    }
     loop {
         (plan, name) = match origin(plan, name) {
             Some((input, Origin::Column(name))) => (input, name),

@@ -7,52 +7,74 @@
 mod aggregate_statistics;
 mod empty_structs;
 mod field_filters;
-pub(crate) mod names;
+mod planning_time;
 mod properties;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
 
-use datafusion::common::NullEquality;
+use andiron_functions::scalar::cast::CastRules;
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::{Nulls, Settings};
+use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction, TableKernel};
+use andiron_values::SparkError;
+use andiron_values::datetime::{ParserPolicy, Zone};
+use arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan};
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{DFSchema, FunctionalDependencies, NullEquality, Result};
+use datafusion::logical_expr::{BinaryExpr, Expr, Join, LogicalPlan, Projection};
 
-use aggregate_statistics::UnfilteredAggregateStatistics;
-use field_filters::PushFieldFilters;
-use properties::HideProperties;
-
+pub(crate) use aggregate_statistics::aggregates_from_statistics;
 pub(crate) use empty_structs::without_empty_keys;
+pub(crate) use field_filters::push_filters_into_scans;
+pub(crate) use planning_time::{BalanceConditions, with_few_window_keys};
+pub(crate) use properties::hide_properties;
 
-type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
-
-/// Turns off a check that rejects `IS TRUE` below an aggregation: the logical plan knows that it is never
-/// null, the physical plan does not.
 pub(crate) fn configure(options: &mut ConfigOptions) {
+    // The check rejects `IS TRUE` below an aggregation: the logical plan knows that it is never null, the physical plan
+    // does not.
     options.execution.skip_physical_aggregate_schema_check = true;
+    // The filter of `min` and `max` leaves out each call of an expression, and each that has only seen nulls. It then
+    // skips the files that these need: https://github.com/apache/datafusion/issues/24816 and 25147.
+    options.optimizer.enable_aggregate_dynamic_filter_pushdown = false;
 }
 
-/// Whether a logical rule must not run. These push the access of a field into the projection that makes the struct,
-/// which repeats `from_json` for each field.
-pub(crate) fn is_disabled(rule: &str) -> bool {
-    matches!(rule, names::EXTRACT_LEAF_EXPRESSIONS | names::PUSH_DOWN_LEAF_PROJECTIONS)
-}
-
-/// DataFusion's physical rules with the corrections that they need.
-pub(crate) fn physical_rules(rules: impl Iterator<Item = PhysicalRule>) -> Vec<PhysicalRule> {
-    let corrected = rules.map(|rule| match rule.name() {
-        names::AGGREGATE_STATISTICS => Arc::new(UnfilteredAggregateStatistics(rule)) as PhysicalRule,
-        names::FILTER_PUSHDOWN => Arc::new(PushFieldFilters(rule)),
-        _ => rule,
-    });
-    std::iter::once(Arc::new(HideProperties) as PhysicalRule).chain(corrected).collect()
+/// Hides the functional dependencies of an aggregation's input, by which `optimize_projections` drops keys of groups.
+/// DataFusion keeps them through an `Unnest`, and through a join with a second aggregation, where they no longer hold
+/// (<https://github.com/apache/datafusion/issues/24787>). That rule removes the projection again, and none of the others
+/// that use dependencies runs.
+pub(crate) fn without_dependencies(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    match plan {
+        LogicalPlan::Aggregate(mut groups) if !groups.input.schema().functional_dependencies().is_empty() => {
+            let schema = DFSchema::clone(groups.input.schema());
+            let schema = Arc::new(schema.with_functional_dependencies(FunctionalDependencies::empty())?);
+            groups.input = Arc::new(LogicalPlan::Projection(Projection::new_from_schema(groups.input, schema)));
+            Ok(Transformed::yes(LogicalPlan::Aggregate(groups)))
+        }
+        other => Ok(Transformed::no(other)),
+    }
 }
 
 /// Whether a join has keys that match if both are null. That holds for all keys of a join or for none, but DataFusion
 /// adds the keys of `=` to such a join, and mixes the keys of adjacent inner joins.
 pub(crate) fn is_null_safe_join(plan: &LogicalPlan) -> bool {
     matches!(plan, LogicalPlan::Join(join) if join.null_equality == NullEquality::NullEqualsNull)
+}
+
+/// Whether a side of a join's key is not computed from exactly one column. `eliminate_cross_join` drops a key that has
+/// become constant, and one whose tables it puts on different sides.
+pub(crate) fn has_key_of_no_single_column(join: &Join) -> bool {
+    join.on.iter().flat_map(|(left, right)| [left, right]).any(|key| key.column_refs().len() != 1)
+}
+
+/// Whether a condition compares with a null or a nested constant. Of several bounds on a column, DataFusion's filter
+/// pushdown keeps the strictest by an order in which null is the least value, so `a > NULL AND a > 0` becomes `a > 0`
+/// (<https://github.com/apache/datafusion/pull/25207>).
+pub(crate) fn has_unordered_bound(condition: &Expr) -> bool {
+    let Expr::BinaryExpr(BinaryExpr { right, .. }) = condition else { return false };
+    right.as_literal().is_some_and(|bound| bound.is_null() || bound.data_type().is_nested())
 }
 
 /// Turns `1 < a` into `a > 1`, which DataFusion does everywhere but in joins. Its filter pushdown takes `a = 1 AND 1 = a`
@@ -66,4 +88,12 @@ pub(crate) fn with_constant_last(condition: Expr) -> Expr {
         }
         other => other,
     }
+}
+
+/// The call of a kernel that depends on no setting.
+fn kernel_call(name: &'static str, id: KernelId, returns: DataType, value: Expr) -> Result<Expr> {
+    let rules = CastRules { ansi: false, zone: Zone::of_session("UTC").map_err(SparkError::into_datafusion)? };
+    let settings = Settings { spark_4: false, last_key_wins: false, parser_policy: ParserPolicy::Corrected };
+    let kernel = ScalarKernel::Table(TableKernel { id, nulls: Nulls::Given, rules, settings });
+    Ok(SparkFunction::call(name, kernel, returns, vec![value]))
 }

@@ -10,8 +10,8 @@ use andiron_connectors::formats::python::Python;
 use andiron_plan::spec::{CatalogOperation, Relation};
 use andiron_planner::resolved::{BatchStream, Resolved};
 use andiron_python::UserCode;
-use andiron_values::SparkError;
 use andiron_values::conf::Settings;
+use andiron_values::{SparkError, settings};
 use datafusion::execution::context::SessionContext;
 use datafusion::physical_plan::ExecutionPlan;
 
@@ -20,6 +20,9 @@ use crate::kept::KeptRelations;
 /// Runs plans. Some relations need that while they are resolved: a pivot without values, `show`, a recursive query.
 pub trait PlanRunner: Send + Sync {
     fn context(&self) -> &SessionContext;
+
+    /// The runner of the same session that has only the necessary rules.
+    fn without_optimizer(&self) -> &dyn PlanRunner;
 
     /// The number of partitions of a plan that run concurrently.
     fn partitions(&self) -> usize;
@@ -118,7 +121,7 @@ impl ResolverSession {
     }
 
     pub fn runner(&self) -> &dyn PlanRunner {
-        &*self.runner
+        if self.conf().value(settings::OPTIMIZER) { &*self.runner } else { self.runner.without_optimizer() }
     }
 
     /// Whether the session has temporary views, cached relations, registered functions or a non-default current

@@ -128,7 +128,6 @@ impl Subplan {
         options.optimizer.enable_round_robin_repartition = false;
         options.optimizer.repartition_aggregations = false;
         options.optimizer.enable_join_dynamic_filter_pushdown = false;
-        options.optimizer.enable_aggregate_dynamic_filter_pushdown = false;
 
         let plan = batch_time::with_parameter(self.plan.clone())?;
         let plan = optimized(&tables.replace_leaves(plan, |leaf| Arc::new(LeafTable(leaf)))?, &session)?;

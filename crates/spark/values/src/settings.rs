@@ -78,6 +78,7 @@ constants! {
     DEFAULT_CATALOG: String = "spark.sql.defaultCatalog";
     // What USE has selected in a catalog of a plug-in. As a setting, it is kept by views and functions.
     CURRENT_NAMESPACE: Option<String> = "spark.andiron.currentNamespace";
+    OPTIMIZER: bool = "spark.andiron.optimizer.enabled";
     SHUFFLE_PARTITIONS: i64 = "spark.sql.shuffle.partitions";
     CROSS_JOINS: bool = "spark.sql.crossJoin.enabled";
     STRICT_COLUMN_RESOLUTION: bool = "spark.sql.analyzer.strictDataFrameColumnResolution";

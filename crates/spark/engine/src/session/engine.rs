@@ -9,6 +9,7 @@ use andiron_catalog::SharedState;
 use andiron_connectors::kafka_access::{KafkaConnector, Sockets};
 use andiron_distributed::{ClusterOptions, Node};
 use andiron_operators::memory::QueryMemory;
+use andiron_planner::optimizer::Rules;
 use andiron_values::Options;
 use datafusion::prelude::SessionContext;
 use parking_lot::{Mutex, RwLock};
@@ -95,13 +96,14 @@ impl Engine {
     }
 
     /// A new DataFusion context with the engine's cores and memory.
-    pub(super) fn context(&self) -> SessionContext {
-        andiron_planner::context::context(self.options.partitions, self.memory())
+    pub(super) fn context(&self, rules: Rules) -> SessionContext {
+        andiron_planner::context::context(self.options.partitions, self.memory(), rules)
     }
 
     /// Lets the engine use workers and be one. Sessions that have run a query before stay without workers.
     pub fn join_cluster(&self, options: ClusterOptions) -> std::io::Result<&Node> {
-        let (context, decoder) = (self.context(), andiron_ml::kernel_decoder(Arc::clone(self.memory().pool())));
+        let (context, decoder) =
+            (self.context(Rules::All), andiron_ml::kernel_decoder(Arc::clone(self.memory().pool())));
         context.state_ref().write().config_mut().set_extension(Arc::new(decoder));
         let node = Node::new(options, context, &connectors::CODECS.concat())?;
         Ok(self.node.get_or_init(|| node))

@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use andiron_connectors::connector::Pending;
 use andiron_plan::spec::{CatalogOperation, Relation};
+use andiron_planner::optimizer::Rules;
 use andiron_planner::resolved::{BatchStream, Resolved};
 use andiron_planner::run;
 use andiron_python::UserCode;
@@ -19,23 +20,36 @@ pub(super) struct Runner {
     user_code: UserCode,
     /// Created at its first use.
     context: OnceLock<SessionContext>,
+    rules: Rules,
+    without_optimizer: OnceLock<Arc<Runner>>,
 }
 
 impl Runner {
     pub(super) fn new(engine: &Arc<Engine>, user_code: UserCode) -> Arc<Self> {
-        Arc::new(Self { engine: Arc::clone(engine), user_code, context: OnceLock::new() })
+        Self::with_rules(engine, user_code, Rules::All)
+    }
+
+    fn with_rules(engine: &Arc<Engine>, user_code: UserCode, rules: Rules) -> Arc<Self> {
+        let engine = Arc::clone(engine);
+        Arc::new(Self { engine, user_code, context: OnceLock::new(), rules, without_optimizer: OnceLock::new() })
     }
 }
 
 impl PlanRunner for Runner {
     fn context(&self) -> &SessionContext {
         self.context.get_or_init(|| {
-            let context = self.engine.context();
+            let context = self.engine.context(self.rules);
             if let Some(node) = self.engine.node() {
                 context.state_ref().write().config_mut().set_extension(Arc::new(node.cluster(self.user_code.clone())));
             }
             context
         })
+    }
+
+    fn without_optimizer(&self) -> &dyn PlanRunner {
+        &**self
+            .without_optimizer
+            .get_or_init(|| Self::with_rules(&self.engine, self.user_code.clone(), Rules::Necessary))
     }
 
     fn partitions(&self) -> usize {

@@ -32,7 +32,7 @@ use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 
 use super::aggregates::is_aggregate;
-use super::names::{canonical, column_name, defaults, is_unsupported, pretty};
+use super::names::{canonical, column_name, defaults, for_errors, is_unsupported, pretty};
 use super::scope::{Scope, Typed};
 use arguments::Args;
 
@@ -205,18 +205,19 @@ impl Scope<'_> {
 
     /// `when(condition, value, ..., otherwise)`.
     fn when_call(&self, branches: &[spec::Expr], call_expr: &spec::Expr) -> Resolution {
+        let sql = for_errors(call_expr);
         let (mut conditions, mut values) = (Vec::new(), Vec::new());
         for branch in branches.chunks(2) {
             match branch {
                 [condition, value] => {
-                    conditions.push(self.boolean(self.expr(condition)?, &pretty(call_expr))?);
+                    conditions.push(self.boolean(self.expr(condition)?, &sql)?);
                     values.push(self.expr(value)?);
                 }
                 [otherwise] => values.push(self.expr(otherwise)?),
                 _ => {}
             }
         }
-        self.case(conditions, values, &pretty(call_expr))
+        self.case(conditions, values, &sql)
     }
 
     /// Resolves a call whose arguments are already resolved.

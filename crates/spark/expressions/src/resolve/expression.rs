@@ -15,7 +15,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::{Expr, Operator};
 
-use super::names::pretty;
+use super::names::{for_errors, pretty};
 use super::scope::{Aggregates, Scope, Typed, column};
 
 impl Scope<'_> {
@@ -99,7 +99,7 @@ impl Scope<'_> {
         otherwise: Option<&spec::Expr>,
         expr: &spec::Expr,
     ) -> Result<Typed, SparkError> {
-        let (sql, mut conditions) = (pretty(expr), Vec::with_capacity(branches.len()));
+        let (sql, mut conditions) = (for_errors(expr), Vec::with_capacity(branches.len()));
         for (condition, _) in branches {
             let condition = match operand {
                 Some(operand) => self.compare(operand.clone(), Operator::Eq, self.expr(condition)?, &sql)?,

@@ -137,7 +137,8 @@ impl Scope<'_> {
         let Some(aggregates) = self.aggregates.map(|it| it.borrow()) else {
             return expr.nullable(self.schema).unwrap_or(true);
         };
-        let nullable = expr.nullable(self.schema).or_else(|_| expr.nullable(&aggregates.with_results(self.schema)?));
+        let nullable =
+            expr.nullable(self.schema).or_else(|_| expr.nullable(&aggregates.schema_for(expr, self.schema)?));
         nullable.unwrap_or(true) || aggregates.has_set_key(expr)
     }
 

@@ -21,7 +21,7 @@ use andiron_values::SparkError;
 use andiron_values::types::struct_fields;
 pub use andiron_values::types::{is_bytes, is_text};
 use arrow::datatypes::{DataType, Field, Fields};
-use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::common::{Column, DFSchema, ScalarValue};
 use datafusion::logical_expr::{Expr, ExprSchemable};
 use parking_lot::Mutex;
 
@@ -106,15 +106,18 @@ impl Aggregates {
         self.set_keys.iter().any(|key| contains(expr, key))
     }
 
-    /// The input's schema with the columns of the calls.
-    pub(crate) fn with_results(&self, input: &DFSchema) -> datafusion::common::Result<DFSchema> {
-        let results = self.found.iter().map(|(call, name, data_type)| {
-            Arc::new(Field::new(name, data_type.clone(), call.nullable(input).unwrap_or(true)))
-        });
-        DFSchema::from_unqualified_fields(input.fields().iter().cloned().chain(results).collect(), Default::default())
+    /// The columns that an expression reads, of the input and of the calls.
+    pub(crate) fn schema_for(&self, expr: &Expr, input: &DFSchema) -> datafusion::common::Result<DFSchema> {
+        let field = |column: &Column| match self.found.iter().find(|(_, name, _)| *name == column.name) {
+            Some((call, name, data_type)) => {
+                Ok(Arc::new(Field::new(name, data_type.clone(), call.nullable(input).unwrap_or(true))))
+            }
+            None => input.field_with_unqualified_name(&column.name).cloned(),
+        };
+        let fields = expr.column_refs().into_iter().map(field).collect::<datafusion::common::Result<Fields>>()?;
+        DFSchema::from_unqualified_fields(fields, Default::default())
     }
 
-    /// Returns the name of a call's column. Equal calls share one.
     pub(crate) fn add(&mut self, call: Typed, ids: &ColumnIds) -> String {
         let index = self.found.iter().position(|(known, ..)| *known == call.expr).unwrap_or(self.found.len());
         if index == self.found.len() {
@@ -199,13 +202,7 @@ impl Scope<'_> {
         let gathered = self.aggregates.map(|a| a.borrow()).filter(|a| !a.found.is_empty());
         let data_type = match gathered {
             // Results of aggregate functions are columns that the input does not have.
-            Some(gathered) => {
-                let results =
-                    gathered.found.iter().map(|(_, name, result_type)| Field::new(name, result_type.clone(), true));
-                let inputs = self.schema.fields().iter().map(|f| f.as_ref().clone());
-                let all = inputs.chain(results).map(Arc::new).collect::<Fields>();
-                expr.get_type(&DFSchema::from_unqualified_fields(all, std::collections::HashMap::new())?)?
-            }
+            Some(gathered) => expr.get_type(&gathered.schema_for(&expr, self.schema)?)?,
             None => expr.get_type(self.schema)?,
         };
         Ok(Typed { expr, data_type })

@@ -6,7 +6,7 @@ use andiron_values::{SparkError, collation};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 
-use super::names::pretty;
+use super::names::for_errors;
 use super::scope::{Scope, Typed};
 
 /// The setting by which the query of a view gets its DEFAULT COLLATION.
@@ -51,7 +51,8 @@ impl Scope<'_> {
 
     pub(super) fn collated_call(&self, name: &str, values: Vec<Typed>, call: &spec::Expr) -> Result<Typed, SparkError> {
         let by_rule = |name: &str, values| self.call_by_rule(name, converted(values), call).map(Value::from);
-        let call = calls::Call { name, sql: &pretty(call), type_of: &|expr| self.found_type(expr), by_rule: &by_rule };
+        let call =
+            calls::Call { name, sql: &for_errors(call), type_of: &|expr| self.found_type(expr), by_rule: &by_rule };
         call.resolve(converted(values)).map(Typed::from)
     }
 

@@ -14,6 +14,10 @@ use super::walk::map_children;
 const DEFAULT_COMPARATOR: &str = "lambdafunction((IF(((x IS NULL) AND (x IS NULL)), 0, (IF((x IS NULL), 1, (IF((x IS NULL), -1, \
     (IF((x < x), -1, (IF((x > x), 1, 0)))))))))), x, x)";
 
+fn is_sum(expr: &Expr) -> bool {
+    matches!(expr, Expr::Function(call) if matches!(&*call.name, "+" | "-") && call.arguments.len() == 2)
+}
+
 impl Scope<'_> {
     /// The column name of an element of a select list.
     pub fn name_of(&self, expr: &Expr) -> String {
@@ -36,9 +40,21 @@ impl Scope<'_> {
     }
 
     fn with_printed_parts(&self, expr: &Expr) -> Expr {
+        if is_sum(expr) && !self.has_time(expr) {
+            return self.with_printed_terms(expr);
+        }
         match self.special_name(expr) {
             Some(text) => Expr::attribute(vec![text]),
             None => map_children(expr, &|part| self.with_printed_parts(part)),
+        }
+    }
+
+    /// For a sum of numbers, whose partial sums have no special names either.
+    fn with_printed_terms(&self, expr: &Expr) -> Expr {
+        if is_sum(expr) {
+            map_children(expr, &|term| self.with_printed_terms(term))
+        } else {
+            self.with_printed_parts(expr)
         }
     }
 

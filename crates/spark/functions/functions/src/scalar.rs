@@ -38,6 +38,7 @@ mod records;
 pub mod regex;
 mod search;
 pub mod shared_json;
+pub mod simplify;
 pub mod string_types;
 pub mod text;
 pub mod text_format;

@@ -12,7 +12,7 @@ use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Plan
 use super::sorted;
 use crate::codec::{Blob, Decoder, Encoder, NodeCodec, Plan};
 
-/// Sorts each partition. The optimizer would remove DataFusion's own sort, because no parent requires the ordering.
+/// Sorts each partition. The planner takes DataFusion's own sort for one of all rows.
 #[derive(Debug)]
 pub struct SortWithinExec {
     order: LexOrdering,

@@ -15,19 +15,20 @@ use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNod
 use datafusion::common::{DFSchema, NullEquality, Result, internal_err};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
-    BinaryExpr, Expr, Filter, Join, JoinType, LogicalPlan, Operator, Projection, TableProviderFilterPushDown, TableScan,
+    BinaryExpr, Distinct, Expr, Filter, Join, JoinType, LogicalPlan, Operator, Projection, TableProviderFilterPushDown,
+    TableScan,
 };
+use datafusion::optimizer::push_down_filter::PushDownFilter;
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
-use super::Rule;
 use crate::exact_filters::ExactFilters;
 use crate::once::Shared;
-use crate::streaming::extension;
-use crate::workarounds::with_constant_last;
+use crate::streaming::{Watermark, extension};
+use crate::workarounds::{has_unordered_bound, with_constant_last};
 
 /// Replaces DataFusion's rule, and calls it for single steps.
 #[derive(Debug)]
-pub(super) struct PushDownFilters(pub(super) Rule);
+pub(super) struct PushDownFilters;
 
 /// One conjunct of a filter.
 #[derive(Debug, Clone)]
@@ -131,7 +132,7 @@ fn is_cross_join(node: &LogicalPlan) -> bool {
 
 impl OptimizerRule for PushDownFilters {
     fn name(&self) -> &str {
-        self.0.name()
+        "push_down_filter"
     }
 
     fn apply_order(&self) -> Option<ApplyOrder> {
@@ -145,76 +146,87 @@ impl OptimizerRule for PushDownFilters {
         let (conditions, input) = conditions_of(plan);
         Ok(Transformed::yes(match input {
             LogicalPlan::Projection(projection) => through_projection(conditions, projection)?,
-            LogicalPlan::Join(join) => self.through_join(conditions, join, config)?,
+            LogicalPlan::Join(join) => through_join(conditions, join, config)?,
             LogicalPlan::TableScan(scan) => with_scan_filters(scan, conditions)?,
-            // A global aggregation has a row even for empty input, so a false condition below it would be lost.
-            LogicalPlan::Aggregate(ref aggregate) if aggregate.group_expr.is_empty() => with_filter(input, conditions),
-            ref shared if extension::<Shared>(shared).is_some() => with_filter(input, conditions),
-            other => self.through_other(conditions, other, config)?,
+            ref other if stops_filters(other) => with_filter(input, conditions),
+            other => through_other(conditions, other, config)?,
         }))
     }
 }
 
-impl PushDownFilters {
-    /// Offers DataFusion's rule one condition at a time, because it would reorder several.
-    fn through_other(
-        &self,
-        conditions: Vec<Condition>,
-        mut plan: LogicalPlan,
-        config: &dyn OptimizerConfig,
-    ) -> Result<LogicalPlan> {
-        let mut staying = Vec::new();
-        for condition in conditions {
-            // `explode` drops the rows whose array is empty.
-            let sees_same_rows = staying.is_empty() && !matches!(plan, LogicalPlan::Unnest(_));
-            let moves = condition.is_free(&staying)
-                || (condition.moves_in_spark(&staying) && (sees_same_rows || reaches(&plan, rejects_values)?));
-            if !moves {
-                staying.push(condition);
-                continue;
-            }
-            let (kept, below) = conditions_of(self.0.rewrite(with_filter(plan, vec![condition]), config)?.data);
-            staying.extend(kept);
-            plan = below;
+/// Whether no condition may move below an operator, although DataFusion would move some.
+fn stops_filters(plan: &LogicalPlan) -> bool {
+    match plan {
+        // Without keys there is a row even for empty input. A key that is random would be drawn again for the condition.
+        LogicalPlan::Aggregate(groups) => {
+            groups.group_expr.is_empty() || !Effects::of_all(&groups.group_expr).is_deterministic()
         }
-        Ok(with_filter(plan, staying))
+        // Another row of the key would become the first: https://github.com/apache/datafusion/issues/12942.
+        LogicalPlan::Distinct(Distinct::On(_)) => true,
+        _ => extension::<Shared>(plan).is_some(),
+    }
+}
+
+/// Offers DataFusion's rule one condition at a time, because it would reorder several.
+fn through_other(
+    conditions: Vec<Condition>,
+    mut plan: LogicalPlan,
+    config: &dyn OptimizerConfig,
+) -> Result<LogicalPlan> {
+    let mut staying = Vec::new();
+    for condition in conditions {
+        // `explode` drops the rows whose array is empty.
+        let sees_same_rows = staying.is_empty() && !matches!(plan, LogicalPlan::Unnest(_));
+        let moves = condition.is_free(&staying)
+            || (condition.moves_in_spark(&staying) && (sees_same_rows || reaches(&plan, rejects_values)?));
+        // Our operators stop conditions by their columns, and a Python function can return rows for none.
+        let is_ours = matches!(plan, LogicalPlan::Extension(_)) && extension::<Watermark>(&plan).is_none();
+        if !moves || (is_ours && !condition.expr.any_column_refs()) {
+            staying.push(condition);
+            continue;
+        }
+        let (kept, below) =
+            conditions_of(PushDownFilter::new().rewrite(with_filter(plan, vec![condition]), config)?.data);
+        staying.extend(kept);
+        plan = below;
+    }
+    Ok(with_filter(plan, staying))
+}
+
+fn through_join(above: Vec<Condition>, mut join: Join, config: &dyn OptimizerConfig) -> Result<LogicalPlan> {
+    let join_conditions = join.filter.take().map_or_else(Vec::new, Condition::split);
+    let mut sides = Sides::of(&join, join_conditions.iter().chain(&above))?;
+
+    let (mut pure_in_join, mut pure_above) = (Vec::new(), Vec::new());
+    let (mut in_join, mut staying) = (Vec::new(), Vec::new());
+    for condition in join_conditions {
+        let has_moved = sides.offer(&condition, join.join_type.on_lr_is_preserved(), &in_join)?;
+        if condition.is_free(&in_join) {
+            pure_in_join.push(condition.expr);
+        } else if !has_moved {
+            in_join.push(condition);
+        }
+    }
+    for condition in above {
+        let has_moved = sides.offer(&condition, preserved_sides(join.join_type), &staying)?;
+        let joins = join.join_type == JoinType::Inner && staying.is_empty() && condition.effects.is_deterministic();
+        if condition.is_free(&staying) && !has_unordered_bound(&condition.expr) {
+            pure_above.push(condition);
+        } else if !has_moved {
+            if joins && !has_subquery(&condition.expr) { &mut in_join } else { &mut staying }.push(condition);
+        }
     }
 
-    fn through_join(&self, above: Vec<Condition>, mut join: Join, config: &dyn OptimizerConfig) -> Result<LogicalPlan> {
-        let join_conditions = join.filter.take().map_or_else(Vec::new, Condition::split);
-        let mut sides = Sides::of(&join, join_conditions.iter().chain(&above))?;
-
-        let (mut pure_in_join, mut pure_above) = (Vec::new(), Vec::new());
-        let (mut in_join, mut staying) = (Vec::new(), Vec::new());
-        for condition in join_conditions {
-            let has_moved = sides.offer(&condition, join.join_type.on_lr_is_preserved(), &in_join)?;
-            if condition.is_free(&in_join) {
-                pure_in_join.push(condition.expr);
-            } else if !has_moved {
-                in_join.push(condition);
-            }
-        }
-        for condition in above {
-            let has_moved = sides.offer(&condition, preserved_sides(join.join_type), &staying)?;
-            let joins = join.join_type == JoinType::Inner && staying.is_empty() && condition.effects.is_deterministic();
-            if condition.is_free(&staying) {
-                pure_above.push(condition);
-            } else if !has_moved {
-                if joins && !has_subquery(&condition.expr) { &mut in_join } else { &mut staying }.push(condition);
-            }
-        }
-
-        // DataFusion places the pure conditions again, and infers more for the other side. The copies are dropped
-        // below.
-        [join.left, join.right] = sides.inputs;
-        join.filter = conjunction(pure_in_join);
-        let (mut kept, plan) =
-            conditions_of(self.0.rewrite(with_filter(LogicalPlan::Join(join), pure_above), config)?.data);
-        let LogicalPlan::Join(mut join) = plan else { return internal_err!("filter pushdown replaced a join") };
-        join.filter = conjunction(join.filter.into_iter().chain(in_join.into_iter().map(|condition| condition.expr)));
-        kept.extend(staying);
-        Ok(with_filter(LogicalPlan::Join(join), kept))
-    }
+    // DataFusion places the pure conditions again, and infers more for the other side. The copies are dropped
+    // below.
+    [join.left, join.right] = sides.inputs;
+    join.filter = conjunction(pure_in_join);
+    let (mut kept, plan) =
+        conditions_of(PushDownFilter::new().rewrite(with_filter(LogicalPlan::Join(join), pure_above), config)?.data);
+    let LogicalPlan::Join(mut join) = plan else { return internal_err!("filter pushdown replaced a join") };
+    join.filter = conjunction(join.filter.into_iter().chain(in_join.into_iter().map(|condition| condition.expr)));
+    kept.extend(staying);
+    Ok(with_filter(LogicalPlan::Join(join), kept))
 }
 
 /// The sides of a join to which a filter above it can move.

@@ -14,7 +14,10 @@ use datafusion::logical_expr::utils::{conjunction, merge_schema};
 use datafusion::logical_expr::{Expr, Filter, Join, JoinType, LogicalPlan, Projection};
 
 use super::filters::{Condition, filtered};
-use crate::workarounds::without_empty_keys;
+use crate::workarounds::{with_few_window_keys, without_empty_keys};
+
+/// The conditions of a filter that DataFusion sees. It analyzes their ranges in cubic time.
+const FREE_CONDITIONS_MAX: usize = 64;
 
 /// Prepares an optimized plan for DataFusion's physical planner.
 pub fn lowered(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -36,7 +39,7 @@ pub fn lowered(plan: LogicalPlan) -> Result<LogicalPlan> {
                     }
                     let name = names.save(&expr);
                     let expr = if is_projection { output(expr, &schema)? } else { lazy(expr, &schema)? };
-                    Ok(Transformed::yes(name.restore(with_groups_accumulator(expr))))
+                    Ok(Transformed::yes(name.restore(with_groups_accumulator(with_few_window_keys(expr)?.data))))
                 })?
                 .transform_data(without_empty_keys)?
                 .transform_data(encodable_window),
@@ -69,7 +72,7 @@ fn output(expr: Expr, schema: &DFSchema) -> Result<Expr> {
 fn separated(predicate: Expr, schema: &DFSchema) -> Result<(Vec<Expr>, Vec<Expr>)> {
     let (mut free, mut ordered) = (Vec::new(), Vec::new());
     for condition in Condition::split(predicate) {
-        if condition.is_free(&ordered) {
+        if free.len() < FREE_CONDITIONS_MAX && condition.is_free(&ordered) {
             free.push(lazy(condition.expr, schema)?);
         } else {
             ordered.push(condition);

@@ -9,20 +9,22 @@ use andiron_values::limits::MERGED_EXPRESSION_DEPTH_MAX;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan, Window, lit};
-use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use datafusion::optimizer::common_subexpr_eliminate::CommonSubexprEliminate;
+use datafusion::optimizer::{OptimizerConfig, OptimizerRule, optimize_projections};
 
 use super::filters::filtered;
-use super::{Rule, projection_effects};
+use super::projection_effects;
+use crate::workarounds::without_dependencies;
 
 /// DataFusion's rule, which prunes columns and merges projections. While it runs, `WHERE true` separates those that
 /// must not be merged: a random function could end up in a branch of CASE or keep filters from the other columns, and
 /// the time to plan an expression grows with the cube of its depth.
 #[derive(Debug)]
-pub(super) struct OptimizeProjections(pub(super) Rule);
+pub(super) struct OptimizeProjections;
 
 impl OptimizerRule for OptimizeProjections {
     fn name(&self) -> &str {
-        self.0.name()
+        "optimize_projections"
     }
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
@@ -31,7 +33,7 @@ impl OptimizerRule for OptimizeProjections {
         let separated = plan.transform_up_into_subqueries(|node| {
             let LogicalPlan::Projection(mut projection) = node else {
                 depths.clear();
-                return Ok(Transformed::no(node));
+                return without_dependencies(node);
             };
             let separates = !projection_effects(&projection.input).is_deterministic()
                 || depths.values().any(|depth| *depth > MERGED_EXPRESSION_DEPTH_MAX);
@@ -47,18 +49,18 @@ impl OptimizerRule for OptimizeProjections {
             Ok(Transformed::new_transformed(LogicalPlan::Projection(projection), separates))
         })?;
 
-        rewrite_separated(&self.0, separated, config)
+        rewrite_separated(&optimize_projections::OptimizeProjections::new(), separated, config)
     }
 }
 
 /// DataFusion's rule would compute the common parts of adjacent windows below both, where the first one's results are
 /// missing. It would also move a window function that occurs twice into a projection.
 #[derive(Debug)]
-pub(super) struct EliminateCommonSubexpressions(pub(super) Rule);
+pub(super) struct EliminateCommonSubexpressions;
 
 impl OptimizerRule for EliminateCommonSubexpressions {
     fn name(&self) -> &str {
-        self.0.name()
+        "common_sub_expression_eliminate"
     }
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
@@ -79,7 +81,7 @@ impl OptimizerRule for EliminateCommonSubexpressions {
                 other => Transformed::no(other),
             })
         })?;
-        rewrite_separated(&self.0, separated, config)
+        rewrite_separated(&CommonSubexprEliminate::new(), separated, config)
     }
 }
 
@@ -91,7 +93,7 @@ fn has_equal_calls(window: &Window) -> bool {
 
 /// Applies a rule, and then removes each `WHERE true` that was added to the plan.
 fn rewrite_separated(
-    rule: &Rule,
+    rule: &dyn OptimizerRule,
     separated: Transformed<LogicalPlan>,
     config: &dyn OptimizerConfig,
 ) -> Result<Transformed<LogicalPlan>> {

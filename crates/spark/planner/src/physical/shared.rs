@@ -23,12 +23,13 @@ use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
 use parking_lot::Mutex;
 
 use crate::once::Shared;
+use crate::optimizer::Rules;
 use crate::streaming::{extension, plan_of};
 
 type Plan = Arc<dyn ExecutionPlan>;
 
 /// Marks the aggregations that occur more than once.
-pub(super) fn marked(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub(super) fn marked(plan: LogicalPlan, rules: Rules) -> Result<LogicalPlan> {
     let (mut seen, mut repeated, mut has_marks) = (Vec::new(), Vec::new(), false);
     let end = plan.apply_into_subqueries(|node| match node {
         // Each iteration has other rows.
@@ -37,7 +38,7 @@ pub(super) fn marked(plan: LogicalPlan) -> Result<LogicalPlan> {
             repeated.push(aggregate.clone());
             Ok(TreeNodeRecursion::Jump)
         }
-        LogicalPlan::Aggregate(aggregate) => {
+        LogicalPlan::Aggregate(aggregate) if rules == Rules::All => {
             seen.push(aggregate.clone());
             Ok(TreeNodeRecursion::Continue)
         }

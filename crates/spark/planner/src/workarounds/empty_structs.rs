@@ -2,18 +2,15 @@
 
 use std::sync::Arc;
 
-use andiron_functions::scalar::cast::CastRules;
 use andiron_functions::scalar::kernels::KernelId;
-use andiron_functions::scalar::table::{Nulls, Settings};
-use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction, TableKernel};
 use andiron_traversal::Traverse as _;
-use andiron_values::SparkError;
-use andiron_values::datetime::{ParserPolicy, Zone};
 use andiron_values::keys::without_empty_structs;
 use arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _};
 use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable as _, LogicalPlan, Projection};
+
+use super::kernel_call;
 
 /// Makes an aggregation group by a BOOLEAN in place of each such struct, and restores the structs above it.
 pub(crate) fn without_empty_keys(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
@@ -47,9 +44,5 @@ fn reinterpreted(value: Expr, from: &DataType, to: DataType) -> Result<Expr> {
     if *from == to {
         return Ok(value);
     }
-    // The kernel depends on none of these.
-    let rules = CastRules { ansi: false, zone: Zone::of_session("UTC").map_err(SparkError::into_datafusion)? };
-    let settings = Settings { spark_4: false, last_key_wins: false, parser_policy: ParserPolicy::Corrected };
-    let kernel = ScalarKernel::Table(TableKernel { id: KernelId::Reinterpret, nulls: Nulls::Given, rules, settings });
-    Ok(SparkFunction::call("reinterpret", kernel, to, vec![value]))
+    kernel_call("reinterpret", KernelId::Reinterpret, to, value)
 }

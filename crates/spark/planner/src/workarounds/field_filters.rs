@@ -14,33 +14,18 @@ use datafusion::functions::core::getfield::GetFieldFunc;
 use datafusion::logical_expr::{ScalarUDF, ScalarUDFImpl};
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::PhysicalOptimizerRule as _;
+use datafusion::physical_optimizer::filter_pushdown::FilterPushdown;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::{FilterExec, FilterExecBuilder};
 
-use super::PhysicalRule;
-
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// Wraps the rule that pushes filters down.
-#[derive(Debug)]
-pub(super) struct PushFieldFilters(pub(super) PhysicalRule);
-
-impl PhysicalOptimizerRule for PushFieldFilters {
-    fn optimize(&self, plan: Plan, config: &ConfigOptions) -> Result<Plan> {
-        let offered =
-            plan.transform_up(|node| replaced::<GetField>(node, &datafusion::functions::core::get_field()))?;
-        let pushed = self.0.optimize(offered.data, config)?;
-        pushed.transform_up(|node| replaced::<GetFieldFunc>(node, &get_field())).data()
-    }
-
-    fn name(&self) -> &str {
-        self.0.name()
-    }
-
-    fn schema_check(&self) -> bool {
-        self.0.schema_check()
-    }
+/// Runs DataFusion's rule that pushes filters down.
+pub(crate) fn push_filters_into_scans(plan: Plan, config: &ConfigOptions) -> Result<Plan> {
+    let offered = plan.transform_up(|node| replaced::<GetField>(node, &datafusion::functions::core::get_field()))?;
+    let pushed = FilterPushdown::new().optimize(offered.data, config)?;
+    pushed.transform_up(|node| replaced::<GetFieldFunc>(node, &get_field())).data()
 }
 
 /// Replaces the calls of `F` on a column, if the operator is a filter directly above a Parquet scan.

@@ -9,29 +9,24 @@ use std::time::Duration;
 use arrow::array::{ArrayRef, BooleanArray, Int64Array, RecordBatch, StructArray};
 use arrow::datatypes::{DataType, Field, Fields};
 use arrow::util::display::array_value_to_string;
-use datafusion::common::Result;
+use datafusion::common::{Result, ScalarValue};
 use datafusion::datasource::MemTable;
 use datafusion::execution::disk_manager::DiskManager;
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::spill_file::{SpillFile, TempFileFactory};
-use datafusion::functions::core::expr_fn::get_field;
 use datafusion::functions_aggregate::expr_fn::{bit_xor, count, min};
 use datafusion::functions_window::expr_fn::{lag, row_number};
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprFunctionExt as _, JoinType, Operator, ScalarUDF, Volatility, binary_expr, col, create_udf,
-    lit,
+    cube, lit,
 };
-use datafusion::optimizer::Optimizer;
 use datafusion::optimizer::simplify_expressions::{ExprSimplifier, simplify_predicates};
-use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, SpillMetrics};
 use datafusion::physical_plan::spill::SpillManager;
 use datafusion::physical_plan::spill::spill_pool::mpsc_channel;
 use datafusion::prelude::{DataFrame, SessionConfig, SessionContext};
 use futures::StreamExt as _;
-
-use super::names;
 
 /// A context with the table `t`, in two partitions:
 ///
@@ -61,6 +56,11 @@ async fn values(query: DataFrame) -> Result<Vec<String>> {
     Ok(cells.map(|(column, row)| array_value_to_string(column, row).unwrap()).collect())
 }
 
+async fn explained(query: DataFrame) -> String {
+    let plan = query.create_physical_plan().await.unwrap();
+    datafusion::physical_plan::displayable(plan.as_ref()).indent(false).to_string()
+}
+
 async fn table() -> DataFrame {
     context().table("t").await.unwrap()
 }
@@ -84,17 +84,6 @@ fn pair(volatility: Volatility) -> (ScalarUDF, Arc<AtomicUsize>) {
     (create_udf("pair", vec![DataType::Int64], returns, volatility, Arc::new(compute)), rows)
 }
 
-#[test]
-fn rules_that_are_found_by_name_exist() {
-    let (logical, physical) = (Optimizer::new().rules, PhysicalOptimizer::new().rules);
-    for name in names::LOGICAL_RULES {
-        assert!(logical.iter().any(|rule| rule.name() == *name), "{name}");
-    }
-    for name in names::PHYSICAL_RULES {
-        assert!(physical.iter().any(|rule| rule.name() == *name), "{name}");
-    }
-}
-
 /// Workaround: [`super::configure`].
 #[tokio::test]
 async fn the_schema_check_rejects_is_true_below_an_aggregation() {
@@ -103,19 +92,7 @@ async fn the_schema_check_rejects_is_true_below_an_aggregation() {
     assert!(error.to_string().contains("Physical input schema"), "{error}");
 }
 
-/// Workaround: [`super::is_disabled`].
-#[tokio::test]
-async fn reading_fields_computes_their_struct_again() {
-    let (function, rows) = pair(Volatility::Volatile);
-    let pairs = table().await.select([function.call(vec![col("b")]).alias("s")]).unwrap();
-
-    let [x, y] = ["x", "y"].map(|name| get_field(col("s"), name));
-    let fields = pairs.filter(x.clone().gt(lit(0i64))).unwrap().select([x, y]).unwrap();
-    assert_eq!(values(fields).await.unwrap().len(), 3);
-    assert!(rows.load(Ordering::Relaxed) > 3);
-}
-
-/// Workaround: [`super::UnfilteredAggregateStatistics`].
+/// Workaround: [`super::aggregates_from_statistics`].
 #[tokio::test]
 async fn an_aggregation_with_filter_gets_the_result_of_the_one_below() {
     let counted = table().await.aggregate(vec![], vec![count(lit(1i64)).alias("n")]).unwrap();
@@ -123,16 +100,41 @@ async fn an_aggregation_with_filter_gets_the_result_of_the_one_below() {
     assert_ne!(values(counted.aggregate(vec![], vec![if_large]).unwrap()).await.ok(), Some(vec!["0".to_owned()]));
 }
 
-/// Workaround: [`super::HideProperties`].
+/// Workaround: [`super::hide_properties`].
 #[tokio::test]
 async fn a_constant_stays_constant_above_an_outer_join() {
     let right = table().await.select([col("a"), lit(7i64).alias("c")]).unwrap().alias("u").unwrap();
     let joined = table().await.join_on(right, JoinType::Left, [col("t.a").eq(col("u.a"))]).unwrap();
     let sorted = joined.select([col("c")]).unwrap().sort_by(vec![col("c")]).unwrap();
-    let plan = sorted.create_physical_plan().await.unwrap();
-
-    let shown = datafusion::physical_plan::displayable(plan.as_ref()).indent(false).to_string();
+    let shown = explained(sorted).await;
     assert!(!shown.contains("SortExec"), "{shown}");
+}
+
+/// Workaround: [`super::hide_properties`].
+#[tokio::test]
+async fn a_constant_stays_constant_above_grouping_sets() {
+    let rows = table().await.filter(col("b").eq(lit(1i64))).unwrap();
+    let groups = rows.aggregate(vec![cube(vec![col("b"), col("a")])], vec![count(lit(1i64))]).unwrap();
+    let shown = explained(groups).await;
+    assert!(shown.contains("PartiallySorted"), "{shown}");
+}
+
+/// Workaround: [`super::without_dependencies`].
+#[tokio::test]
+async fn a_key_of_groups_determines_the_keys_of_later_groups() {
+    let totals = table().await.aggregate(vec![col("p").alias("k")], vec![count(lit(1i64)).alias("n")]).unwrap();
+    let joined = totals.join_on(table().await, JoinType::Inner, [col("k").eq(col("p"))]).unwrap();
+    let groups = joined.aggregate(vec![col("k"), col("b")], vec![count(lit(1i64)).alias("m")]).unwrap();
+    // There are two values of `b`.
+    assert_eq!(groups.aggregate(vec![col("k"), col("b")], vec![]).unwrap().count().await.unwrap(), 1);
+}
+
+/// Workaround: `physical::sorts`.
+#[tokio::test]
+async fn a_sort_moves_below_an_offset() {
+    let rest = table().await.sort_by(vec![col("b")]).unwrap().limit(1, Some(2)).unwrap();
+    let sorted = rest.select_columns(&["b", "a"]).unwrap().sort_by(vec![col("b"), col("a")]).unwrap();
+    assert_ne!(values(sorted).await.unwrap(), ["1", "2"]);
 }
 
 /// Workaround: [`super::is_null_safe_join`].
@@ -160,7 +162,7 @@ async fn the_xor_of_null_with_itself_is_zero() {
     assert_eq!(values(with_null.select([(col("a") ^ col("a")) ^ col("b")]).unwrap()).await.unwrap(), ["2"]);
 }
 
-/// Workaround: the resolver's rule for `in` lists only constants that are not null.
+/// Workaround: `scalar::simplify` of the crate `functions`.
 #[tokio::test]
 async fn lists_with_columns_are_intersected_as_sets() {
     let is_in = |first: Expr, from: i64| {
@@ -168,12 +170,6 @@ async fn lists_with_columns_are_intersected_as_sets() {
     };
     // True where `a` and `b` are 1.
     assert_eq!(simplified(is_in(col("b"), 10).and(is_in(lit(1i64), 20))).await, lit(false));
-}
-
-/// Workaround: the resolver's rule for `and` and `or` flattens the right operand.
-#[tokio::test]
-async fn a_repeated_condition_loses_its_first_position() {
-    assert_eq!(simplified(col("p").and(col("q").and(col("p")))).await, col("q").and(col("p")));
 }
 
 /// Workaround: `with_groups_accumulator` removes the repeated values before the function sees them.
@@ -234,6 +230,23 @@ async fn the_reader_of_spills_waits_for_one_writer_while_another_has_rows() {
     assert!(tokio::time::timeout(Duration::from_millis(300), reader.next()).await.is_err());
     drop(writer);
     reader.next().await.unwrap().unwrap();
+}
+
+/// Workaround: [`super::has_unordered_bound`].
+#[test]
+fn a_null_is_taken_for_the_least_bound() {
+    let above = |bound: Option<i32>| col("a").gt(lit(ScalarValue::Int32(bound)));
+    assert_eq!(simplify_predicates(vec![above(None), above(Some(0))]).unwrap(), [above(Some(0))]);
+}
+
+/// Workaround: [`super::has_key_of_no_single_column`].
+#[tokio::test]
+async fn a_key_from_two_tables_is_dropped_when_joins_are_reordered() {
+    let named = async |name: &str| table().await.alias(name).unwrap();
+    let pairs = named("u").await.join_on(named("v").await, JoinType::Inner, [col("u.b").eq(col("v.b"))]).unwrap();
+    let never = col("t.b").eq(col("u.b") - col("v.b") + lit(9i64));
+    let joined = table().await.join_on(pairs, JoinType::Inner, [never]).unwrap();
+    assert!(joined.count().await.unwrap() > 0);
 }
 
 /// Workaround: `with_constant_last`.

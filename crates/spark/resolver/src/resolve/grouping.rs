@@ -55,7 +55,16 @@ impl Resolver<'_> {
         self.check_python_aggregates(&input, aggregate)?;
         self.with_laterals(input, &aggregate.aggregates, true, |input, list| {
             self.with_generators(input, list, |input, list| {
-                self.aggregate_list(input, &spec::Aggregate { aggregates: list.to_vec(), ..aggregate.clone() })
+                // The input is resolved, and a copy of it would take time for each level below.
+                let aggregate = spec::Aggregate {
+                    input: Box::new(spec::RelationNode::OneRow.into()),
+                    kind: aggregate.kind.clone(),
+                    grouping: aggregate.grouping.clone(),
+                    aggregates: list.to_vec(),
+                    is_select_list: aggregate.is_select_list,
+                    having: aggregate.having.clone(),
+                };
+                self.aggregate_list(input, &aggregate)
             })
         })
     }

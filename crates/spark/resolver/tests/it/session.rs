@@ -8,6 +8,7 @@ use andiron_connectors::kafka_access::Sockets;
 use andiron_operators::memory::QueryMemory;
 use andiron_plan::spec::{CatalogOperation, Relation, Statement};
 use andiron_plan::sql::{Parameters, statement};
+use andiron_planner::optimizer::Rules;
 use andiron_planner::resolved::{BatchStream, Resolved};
 use andiron_python::UserCode;
 use andiron_resolver::{PlanRunner, ResolverSession, resolve};
@@ -29,6 +30,10 @@ struct Runner {
 impl PlanRunner for Runner {
     fn context(&self) -> &SessionContext {
         &self.context
+    }
+
+    fn without_optimizer(&self) -> &dyn PlanRunner {
+        self
     }
 
     fn partitions(&self) -> usize {
@@ -59,7 +64,7 @@ pub fn session(memory_bytes_max: Option<usize>) -> ResolverSession {
         caches: Default::default(),
     };
     let memory = QueryMemory::new(memory_bytes_max, &[]);
-    let runner = Runner { context: andiron_planner::context::context(PARTITIONS, &memory), memory };
+    let runner = Runner { context: andiron_planner::context::context(PARTITIONS, &memory, Rules::All), memory };
     let session = ResolverSession::new("u", "s", Arc::new(shared), UserCode::default(), Arc::new(runner));
     session.conf().insert("spark.sql.session.timeZone", "UTC");
     session

@@ -100,7 +100,10 @@ pub fn filter(ids: &ColumnIds, plan: LogicalPlan, condition: Expr) -> Result<Log
     let mut query = OuterQuery::new(ids, filtered(plan, early)?)?;
     for conjunct in late {
         // As in Spark, such a filter moves below a watermark or a stateful operator, which a join does not.
-        if matches!(&conjunct, Expr::InSubquery(test) if test.subquery.outer_ref_columns.is_empty() && !needs_rewrite(&test.expr))
+        if let Expr::InSubquery(test) = &conjunct
+            && is_key_test(test)
+            && test.subquery.outer_ref_columns.is_empty()
+            && !needs_rewrite(&test.expr)
             && is_stream(&query.input)
         {
             query.plan = filtered(query.plan, [conjunct])?;
@@ -112,9 +115,20 @@ pub fn filter(ids: &ColumnIds, plan: LogicalPlan, condition: Expr) -> Result<Log
     filtered(query.finish()?, correlated)
 }
 
+/// Whether DataFusion's join for IN is right. For NOT IN it looks for nulls only if the value is a key of the join
+/// (<https://github.com/apache/datafusion/pull/25340>).
+fn is_key_test(test: &InSubquery) -> bool {
+    !test.negated || test.expr.any_column_refs()
+}
+
 /// Expresses IN by EXISTS, unless it is the whole conjunct. DataFusion cannot plan it beside OR.
 fn with_in_at_top(ids: &ColumnIds, conjunct: Expr, input: &LogicalPlan) -> Result<Expr, SparkError> {
-    if matches!(if let Expr::Not(inner) = &conjunct { inner } else { &conjunct }, Expr::InSubquery(_)) {
+    let is_planned = match &conjunct {
+        Expr::InSubquery(test) => is_key_test(test),
+        Expr::Not(inner) => matches!(&**inner, Expr::InSubquery(test) if test.expr.any_column_refs()),
+        _ => false,
+    };
+    if is_planned {
         return Ok(conjunct);
     }
     rewritten(conjunct, |part| match part {

@@ -2,6 +2,7 @@
 
 use andiron_operators::memory::QueryMemory;
 use andiron_operators::{MemoryTable, execute_in_order};
+use andiron_planner::optimizer::Rules;
 use andiron_planner::resolved::{SourceRead, StreamingSource, StreamingTable};
 use andiron_streaming::OutputMode;
 use arrow::array::{ArrayRef, AsArray as _, Int64Array, RecordBatch};
@@ -23,7 +24,7 @@ fn table(partitions: &[&[i64]]) -> Arc<dyn TableProvider> {
 
 #[tokio::test]
 async fn small_batches_share_a_plan_with_their_own_table_and_time() {
-    let session = andiron_planner::context::context(2, &QueryMemory::new(Some(1 << 30), &[])).state();
+    let session = andiron_planner::context::context(2, &QueryMemory::new(Some(1 << 30), &[]), Rules::All).state();
     let (format, options, schema, paths, predicates, source_name) = Default::default();
     let read = SourceRead { format, options, schema, paths, predicates, source_name };
     let source = Arc::new(StreamingSource::new(read, table(&[]).schema()));

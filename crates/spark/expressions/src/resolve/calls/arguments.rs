@@ -10,7 +10,7 @@ use andiron_values::SparkError;
 use arrow::datatypes::DataType;
 
 use super::super::coerce::sql_name;
-use super::super::names::pretty;
+use super::super::names::{for_errors, pretty};
 use super::super::operands::mismatch;
 use super::super::scope::{Scope, Typed, is_bytes};
 use super::{MANY, Resolution};
@@ -66,7 +66,7 @@ impl<'a> Args<'a> {
 
     /// The SQL text of the call, for error messages.
     pub(super) fn sql(&self) -> String {
-        pretty(self.call_expr)
+        for_errors(self.call_expr)
     }
 
     /// The type error for the argument that was taken last.

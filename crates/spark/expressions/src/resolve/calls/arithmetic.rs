@@ -98,7 +98,7 @@ impl Operation<'_> {
         };
         let (left, right) = (scope.cast(left, &common)?, scope.cast(right, &common)?);
 
-        // DataFusion's operators wrap around like Spark's legacy mode, and its optimizer can simplify them.
+        // DataFusion's operators wrap around like Spark's legacy mode.
         let plain = match (operator, mode == Mode::Legacy && common.is_integer()) {
             (Arithmetic::Add, true) => Operator::Plus,
             (Arithmetic::Subtract, true) => Operator::Minus,

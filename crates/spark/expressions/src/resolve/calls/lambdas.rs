@@ -10,6 +10,7 @@ use andiron_functions::scalar::table::{
 };
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_plan::spec;
+use andiron_planner::resolved::is_now;
 use andiron_rewrites::decorrelate::subquery_of;
 use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
@@ -222,7 +223,8 @@ fn with_captures(body: Expr, parameters: &[Variable]) -> Result<(Expr, BTreeMap<
         let name = match &part {
             Expr::Column(column) if !is_variable(&column.name) => column.name.clone(),
             _ if matches!(part, Expr::OuterReferenceColumn(..) | Expr::WindowFunction(_))
-                || subquery_of(&part).is_some() =>
+                || subquery_of(&part).is_some()
+                || is_now(&part) =>
             {
                 format!("#captured{}", inputs.len())
             }

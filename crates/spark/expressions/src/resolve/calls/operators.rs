@@ -6,8 +6,7 @@ use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Arg, Nulls};
 use andiron_values::SparkError;
 use arrow::datatypes::DataType;
-use datafusion::logical_expr::utils::{split_binary, split_binary_owned};
-use datafusion::logical_expr::{Expr, Operator, binary_expr};
+use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
 
 use super::super::scope::{Scope, Typed};
 use super::{Args, MANY, Resolution, Rule, rule};
@@ -76,10 +75,7 @@ fn operands(
 fn logical(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let (left, right) = operands(scope, args, DataType::Boolean, |data_type| data_type == &DataType::Boolean)?;
     let operator = if args.name == "and" { Operator::And } else { Operator::Or };
-    // DataFusion would simplify `a AND (b AND a)` to `b AND a`, in which `a` no longer guards `b`.
-    let repeats_left = split_binary(&right.expr, operator).contains(&&left.expr);
-    let right = if repeats_left { split_binary_owned(right.expr, operator) } else { vec![right.expr] };
-    Ok(boolean_value(right.into_iter().fold(left.expr, |all, next| binary_expr(all, operator, next))))
+    Ok(boolean_value(binary_expr(left.expr, operator, right.expr)))
 }
 
 fn like_any_or_all(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -107,13 +103,20 @@ fn is_in(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         list.push(scope.ordered_key(value, &sql)?);
     }
 
-    // DataFusion merges two IN lists as sets, which is wrong if they contain columns or nulls.
+    // Only constants form a list, whose values are looked up in a set and can skip files.
     let value = list.remove(0);
     if list.is_empty() && scope.session.conf().null_in_empty_list_is_null() {
         return scope.case(vec![value.expr.is_not_null()], vec![Typed::literal(false.into())], &sql);
     }
-    let is_constant = |item: &Expr| matches!(scope.constant_value(item), Ok(Some(constant)) if !constant.is_null());
-    let (constants, others): (Vec<_>, Vec<_>) = list.into_iter().map(|item| item.expr).partition(is_constant);
+    let (mut constants, mut others) = (Vec::new(), Vec::new());
+    for item in list {
+        match scope.constant_value(&item.expr) {
+            // The literal must not change the nullability of the result.
+            Ok(Some(constant)) if !constant.is_null() && !scope.may_be_null(&item) => constants.push(lit(constant)),
+            Ok(Some(constant)) if !constant.is_null() => constants.push(item.expr),
+            _ => others.push(item.expr),
+        }
+    }
     if others.is_empty() && (constants.is_empty() || Effects::of(&value.expr).is_deterministic()) {
         return Ok(boolean_value(value.expr.in_list(constants, false)));
     }

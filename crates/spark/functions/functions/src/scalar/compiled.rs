@@ -32,6 +32,7 @@ use super::branches;
 use super::conditional::{Conditional, Form};
 use super::effects::Effects;
 use super::field::is_column_or_field;
+use super::simplify::simplified;
 
 type Part = Arc<dyn PhysicalExpr>;
 
@@ -69,13 +70,28 @@ pub struct Compiled {
 /// Plans a standalone expression: coerces types, folds constants and compiles its lazy parts.
 pub fn physical_expr(expr: Expr, schema: &DFSchema) -> Result<Part> {
     let context = SimplifyContext::builder().with_schema(Arc::new(schema.clone())).with_current_time().build();
-    let simplifier = ExprSimplifier::new(context);
-    plan_expr(&lazy(simplifier.simplify(simplifier.coerce(expr, schema)?)?, schema)?, schema)
+    let coerced = ExprSimplifier::new(context.clone()).coerce(expr, schema)?;
+    plan_expr(&lazy(simplified(coerced, &context)?, schema)?, schema)
 }
 
 /// Evaluates an expression that has no column references.
 pub fn constant(expr: Expr) -> Result<ScalarValue> {
-    match physical_expr(expr, &DFSchema::empty())?.evaluate(&batch_of(Vec::new(), 1)?)? {
+    // A long list has one such cast for each item.
+    if let Expr::Cast(cast) = &expr
+        && let Some(number) = cast.expr.as_literal().filter(|literal| literal.data_type().is_integer())
+    {
+        return number.cast_to(cast.field.data_type());
+    }
+    only_value(&physical_expr(expr, &DFSchema::empty())?)
+}
+
+/// Evaluates one node whose operands are literals.
+pub(super) fn evaluate_once(node: &Expr) -> Result<ScalarValue> {
+    only_value(&plan_expr(node, &DFSchema::empty())?)
+}
+
+fn only_value(expr: &Part) -> Result<ScalarValue> {
+    match expr.evaluate(&batch_of(Vec::new(), 1)?)? {
         ColumnarValue::Scalar(value) => Ok(value),
         ColumnarValue::Array(values) => ScalarValue::try_from_array(&values, 0),
     }

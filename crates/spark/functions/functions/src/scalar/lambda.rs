@@ -26,7 +26,7 @@ use super::keys::{KeyMap, Keys};
 use super::lookups::shared;
 use super::maps::build_maps;
 use super::table::{ArrayResult, ListOffsets, Settings, cast_if_needed, each_boolean, list, map, range, take_index};
-use super::udf::{ScalarKernel, SparkFunction};
+use super::udf::SparkFunction;
 
 /// The higher-order function that is called.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -70,7 +70,7 @@ impl Lambda {
         });
         let schema = Arc::new(Schema::new(variables.chain(captured).collect::<Vec<_>>()));
         let physical = physical_expr(self.body.clone(), &DFSchema::try_from(Arc::clone(&schema))?)?;
-        Ok(CompiledLambda { physical, schema, variables: self.variables.len(), reads_time: self.reads_time() })
+        Ok(CompiledLambda { physical, schema, variables: self.variables.len() })
     }
 
     /// Whether a captured column occurs only as the first argument of [`super::lookups`], so that elements can share it.
@@ -89,17 +89,6 @@ impl Lambda {
         });
         uses == lookups && matches!(of, DataType::List(_) | DataType::Map(..)) && !collation::occurs_in(of)
     }
-
-    fn reads_time(&self) -> bool {
-        let reads = |part: &Expr| {
-            let Expr::ScalarFunction(call) = part else { return Ok(false) };
-            Ok(match SparkFunction::kernel_of(call) {
-                Some(ScalarKernel::Lambda(inner)) => inner.lambdas.iter().any(Self::reads_time),
-                _ => call.name() == "now",
-            })
-        };
-        self.body.exists(reads).unwrap_or(true)
-    }
 }
 
 pub(super) struct CompiledLambda {
@@ -107,8 +96,6 @@ pub(super) struct CompiledLambda {
     /// The variables, and then the captured columns.
     schema: Arc<Schema>,
     variables: usize,
-    /// Whether the time at which it was compiled is part of it.
-    reads_time: bool,
 }
 
 impl CompiledLambda {
@@ -174,7 +161,7 @@ fn masked_list(column: &ArrayRef) -> Result<ListArray, SparkError> {
 impl Evaluation<'_> {
     /// `compiled` are the lambdas as an earlier batch left them, if any.
     pub(super) fn run(&self, lambdas: &[Lambda], compiled: &mut Vec<CompiledLambda>, args: &[ArrayRef]) -> ArrayResult {
-        if compiled.is_empty() || compiled.iter().any(|lambda| lambda.reads_time) {
+        if compiled.is_empty() {
             *compiled = lambdas.iter().map(Lambda::compile).collect::<Result<_, _>>()?;
         }
         let (args, captured) = args.split_at(args.len() - compiled.iter().map(CompiledLambda::captured).sum::<usize>());

@@ -172,6 +172,11 @@ impl ScalarUDFImpl for SparkFunction {
         &self.name
     }
 
+    // DataFusion builds this name at every level whenever it derives a type. Columns have aliases and do not need it.
+    fn schema_name(&self, _args: &[Expr]) -> DataFusionResult<String> {
+        Ok(self.name().to_owned())
+    }
+
     fn signature(&self) -> &Signature {
         &self.signature
     }

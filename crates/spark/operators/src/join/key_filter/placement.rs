@@ -23,6 +23,7 @@ use datafusion_physical_plan::{ExecutionPlan as _, replace_children_if_necessary
 use super::{Filters, KeyFilterExec, Plan};
 use crate::ConcatenateExec;
 use crate::join::SpillingJoinExec;
+use crate::no_properties::NoPropertiesExec;
 use crate::repartition::ParallelRepartitionExec;
 use crate::steps::StepsExec;
 
@@ -83,6 +84,7 @@ fn passes_rows(plan: &Plan) -> bool {
         || plan.is::<CoalescePartitionsExec>()
         || plan.is::<ConcatenateExec>()
         || plan.is::<CooperativeExec>()
+        || plan.is::<NoPropertiesExec>()
         || plan.is::<StepsExec>()
 }
 

@@ -1,0 +1,98 @@
+//! Keeps DataFusion's physical rules from changing the evaluation order of the logical plan.
+
+use std::fmt;
+use std::sync::Arc;
+
+use andiron_functions::scalar::compiled::effects_of;
+use andiron_traversal::Traverse as _;
+use datafusion::common::Result;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNodeRecursion};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr_common::physical_expr::is_volatile;
+use datafusion::physical_optimizer::PhysicalOptimizerRule as _;
+use datafusion::physical_optimizer::projection_pushdown::ProjectionPushdown;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, replace_children_if_necessary,
+};
+
+use crate::workarounds::push_filters_into_scans;
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// A filter below a projection would take over a condition with even a volatile expression inlined.
+pub(super) fn push_down_filters(plan: Plan, config: &ConfigOptions) -> Result<Plan> {
+    without_barriers(push_filters_into_scans(with_barriers(plan, is_volatile)?, config)?)
+}
+
+/// A projection that is not pure must not move below a filter or a limit, or into a scan.
+pub(super) fn push_down_projections(plan: Plan, config: &ConfigOptions) -> Result<Plan> {
+    let separated = with_barriers(plan, |expr| !effects_of(expr).is_pure())?;
+    without_barriers(ProjectionPushdown::new().optimize(separated, config)?)
+}
+
+/// Puts a barrier below each projection that has a certain kind of expression.
+fn with_barriers(plan: Plan, having: fn(&Arc<dyn PhysicalExpr>) -> bool) -> Result<Plan> {
+    let separated = plan.transform_up(|node| {
+        let input = node
+            .downcast_ref::<ProjectionExec>()
+            .filter(|projection| projection.expr().iter().any(|column| having(&column.expr)))
+            .map(|projection| Arc::new(BarrierExec(Arc::clone(projection.input()))) as Plan);
+        match input {
+            Some(input) => replace_children_if_necessary(node, vec![input]).map(Transformed::yes),
+            None => Ok(Transformed::no(node)),
+        }
+    });
+    separated.data()
+}
+
+fn without_barriers(plan: Plan) -> Result<Plan> {
+    let without_barrier = |node: Plan| {
+        Ok(match node.downcast_ref::<BarrierExec>() {
+            Some(barrier) => Transformed::yes(Arc::clone(&barrier.0)),
+            None => Transformed::no(node),
+        })
+    };
+    plan.transform_up(without_barrier).data()
+}
+
+/// Passes rows through. No rule moves anything past an operator that it does not know.
+#[derive(Debug)]
+struct BarrierExec(Plan);
+
+impl DisplayAs for BarrierExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for BarrierExec {
+    fn name(&self) -> &str {
+        "BarrierExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.0.properties()
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        vec![&self.0]
+    }
+
+    fn apply_expressions(
+        &self,
+        _visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(self: Arc<Self>, mut children: Vec<Plan>) -> Result<Plan> {
+        Ok(Arc::new(Self(children.swap_remove(0))))
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        self.0.execute(partition, context)
+    }
+}

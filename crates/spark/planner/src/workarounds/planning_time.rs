@@ -1,0 +1,99 @@
+//! Gives DataFusion wide plans in a form that it does not need cubic time for.
+
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_traversal::{Traverse as _, TraversePlan as _};
+use arrow::datatypes::DataType;
+use datafusion::common::Result;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNodeRecursion};
+use datafusion::functions::core::expr_fn::r#struct;
+use datafusion::logical_expr::expr::Sort;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::{split_binary, split_binary_owned};
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, binary_expr};
+use datafusion::optimizer::AnalyzerRule;
+
+use super::kernel_call;
+
+/// The longest chain of AND or OR that keeps its shape.
+const CHAIN_LENGTH_MAX: usize = 32;
+
+/// The keys of a window's partitions, or of its order, that stay apart.
+const WINDOW_KEYS_MAX: usize = 8;
+
+/// Turns long chains of AND and OR into balanced trees. Type coercion looks up all columns below each operator again.
+#[derive(Debug)]
+pub(crate) struct BalanceConditions;
+
+impl AnalyzerRule for BalanceConditions {
+    fn analyze(&self, plan: LogicalPlan, _config: &ConfigOptions) -> Result<LogicalPlan> {
+        let balanced = plan.transform_up_into_subqueries(|node| {
+            let mut has_chain = false;
+            node.apply_exprs(|expr| {
+                has_chain |= expr.exists(|part| Ok(long_chain(part).is_some()))?;
+                Ok(TreeNodeRecursion::Continue)
+            })?;
+            if !has_chain {
+                return Ok(Transformed::no(node));
+            }
+            let names = NamePreserver::new(&node);
+            node.map_exprs(|expr| {
+                let name = names.save(&expr);
+                Ok(with_balanced_chains(expr)?.update_data(|expr| name.restore(expr)))
+            })
+        });
+        balanced.data()
+    }
+
+    fn name(&self) -> &str {
+        "BalanceConditions"
+    }
+}
+
+fn long_chain(expr: &Expr) -> Option<Operator> {
+    let Expr::BinaryExpr(BinaryExpr { op: op @ (Operator::And | Operator::Or), .. }) = expr else { return None };
+    (split_binary(expr, *op).len() > CHAIN_LENGTH_MAX).then_some(*op)
+}
+
+fn with_balanced_chains(expr: Expr) -> Result<Transformed<Expr>> {
+    let Some(op) = long_chain(&expr) else { return expr.map_children(with_balanced_chains) };
+    let parts = split_binary_owned(expr, op).into_iter().map(|part| with_balanced_chains(part).data());
+    Ok(Transformed::yes(balanced(parts.collect::<Result<_>>()?, op)))
+}
+
+fn balanced(mut parts: Vec<Expr>, op: Operator) -> Expr {
+    if parts.len() == 1 {
+        return parts.swap_remove(0);
+    }
+    let second_half = parts.split_off(parts.len() / 2);
+    binary_expr(balanced(parts, op), op, balanced(second_half, op))
+}
+
+/// Combines the many keys of a window function into binary values with the same order. DataFusion's operator compares its
+/// order with each prefix of it, whenever a rule rebuilds it.
+pub(crate) fn with_few_window_keys(call: Expr) -> Result<Transformed<Expr>> {
+    let mut call = match call {
+        Expr::Alias(_) => return call.map_children(with_few_window_keys),
+        Expr::WindowFunction(call) => call,
+        other => return Ok(Transformed::no(other)),
+    };
+
+    let keys = &mut call.params;
+    if keys.partition_by.len() > WINDOW_KEYS_MAX {
+        keys.partition_by = vec![combined(std::mem::take(&mut keys.partition_by))?];
+    }
+    if keys.order_by.len() > WINDOW_KEYS_MAX {
+        // The bytes are ascending with nulls first, which reversed is descending with nulls last.
+        let is_alike = |a: &Sort, b: &Sort| [a.nulls_first, b.asc, b.nulls_first] == [a.asc; 3];
+        let runs = keys.order_by.chunk_by(is_alike).map(|run| match run {
+            [key] => Ok(key.clone()),
+            _ => Ok(run[0].with_expr(combined(run.iter().map(|key| key.expr.clone()).collect())?)),
+        });
+        keys.order_by = runs.collect::<Result<_>>()?;
+    }
+    Ok(Transformed::yes(Expr::WindowFunction(call)))
+}
+
+fn combined(keys: Vec<Expr>) -> Result<Expr> {
+    kernel_call("sortable", KernelId::Sortable, DataType::Binary, r#struct(keys))
+}
