@@ -33,15 +33,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::{SENT_BYTES_MAX, external, stays};
 
-/// An expression in DataFusion's protobuf form.
-type EncodedExpr = Vec<u8>;
+/// A scalar function. Its expressions stand beside the JSON, in which their bytes would triple with each level of
+/// nested functions.
+#[derive(prost::Message)]
+struct FunctionMessage {
+    /// A [`ScalarSpec`].
+    #[prost(bytes = "vec", tag = "1")]
+    json: Vec<u8>,
+    /// The sources of a compiled function, or the bodies of lambdas.
+    #[prost(message, repeated, tag = "2")]
+    exprs: Vec<LogicalExprNode>,
+}
 
 #[derive(Serialize, Deserialize)]
 enum ScalarSpec {
     Function { returns: DataType, arity: usize, kernel: EncodedKernel },
     Field,
     Conditional { form: Form, returns: DataType },
-    Compiled { kind: compiled::Kind, sources: Vec<EncodedExpr>, inputs: Vec<FieldRef>, effects: Effects },
+    Compiled { kind: compiled::Kind, inputs: Vec<FieldRef>, effects: Effects },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -54,7 +63,6 @@ enum EncodedKernel {
 
 #[derive(Serialize, Deserialize)]
 struct EncodedLambda {
-    body: EncodedExpr,
     variables: Vec<(String, DataType)>,
     captured: Vec<(String, DataType)>,
 }
@@ -81,15 +89,15 @@ impl CallCodec {
         &self.user_code
     }
 
-    fn encode_expr(&self, expr: &Expr) -> Result<EncodedExpr> {
-        Ok(to_proto::serialize_expr(expr, self)?.encode_to_vec())
+    fn encode_expr(&self, expr: &Expr) -> Result<LogicalExprNode> {
+        Ok(to_proto::serialize_expr(expr, self)?)
     }
 
-    fn decode_expr(&self, bytes: &[u8]) -> Result<Expr> {
-        Ok(from_proto::parse_expr(&LogicalExprNode::decode(bytes).map_err(external)?, &self.context, self)?)
+    fn decode_expr(&self, node: &LogicalExprNode) -> Result<Expr> {
+        Ok(from_proto::parse_expr(node, &self.context, self)?)
     }
 
-    fn encode_kernel(&self, kernel: &ScalarKernel) -> Result<EncodedKernel> {
+    fn encode_kernel(&self, kernel: &ScalarKernel, bodies: &mut Vec<LogicalExprNode>) -> Result<EncodedKernel> {
         Ok(match kernel {
             ScalarKernel::Bound(call) => EncodedKernel::Bound(Arc::clone(&call.binding)),
             ScalarKernel::Plugged(kernel) => match kernel.0.encode().map_err(SparkError::into_datafusion)? {
@@ -98,7 +106,8 @@ impl CallCodec {
             },
             ScalarKernel::Lambda(LambdaCall { kind, lambdas, settings, nullable }) => {
                 let lambdas = lambdas.iter().cloned().map(|Lambda { body, variables, captured }| {
-                    Ok(EncodedLambda { body: self.encode_expr(&body)?, variables, captured })
+                    bodies.push(self.encode_expr(&body)?);
+                    Ok(EncodedLambda { variables, captured })
                 });
                 let lambdas = lambdas.collect::<Result<_>>()?;
                 EncodedKernel::Lambda { kind: *kind, lambdas, settings: *settings, nullable: *nullable }
@@ -107,7 +116,7 @@ impl CallCodec {
         })
     }
 
-    fn decode_kernel(&self, kernel: EncodedKernel, returns: &DataType) -> Result<ScalarKernel> {
+    fn decode_kernel(&self, kernel: EncodedKernel, bodies: Vec<Expr>, returns: &DataType) -> Result<ScalarKernel> {
         Ok(match kernel {
             EncodedKernel::Plain(kernel) => *kernel,
             EncodedKernel::Bound(binding) => ScalarKernel::Bound(self.bind(Arc::unwrap_or_clone(binding), returns)?),
@@ -116,10 +125,9 @@ impl CallCodec {
                 None => return not_impl_err!("decoding a plugged kernel"),
             },
             EncodedKernel::Lambda { kind, lambdas, settings, nullable } => {
-                let lambdas = lambdas.into_iter().map(|EncodedLambda { body, variables, captured }| {
-                    Ok(Lambda { body: self.decode_expr(&body)?, variables, captured })
-                });
-                ScalarKernel::Lambda(LambdaCall { kind, lambdas: lambdas.collect::<Result<_>>()?, settings, nullable })
+                let lambda = |(EncodedLambda { variables, captured }, body)| Lambda { body, variables, captured };
+                let lambdas = lambdas.into_iter().zip(bodies).map(lambda).collect();
+                ScalarKernel::Lambda(LambdaCall { kind, lambdas, settings, nullable })
             }
         })
     }
@@ -146,24 +154,22 @@ impl fmt::Debug for CallCodec {
 
 impl LogicalExtensionCodec for CallCodec {
     fn try_encode_udf(&self, function: &ScalarUDF, bytes: &mut Vec<u8>) -> Result<()> {
+        let mut exprs = Vec::new();
         let spec = if let Some(SparkFunction { kernel, returns, arity, .. }) = function.inner().downcast_ref() {
-            ScalarSpec::Function { returns: returns.clone(), arity: *arity, kernel: self.encode_kernel(kernel)? }
+            let kernel = self.encode_kernel(kernel, &mut exprs)?;
+            ScalarSpec::Function { returns: returns.clone(), arity: *arity, kernel }
         } else if function.inner().is::<GetField>() {
             ScalarSpec::Field
         } else if let Some(Conditional { form, returns, .. }) = function.inner().downcast_ref() {
             ScalarSpec::Conditional { form: *form, returns: returns.clone() }
         } else if let Some(compiled) = Compiled::of(function) {
-            let sources = compiled.sources.iter().map(|source| self.encode_expr(source)).collect::<Result<_>>()?;
-            ScalarSpec::Compiled {
-                kind: compiled.kind,
-                sources,
-                inputs: compiled.inputs.clone(),
-                effects: compiled.effects(),
-            }
+            exprs = compiled.sources.iter().map(|source| self.encode_expr(source)).collect::<Result<_>>()?;
+            ScalarSpec::Compiled { kind: compiled.kind, inputs: compiled.inputs.clone(), effects: compiled.effects() }
         } else {
             return Ok(());
         };
-        serde_json::to_writer(bytes, &spec).map_err(external)
+        let json = serde_json::to_vec(&spec).map_err(external)?;
+        FunctionMessage { json, exprs }.encode(bytes).map_err(external)
     }
 
     fn try_decode_udf(&self, name: &str, bytes: &[u8]) -> Result<Arc<ScalarUDF>> {
@@ -171,17 +177,16 @@ impl LogicalExtensionCodec for CallCodec {
             return self.context.udf(name);
         }
 
-        Ok(Arc::new(match serde_json::from_slice(bytes).map_err(external)? {
+        let FunctionMessage { json, exprs } = FunctionMessage::decode(bytes).map_err(external)?;
+        let exprs = exprs.iter().map(|node| self.decode_expr(node)).collect::<Result<_>>()?;
+        Ok(Arc::new(match serde_json::from_slice(&json).map_err(external)? {
             ScalarSpec::Function { returns, arity, kernel } => {
-                let kernel = self.decode_kernel(kernel, &returns)?;
+                let kernel = self.decode_kernel(kernel, exprs, &returns)?;
                 SparkFunction::new(name.to_owned().into(), kernel, returns, arity).into()
             }
             ScalarSpec::Field => GetField::default().into(),
             ScalarSpec::Conditional { form, returns } => Conditional::new(form, returns).into(),
-            ScalarSpec::Compiled { kind, sources, inputs, effects } => {
-                let sources = sources.iter().map(|source| self.decode_expr(source)).collect::<Result<_>>()?;
-                Compiled::new(kind, sources, inputs, effects)?.into()
-            }
+            ScalarSpec::Compiled { kind, inputs, effects } => Compiled::new(kind, exprs, inputs, effects)?.into(),
         }))
     }
 
