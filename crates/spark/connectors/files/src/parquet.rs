@@ -8,6 +8,7 @@ pub mod field_ids;
 mod intervals;
 pub mod listed;
 mod merge;
+mod null_counts;
 pub mod scan;
 mod skipping;
 mod stores;

@@ -20,6 +20,7 @@ use parquet::errors::Result as ParquetResult;
 use parquet::file::metadata::ParquetMetaData;
 
 use super::field_ids::FieldIds;
+use super::null_counts::without_incomplete_statistics;
 
 /// Whether a scan has opened a file with a binary column where the table has a string.
 #[derive(Debug)]
@@ -88,7 +89,7 @@ impl AsyncFileReader for Inspecting<Box<dyn AsyncFileReader + Send>> {
                 footer = ids.rename(footer)?;
             }
             self.binary_text.inspect(&footer);
-            Ok(footer)
+            without_incomplete_statistics(footer)
         })
     }
 }
