@@ -118,6 +118,9 @@ class Expressions(random.Random):
         """The conditions of a join."""
         if not self.is_large and self.chance(0.1):
             return self.one((self.pair(">="), self.pair("<")), (f"({self.pair('=')} OR {self.pair('=')})",))
+        if not self.is_large and self.chance(0.08):
+            call = self.one("abs({})", "coalesce({}, 0)", "greatest({}, 1)")
+            return tuple(f"({call.format(self.column('l'))} = {call.format(self.column('r'))})" for _ in range(2))
         if self.chance(0.3):
             # DuckDB tests all pairs if an outer join has a condition of its left side alone.
             side = "r" if self.is_large else self.one("l", "r")

@@ -107,14 +107,26 @@ fn lowered_join(mut join: Join, schema: &DFSchema) -> Result<LogicalPlan> {
     with_current_mark(join)
 }
 
+/// The physical planner makes a column of each computed key, and the names of two calls can be equal.
+fn with_named_keys(mut join: Join) -> LogicalPlan {
+    let named = |key: Expr, name: String| if let Expr::Column(_) = key { key } else { key.alias(name) };
+    let keys = join.on.into_iter().enumerate();
+    let keys = keys.map(|(n, (left, right))| (named(left, format!("#left{n}")), named(right, format!("#right{n}"))));
+    join.on = keys.collect();
+    LogicalPlan::Join(join)
+}
+
 /// The mark of a join that DataFusion made from a subquery keeps the qualifier that its right side may since have lost.
 /// The physical planner derives it again if a key is computed, and would not find the old one.
 fn with_current_mark(join: Join) -> Result<LogicalPlan> {
     let old = Arc::clone(&join.schema);
     if join.join_type != JoinType::LeftMark || old.iter().last().is_none_or(|(qualifier, _)| qualifier.is_none()) {
-        return Ok(LogicalPlan::Join(join));
+        return Ok(with_named_keys(join));
     }
-    let join = LogicalPlan::Join(join).recompute_schema()?;
+    let join = match LogicalPlan::Join(join).recompute_schema()? {
+        LogicalPlan::Join(join) => with_named_keys(join),
+        other => other,
+    };
     let columns = join.schema().iter().zip(old.iter());
     let columns =
         columns.map(|(new, (qualifier, field))| Expr::from(new).alias_qualified(qualifier.cloned(), field.name()));

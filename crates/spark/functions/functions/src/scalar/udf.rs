@@ -9,6 +9,7 @@ use andiron_codecs::failures::Failures;
 use andiron_codecs::json::{JsonReader, JsonWriter};
 use andiron_function_def::partition_state::PartitionState;
 use andiron_function_def::prepared::Prepared;
+use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
 use andiron_values::collation::{self, Comparison};
 use andiron_values::nulls::masked;
@@ -16,7 +17,8 @@ use andiron_values::plugged::SharedKernel;
 use arrow::array::{ArrayRef, AsArray as _, UInt32Array};
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion_common::Result as DataFusionResult;
-use datafusion_expr::expr::ScalarFunction;
+use datafusion_common::tree_node::TreeNodeRecursion;
+use datafusion_expr::expr::{ScalarFunction, schema_name_from_exprs};
 use datafusion_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
@@ -36,6 +38,9 @@ use super::table::{Call, KernelFn, Nulls, Settings};
 
 /// The name of a call of `from_json` that may become a common subexpression.
 pub(super) const SHARED_FROM_JSON: &str = "shared_from_json";
+
+/// The size of the arguments that the name of a call shows.
+const NAMED_NODES_MAX: usize = 32;
 
 /// A call's kernel and its parameters.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -172,9 +177,17 @@ impl ScalarUDFImpl for SparkFunction {
         &self.name
     }
 
-    // DataFusion builds this name at every level whenever it derives a type. Columns have aliases and do not need it.
-    fn schema_name(&self, _args: &[Expr]) -> DataFusionResult<String> {
-        Ok(self.name().to_owned())
+    // DataFusion builds this name at every level whenever it derives a type, so large arguments are left out.
+    fn schema_name(&self, args: &[Expr]) -> DataFusionResult<String> {
+        let mut nodes = 0;
+        for arg in args {
+            arg.apply(|_| {
+                nodes += 1;
+                Ok(if nodes > NAMED_NODES_MAX { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+            })?;
+        }
+        let named = if nodes > NAMED_NODES_MAX { &[] } else { args };
+        Ok(format!("{}({})", self.name(), schema_name_from_exprs(named)?))
     }
 
     fn signature(&self) -> &Signature {

@@ -1,3 +1,5 @@
+//! Random expressions have the same values before and after they are simplified.
+
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, BooleanArray, Int32Array, RecordBatch};
