@@ -16,12 +16,11 @@ use datafusion_common::tree_node::Transformed;
 use datafusion_execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion_execution::{SendableRecordBatchStream, TaskContext};
 use datafusion_physical_expr::window::WindowExpr;
-use datafusion_physical_plan::coop::make_cooperative;
 use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::windows::BoundedWindowAggExec;
 use datafusion_physical_plan::{InputOrderMode, replace_children_if_necessary};
 use futures::stream::{self, BoxStream};
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 
 use crate::codec::{Plan, call_flags, window_calls, window_function};
 use crate::compact::compact_column;
@@ -79,7 +78,10 @@ impl Operator for Window {
                 None => Ok(None),
             }
         });
-        Ok(make_cooperative(Box::pin(RecordBatchStreamAdapter::new(node.0.schema(), rows.try_flatten()))))
+        // DataFusion's cooperative stream takes from the task's budget before it polls, so a poll through 128 windows would
+        // never reach their input.
+        let rows = rows.try_flatten().then(|batch| tokio::task::coop::consume_budget().map(|()| batch));
+        Ok(Box::pin(RecordBatchStreamAdapter::new(node.0.schema(), rows)))
     }
 }
 

@@ -49,6 +49,17 @@ impl UserDefinedLogicalNodeCore for Shared {
     }
 }
 
+/// Whether a plan has no function that gives other values when it runs again.
+pub fn is_deterministic(plan: &LogicalPlan) -> Result<bool> {
+    let found = plan.apply_into_subqueries(|node| {
+        node.apply_exprs(|expr| match matches!(expr, Expr::Column(_)) || Effects::of(expr).is_deterministic() {
+            true => Ok(TreeNodeRecursion::Continue),
+            false => Ok(TreeNodeRecursion::Stop),
+        })
+    })?;
+    Ok(found != TreeNodeRecursion::Stop)
+}
+
 /// The mark on a relation while a plan is built from it.
 #[derive(Debug)]
 #[must_use]
@@ -57,13 +68,7 @@ pub struct Once(Option<u64>);
 impl Once {
     /// Marks a relation if it has random values. One that refers to an outer query has other rows for each outer row.
     pub fn mark(plan: &mut LogicalPlan) -> Result<Self, SparkError> {
-        let found = plan.apply_into_subqueries(|node| {
-            node.apply_exprs(|expr| match Effects::of(expr).is_deterministic() {
-                true => Ok(TreeNodeRecursion::Continue),
-                false => Ok(TreeNodeRecursion::Stop),
-            })
-        })?;
-        if found != TreeNodeRecursion::Stop || !plan.all_out_ref_exprs().is_empty() {
+        if is_deterministic(plan)? || !plan.all_out_ref_exprs().is_empty() {
             return Ok(Self(None));
         }
         // It is no counter of one plan, because a plan may read the views of several others.

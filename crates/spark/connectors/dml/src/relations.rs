@@ -2,9 +2,8 @@
 
 use andiron_plan::spec::{DataType, Expr, Join, JoinCriteria, JoinKind, Literal, Relation, RelationNode, walk};
 use andiron_planner::Resolved;
-use andiron_traversal::TraversePlan as _;
+use andiron_planner::once::is_deterministic;
 use andiron_values::SparkError;
-use datafusion::common::tree_node::TreeNodeRecursion;
 
 pub fn number(value: i32) -> Expr {
     Expr::Literal(Literal::Integer(value))
@@ -58,10 +57,5 @@ pub fn has_subquery(expr: &Expr) -> bool {
 
 /// Whether a plan calls a function that is not deterministic.
 pub fn is_volatile(rows: &Resolved) -> Result<bool, SparkError> {
-    let mut is_volatile = false;
-    rows.plan.apply_into_subqueries(|node| {
-        is_volatile |= node.expressions().iter().any(datafusion::logical_expr::Expr::is_volatile);
-        Ok(TreeNodeRecursion::Continue)
-    })?;
-    Ok(is_volatile)
+    Ok(!is_deterministic(&rows.plan)?)
 }

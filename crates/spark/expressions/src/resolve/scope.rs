@@ -118,6 +118,7 @@ impl Aggregates {
         DFSchema::from_unqualified_fields(fields, Default::default())
     }
 
+    /// Returns the name of a call's column. Equal calls share one.
     pub(crate) fn add(&mut self, call: Typed, ids: &ColumnIds) -> String {
         let index = self.found.iter().position(|(known, ..)| *known == call.expr).unwrap_or(self.found.len());
         if index == self.found.len() {

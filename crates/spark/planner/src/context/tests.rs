@@ -52,7 +52,8 @@ fn each_option_is_listed_with_its_value() {
     let unlisted = entries.iter().filter_map(|entry| {
         let name =
             entry.key.strip_prefix("datafusion.optimizer.").or(entry.key.strip_prefix("datafusion.execution."))?;
-        let is_for_writing = name.starts_with("parquet.") && entry.description.trim_start().starts_with("(writing)");
+        let is_for_writing = name.starts_with("parquet.content_defined_chunking.")
+            || (name.starts_with("parquet.") && entry.description.trim_start().starts_with("(writing)"));
         let value = entry.value.as_deref().unwrap_or_default();
         (!is_for_writing && !is_listed(name, value)).then(|| format!("{name}={value}"))
     });

@@ -36,9 +36,12 @@ pub(crate) fn hide_properties(plan: Plan, _config: &ConfigOptions) -> Result<Pla
 
 /// Also returns the number of levels at the top of the result that hide nothing.
 fn hidden(plan: Plan) -> Result<(Plan, usize)> {
-    let partial = plan.downcast_ref::<AggregateExec>().filter(|groups| *groups.mode() == AggregateMode::Partial);
+    let aggregate = plan.downcast_ref::<AggregateExec>();
+    let partial = aggregate.filter(|groups| *groups.mode() == AggregateMode::Partial);
     let relies_on_input = partial.is_some() || !window_calls(&plan).is_empty();
     let adds_nulls = partial.is_some_and(|groups| !groups.group_expr().is_single()) || is_outer_join(&plan);
+    // Each of its columns is a constant, and DataFusion would compare all of them with each expression above.
+    let has_one_row = partial.is_none() && aggregate.is_some_and(|groups| groups.group_expr().is_empty());
 
     let levels = Cell::new(0);
     let plan = with_children(plan, |input| {
@@ -49,7 +52,7 @@ fn hidden(plan: Plan) -> Result<(Plan, usize)> {
         levels.set(levels.get().max(below));
         Ok(input)
     })?;
-    Ok(if adds_nulls { (NoPropertiesExec::above(plan), 0) } else { (plan, levels.get() + 1) })
+    Ok(if adds_nulls || has_one_row { (NoPropertiesExec::above(plan), 0) } else { (plan, levels.get() + 1) })
 }
 
 fn is_outer_join(plan: &Plan) -> bool {

@@ -1,0 +1,119 @@
+"""Queries on which DataFusion's rules are known to go wrong, against the answers of Apache Spark 3.5 in optimizer_cases.txt.
+
+The file has the form of dataframes.txt. `python tests/compat/script.py test_optimizer_cases` records all answers again.
+"""
+import pathlib
+import re
+import tempfile
+
+import pyarrow
+import pyarrow.parquet
+import pytest
+from pyspark.sql import SparkSession, functions
+from test_dataframes import assert_answers, evaluated
+
+pytestmark = [pytest.mark.spark, pytest.mark.filterwarnings("ignore:WARN WindowExpression")]
+
+CASES = pathlib.Path(__file__).with_name("optimizer_cases.txt")
+OPTIMIZER = "spark.andiron.optimizer.enabled"
+
+
+def answered(text, spark):
+    def in_order(query):
+        return " ".join(str(tuple(row)) for row in spark.sql(query).collect()) or "no rows"
+
+    spark.conf.set("spark.sql.session.timeZone", "UTC")
+    return list(evaluated(text, {"spark": spark, "sql": spark.sql, "in_order": in_order, "F": functions}))
+
+
+@pytest.mark.parametrize("optimizer", ["true", "false"])
+def test_answers_are_sparks(tmp_path, start, optimizer):
+    spark = SparkSession.builder.remote(start(cwd=tmp_path).remote).create()
+    spark.conf.set(OPTIMIZER, optimizer)
+    text = CASES.read_text(encoding="utf-8")
+    assert_answers(text, answered(text, spark))
+    spark.stop()
+
+
+def streamed(spark, tmp_path, query):
+    """The rows of a function of a stream with the keys 1, 2, 3 and null."""
+    spark.createDataFrame([(1,), (2,), (3,), (None,)], "k int").write.parquet(str(tmp_path / "keys"))
+    keys = spark.readStream.schema("k int").parquet(str(tmp_path / "keys"))
+    writer = query(keys).writeStream.format("memory").queryName("result").option("checkpointLocation", str(tmp_path / "checkpoint"))
+    writer.trigger(availableNow=True).start().awaitTermination()
+    return [tuple(row) for row in spark.table("result").collect()]
+
+
+@pytest.mark.parametrize("others, count", [("(1), (NULL)", 0), ("(1), (2)", 4)])
+def test_a_constant_of_a_stream_is_not_in_a_list_without_nulls(spark, tmp_path, others, count):
+    assert len(streamed(spark, tmp_path, lambda keys: keys.where(f"3 NOT IN (SELECT * FROM VALUES {others})"))) == count
+
+
+def test_a_filter_stays_above_the_first_rows_of_a_static_table(spark, tmp_path):
+    static = spark.sql("SELECT * FROM VALUES (1, 1), (1, 2), (2, 2) t(k, v)").coalesce(1).dropDuplicates(["k"]).where("v = 2")
+    assert streamed(spark, tmp_path, lambda keys: keys.dropDuplicates(["k"]).join(static, "k")) == [(2, 2)]
+
+
+def test_a_condition_without_columns_stays_above_a_function_of_batches(spark):
+    def count(batches):
+        import pandas
+
+        yield pandas.DataFrame({"n": [sum(map(len, batches))]})
+
+    counts = spark.range(0, 3, 1, 1).mapInPandas(count, "n long")
+    assert counts.where("(SELECT max(id) FROM range(3)) > 100").collect() == []
+
+
+def test_a_subquery_that_parses_json_is_deterministic(spark):
+    spark.sql("CREATE TABLE iceberg.db.keys USING iceberg AS SELECT * FROM range(3)")
+    spark.sql("""DELETE FROM iceberg.db.keys WHERE id IN (SELECT from_json(concat('{"a":', id, '}'), 'a LONG').a FROM range(2))""")
+    assert spark.table("iceberg.db.keys").collect() == [(2,)]
+
+
+@pytest.mark.parametrize("key", ["abs({})", "coalesce({}, 0)", "abs(" * 40 + "{}" + ")" * 40], ids=["call", "conditional", "large"])
+@pytest.mark.parametrize("kind, wanted", [("inner", [1, 4]), ("left_semi", [1, 4]), ("left_anti", [2, 3]), ("full", [1, 2, 3, 4])])
+def test_keys_of_a_join_can_call_the_same_function(spark, key, kind, wanted):
+    left = spark.createDataFrame([(1, 1, 2), (2, 1, 1), (3, 2, 2), (4, 2, 1)], "id int, a int, b int")
+    right = spark.createDataFrame([(1, 2), (2, 1)], "c int, d int")
+    condition = functions.expr("{} = {} AND {} = {}".format(*map(key.format, "acbd")))
+    assert sorted(row.id for row in left.join(right, condition, kind).collect()) == wanted
+
+
+def test_row_groups_without_a_count_of_nulls_keep_their_nulls(spark, tmp_path):
+    path = tmp_path / "rows.parquet"
+    keys = [None if row == 25_000 else row for row in range(30_000)]
+    pyarrow.parquet.write_table(pyarrow.table({"k": keys, "i": range(30_000)}), path, row_group_size=10_000)
+    content = path.read_bytes()
+    footer = len(content) - 8 - int.from_bytes(content[-8:-4], "little")
+    # In Thrift's compact form, this renumbers the field null_count to distinct_count.
+    path.write_bytes(content[:footer] + re.sub(rb"\x16([\x00\x02])\x28\x08", b"\x26\\1\x18\x08", content[footer:]))
+    assert not pyarrow.parquet.read_metadata(path).row_group(2).column(0).statistics.has_null_count
+
+    rows = spark.read.parquet(str(path))
+    assert rows.where("k IS NULL").collect() == [(None, 25_000)]
+    assert rows.orderBy("k").limit(1).collect() == [(None, 25_000)]
+    assert rows.where("k > 0").limit(30_000).selectExpr("count(*)").collect() == [(29_998,)]
+
+
+def test_without_the_optimizer_a_scan_gets_no_filter(spark, tmp_path):
+    spark.range(9).write.parquet(str(tmp_path / "rows"))
+    rows = spark.read.parquet(str(tmp_path / "rows")).where("id > 3 + 4")
+    assert "predicate=" in rows._explain_string()
+    spark.conf.set(OPTIMIZER, "false")
+    try:
+        assert "predicate=" not in rows._explain_string()
+        assert rows.collect() == [(8,)]
+    finally:
+        spark.conf.unset(OPTIMIZER)
+
+
+if __name__ == "__main__":
+    from peers import ApacheSpark
+
+    with tempfile.TemporaryDirectory() as folder:
+        server = ApacheSpark(folder, overrides={"spark.sql.shuffle.partitions": 2}).start()
+        try:
+            lines = answered(CASES.read_text(encoding="utf-8"), SparkSession.builder.remote(server.remote).create())
+        finally:
+            server.stop()
+    CASES.write_text("\n".join([*lines, ""]), encoding="utf-8")
