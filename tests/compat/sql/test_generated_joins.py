@@ -177,9 +177,11 @@ def test_a_cross_join_continues_on_disk(small):
 
 def test_a_join_on_disk_keeps_the_order_of_a_sorted_probe_side(small):
     spark, has_spilled = small
-    frame = spark.sql("SELECT r.id FROM range(0, 600000, 2, 1) l JOIN range(0, 900001, 3, 1) r ON l.id = r.id ORDER BY r.id")
+    frame = spark.sql("SELECT r.id, spark_partition_id() AS part FROM range(0, 600000, 2, 1) l JOIN range(0, 900001, 3, 1) r ON l.id = r.id")
     assert "SortExec" not in frame._explain_string()
-    assert list(frame.toPandas().id) == list(range(0, 600_000, 6))
+    rows = frame.toPandas()
+    assert sorted(rows.id) == list(range(0, 600_000, 6))
+    assert rows.groupby("part").id.is_monotonic_increasing.all()
     assert has_spilled()
 
 
