@@ -1,4 +1,4 @@
-"""Wide and deep plans, as generated code makes them, have their rows within a bound of CPU time, or are refused by a named limit."""
+"""Wide and deep plans, as generated code makes them, have their rows within a bound of CPU time."""
 import concurrent.futures
 import functools
 import sys
@@ -7,7 +7,6 @@ import threading
 import pyarrow
 import pyarrow.parquet
 import pytest
-from pyspark.errors import AnalysisException
 from pyspark.sql import SparkSession, Window
 from pyspark.sql import functions as F
 
@@ -105,14 +104,13 @@ def test_workers_run_a_deep_plan(three_workers, in_time, name, size):
     assert three_workers.fallbacks() == fallbacks
 
 
-def test_views_that_are_too_deep_together_are_refused(spark, in_time):
+def test_views_can_be_deeper_together_than_one_plan(spark, in_time):
     def next_view(view, level):
         repeated(200, spark.table(view), lambda below, _: below.limit(3)).createOrReplaceTempView(f"v{level}")
         return f"v{level}"
 
     spark.range(3).createOrReplaceTempView("v")
-    with pytest.raises(AnalysisException, match=r"PLAN_TOO_LARGE.*more than 2000 aggregations, joins, sorts"):
-        in_time(lambda: repeated(12, "v", next_view))
+    assert in_time(lambda: spark.table(repeated(12, "v", next_view)).collect()) == [(0,), (1,), (2,)]
 
 
 @pytest.mark.parametrize("limit, repeats", [(250_000, 1), (50_000, 10)])

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use andiron_traversal::TraversePlan as _;
 use andiron_values::SparkError;
-use andiron_values::limits::{COLUMN_NAME_BYTES_MAX, COLUMNS_MAX, PLAN_DEPTH_MAX, PLAN_NODES_MAX, TYPE_NODES_MAX};
+use andiron_values::limits::{COLUMN_NAME_BYTES_MAX, COLUMNS_MAX, PLAN_NODES_MAX, TYPE_NODES_MAX};
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
@@ -42,27 +42,8 @@ impl PlanSize {
             nodes += 1;
             Ok(if nodes > PLAN_NODES_MAX { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
         })?;
-        self.set(nodes)?;
-        if nodes - before > PLAN_DEPTH_MAX && depth(plan) > PLAN_DEPTH_MAX {
-            let unit =
-                "aggregations, joins, sorts and other such operators above each other. Use checkpoint() or a table";
-            return Err(too_large("The plan", PLAN_DEPTH_MAX, unit));
-        }
-        Ok(())
+        self.set(nodes)
     }
-}
-
-/// The longest chain of operators that poll their inputs, each of which needs a part of a thread's stack.
-fn depth(plan: &LogicalPlan) -> usize {
-    let mut pending = vec![(plan, 0)];
-    let mut deepest = 0;
-    while let Some((node, above)) = pending.pop() {
-        let is_merged = matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Filter(_) | LogicalPlan::Union(_));
-        let level = above + usize::from(!is_merged);
-        deepest = deepest.max(level);
-        pending.extend(node.inputs().into_iter().map(|input| (input, level)));
-    }
-    deepest
 }
 
 pub(super) fn check_columns(items: &[Item]) -> Result<(), SparkError> {
