@@ -29,7 +29,6 @@ pub(super) fn bind_time(node: LogicalPlan, config: &dyn OptimizerConfig) -> Resu
     })
 }
 
-/// Changes each expression, and keeps its name.
 fn rewritten(
     node: LogicalPlan,
     config: &dyn OptimizerConfig,
@@ -38,14 +37,21 @@ fn rewritten(
     let Some(schema) = visible_columns(&node)? else { return Ok(Transformed::no(node)) };
     let context = SimplifyContext::builder().with_schema(schema).with_config_options(config.options());
     let context = context.with_query_execution_start_time(config.query_execution_start_time()).build();
+    with_changed_expressions(node, &|expr| change(expr, &context))
+}
 
+/// Changes each expression that is no plain column, and keeps its name.
+pub(crate) fn with_changed_expressions(
+    node: LogicalPlan,
+    change: &dyn Fn(Expr) -> Result<Expr>,
+) -> Result<Transformed<LogicalPlan>> {
     let names = NamePreserver::new(&node);
     let under_its_name = |expr: Expr| {
         if let Expr::Column(_) = expr {
             return Ok(Transformed::no(expr));
         }
         let name = names.save(&expr);
-        Ok(Transformed::yes(name.restore(change(expr, &context)?)))
+        Ok(Transformed::yes(name.restore(change(expr)?)))
     };
     node.map_exprs(|expr| match expr {
         Expr::GroupingSet(_) => expr.map_children(under_its_name),
@@ -54,7 +60,7 @@ fn rewritten(
 }
 
 /// The columns to which the expressions of an operator can refer. None if it has no expressions.
-fn visible_columns(node: &LogicalPlan) -> Result<Option<DFSchemaRef>> {
+pub(super) fn visible_columns(node: &LogicalPlan) -> Result<Option<DFSchemaRef>> {
     Ok(match (node, node.inputs().as_slice()) {
         (LogicalPlan::Union(_), _) => None,
         (LogicalPlan::TableScan(scan), _) if scan.filters.is_empty() => None,

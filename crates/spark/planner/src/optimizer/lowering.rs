@@ -9,10 +9,10 @@ use andiron_operators::codec::encodable_window;
 use andiron_traversal::{Traverse as _, TraversePlan as _};
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::utils::{conjunction, merge_schema};
-use datafusion::logical_expr::{Expr, Filter, Join, JoinType, LogicalPlan, Projection};
+use datafusion::logical_expr::utils::conjunction;
+use datafusion::logical_expr::{Expr, Filter, Join, JoinType, LogicalPlan, Projection, build_join_schema};
 
+use super::expressions::{visible_columns, with_changed_expressions};
 use super::filters::{Condition, filtered};
 use crate::workarounds::{with_few_window_keys, without_empty_keys};
 
@@ -22,25 +22,14 @@ const FREE_CONDITIONS_MAX: usize = 64;
 /// Prepares an optimized plan for DataFusion's physical planner.
 pub fn lowered(plan: LogicalPlan) -> Result<LogicalPlan> {
     let lower = |node: LogicalPlan| {
-        let schema = match node.inputs().as_slice() {
-            [input] => Arc::clone(input.schema()),
-            inputs => Arc::new(merge_schema(inputs)),
-        };
-        let (names, is_projection) = (NamePreserver::new(&node), matches!(node, LogicalPlan::Projection(_)));
-
+        let Some(schema) = visible_columns(&node)? else { return Ok(Transformed::no(node)) };
+        let call = |expr| Ok(with_groups_accumulator(with_few_window_keys(lazy(expr, &schema)?)?.data));
         match node {
             LogicalPlan::TableScan(_) => Ok(Transformed::no(node)),
             LogicalPlan::Filter(filter) => lowered_filter(filter, &schema).map(Transformed::yes),
             LogicalPlan::Join(join) => lowered_join(join, &schema).map(Transformed::yes),
-            other => other
-                .map_exprs(|expr| {
-                    if let Expr::Column(_) = expr {
-                        return Ok(Transformed::no(expr));
-                    }
-                    let name = names.save(&expr);
-                    let expr = if is_projection { output(expr, &schema)? } else { lazy(expr, &schema)? };
-                    Ok(Transformed::yes(name.restore(with_groups_accumulator(with_few_window_keys(expr)?.data))))
-                })?
+            LogicalPlan::Projection(_) => with_changed_expressions(node, &|expr| output(expr, &schema)),
+            other => with_changed_expressions(other, &call)?
                 .transform_data(without_empty_keys)?
                 .transform_data(encodable_window),
         }
@@ -95,8 +84,10 @@ fn lowered_filter(filter: Filter, schema: &DFSchema) -> Result<LogicalPlan> {
 }
 
 fn lowered_join(mut join: Join, schema: &DFSchema) -> Result<LogicalPlan> {
-    let key = |key: Expr| if Effects::of(&key).is_pure() { lazy(key, schema) } else { output(key, schema) };
-    join.on = join.on.into_iter().map(|(left, right)| Ok((key(left)?, key(right)?))).collect::<Result<_>>()?;
+    let keys = join.on.into_iter().enumerate().map(|(n, (left, right))| {
+        Ok((lowered_key(left, format!("#left{n}"), schema)?, lowered_key(right, format!("#right{n}"), schema)?))
+    });
+    join.on = keys.collect::<Result<_>>()?;
 
     if let Some(predicate) = join.filter {
         join.filter = match separated(predicate, schema)? {
@@ -108,25 +99,23 @@ fn lowered_join(mut join: Join, schema: &DFSchema) -> Result<LogicalPlan> {
 }
 
 /// The physical planner makes a column of each computed key, and the names of two calls can be equal.
-fn with_named_keys(mut join: Join) -> LogicalPlan {
-    let named = |key: Expr, name: String| if let Expr::Column(_) = key { key } else { key.alias(name) };
-    let keys = join.on.into_iter().enumerate();
-    let keys = keys.map(|(n, (left, right))| (named(left, format!("#left{n}")), named(right, format!("#right{n}"))));
-    join.on = keys.collect();
-    LogicalPlan::Join(join)
+fn lowered_key(key: Expr, name: String, schema: &DFSchema) -> Result<Expr> {
+    Ok(match key {
+        Expr::Column(_) => key,
+        _ if Effects::of(&key).is_pure() => lazy(key, schema)?.alias(name),
+        _ => output(key, schema)?.alias(name),
+    })
 }
 
 /// The mark of a join that DataFusion made from a subquery keeps the qualifier that its right side may since have lost.
 /// The physical planner derives it again if a key is computed, and would not find the old one.
-fn with_current_mark(join: Join) -> Result<LogicalPlan> {
+fn with_current_mark(mut join: Join) -> Result<LogicalPlan> {
     let old = Arc::clone(&join.schema);
     if join.join_type != JoinType::LeftMark || old.iter().last().is_none_or(|(qualifier, _)| qualifier.is_none()) {
-        return Ok(with_named_keys(join));
+        return Ok(LogicalPlan::Join(join));
     }
-    let join = match LogicalPlan::Join(join).recompute_schema()? {
-        LogicalPlan::Join(join) => with_named_keys(join),
-        other => other,
-    };
+    join.schema = Arc::new(build_join_schema(join.left.schema(), join.right.schema(), &join.join_type)?);
+    let join = LogicalPlan::Join(join);
     let columns = join.schema().iter().zip(old.iter());
     let columns =
         columns.map(|(new, (qualifier, field))| Expr::from(new).alias_qualified(qualifier.cloned(), field.name()));

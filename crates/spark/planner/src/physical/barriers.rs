@@ -1,22 +1,20 @@
 //! Keeps DataFusion's physical rules from changing the evaluation order of the logical plan.
 
-use std::fmt;
 use std::sync::Arc;
 
 use andiron_functions::scalar::compiled::effects_of;
+use andiron_operators::operator::{Exec, Operator};
 use andiron_traversal::Traverse as _;
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult as _};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_optimizer::PhysicalOptimizerRule as _;
 use datafusion::physical_optimizer::projection_pushdown::ProjectionPushdown;
 use datafusion::physical_plan::projection::ProjectionExec;
-use datafusion::physical_plan::{
-    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, replace_children_if_necessary,
-};
+use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 
 use crate::workarounds::push_filters_into_scans;
 
@@ -39,7 +37,8 @@ fn with_barriers(plan: Plan, having: fn(&Arc<dyn PhysicalExpr>) -> bool) -> Resu
         let input = node
             .downcast_ref::<ProjectionExec>()
             .filter(|projection| projection.expr().iter().any(|column| having(&column.expr)))
-            .map(|projection| Arc::new(BarrierExec(Arc::clone(projection.input()))) as Plan);
+            .map(ProjectionExec::input)
+            .map(|input| Barrier.into_plan(vec![Arc::clone(input)], Arc::clone(input.properties())));
         match input {
             Some(input) => replace_children_if_necessary(node, vec![input]).map(Transformed::yes),
             None => Ok(Transformed::no(node)),
@@ -50,8 +49,8 @@ fn with_barriers(plan: Plan, having: fn(&Arc<dyn PhysicalExpr>) -> bool) -> Resu
 
 fn without_barriers(plan: Plan) -> Result<Plan> {
     let without_barrier = |node: Plan| {
-        Ok(match node.downcast_ref::<BarrierExec>() {
-            Some(barrier) => Transformed::yes(Arc::clone(&barrier.0)),
+        Ok(match node.downcast_ref::<Exec<Barrier>>() {
+            Some(barrier) => Transformed::yes(Arc::clone(&barrier.inputs[0])),
             None => Transformed::no(node),
         })
     };
@@ -59,40 +58,13 @@ fn without_barriers(plan: Plan) -> Result<Plan> {
 }
 
 /// Passes rows through. No rule moves anything past an operator that it does not know.
-#[derive(Debug)]
-struct BarrierExec(Plan);
+struct Barrier;
 
-impl DisplayAs for BarrierExec {
-    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
+impl Operator for Barrier {
+    const NAME: &'static str = "BarrierExec";
+    const IS_FILTER: bool = true;
 
-impl ExecutionPlan for BarrierExec {
-    fn name(&self) -> &str {
-        "BarrierExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        self.0.properties()
-    }
-
-    fn children(&self) -> Vec<&Plan> {
-        vec![&self.0]
-    }
-
-    fn apply_expressions(
-        &self,
-        _visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
-    }
-
-    fn with_new_children(self: Arc<Self>, mut children: Vec<Plan>) -> Result<Plan> {
-        Ok(Arc::new(Self(children.swap_remove(0))))
-    }
-
-    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        self.0.execute(partition, context)
+    fn execute(node: &Exec<Self>, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        node.inputs[0].execute(partition, context)
     }
 }

@@ -8,12 +8,12 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNodeRecursion};
 use datafusion::functions::core::expr_fn::r#struct;
 use datafusion::logical_expr::expr::Sort;
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{split_binary, split_binary_owned};
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, binary_expr};
 use datafusion::optimizer::AnalyzerRule;
 
 use super::kernel_call;
+use crate::optimizer::with_changed_expressions;
 
 /// The longest chain of AND or OR that keeps its shape.
 const CHAIN_LENGTH_MAX: usize = 32;
@@ -36,11 +36,7 @@ impl AnalyzerRule for BalanceConditions {
             if !has_chain {
                 return Ok(Transformed::no(node));
             }
-            let names = NamePreserver::new(&node);
-            node.map_exprs(|expr| {
-                let name = names.save(&expr);
-                Ok(with_balanced_chains(expr)?.update_data(|expr| name.restore(expr)))
-            })
+            with_changed_expressions(node, &|expr| with_balanced_chains(expr).data())
         });
         balanced.data()
     }
