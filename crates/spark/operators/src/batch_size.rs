@@ -7,6 +7,7 @@
 //! | repartitioning | it merges no batches; [`coalesced`] does afterwards |
 //! | parquet scan, and all above it | the query's batch size follows the files' footers |
 //! | join | its batch size follows the first batch of its probe side |
+//! | merge of sorted partitions | its batch size follows the first batch of each partition |
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -14,25 +15,28 @@ use std::sync::Arc;
 
 use andiron_traversal::Traverse as _;
 use andiron_values::limits::{BATCH_BYTES, BATCH_ROWS, PARQUET_FOOTERS_SAMPLED};
-use datafusion_common::Result as DataFusionResult;
 use datafusion_common::tree_node::TreeNodeRecursion;
+use datafusion_common::{DataFusionError, Result as DataFusionResult};
+use datafusion_common_runtime::SpawnedTask;
 use datafusion_datasource::file_scan_config::FileScanConfig;
 use datafusion_execution::{SendableRecordBatchStream, TaskContext};
 use datafusion_physical_expr::PhysicalExpr;
 use datafusion_physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
 use datafusion_physical_plan::repartition::RepartitionExec;
+use datafusion_physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, replace_children_if_necessary,
 };
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, try_join_all};
 use futures::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 
 use crate::coalesce::coalesced;
 use crate::compact::used_bytes;
 use crate::grouping::GroupingExec;
-use crate::operator::with_children;
+use crate::memory::{pool_bytes, sort_batch_bytes};
+use crate::operator::{lazy, partition_count, with_children};
 use crate::parquet_scan::{footer, parquet_scan, with_flat_reader};
 use crate::python_task::{PythonTaskExec, calls_python};
 use crate::repartition::ParallelRepartitionExec;
@@ -90,19 +94,19 @@ fn bound_operator(plan: Plan, width: usize) -> DataFusionResult<Plan> {
     // A file that is opened before the build side is complete would miss the join's dynamic filter.
     let is_sampled = is_join && !plan.children()[1].exists(|node| Ok(parquet_scan(node).is_some()))?;
     let plan = with_children(plan, |input| bound(input, width))?;
-    if is_sampled {
-        let (build, probe) = (Arc::clone(plan.children()[0]), Arc::clone(plan.children()[1]));
-        let sides = vec![BatchSizeExec::around(build, Role::Input), BatchSizeExec::around(probe, Role::Input)];
-        return Ok(BatchSizeExec::around(replace_children_if_necessary(plan, sides)?, Role::Join));
-    }
-    if plan.is::<ParallelRepartitionExec>()
-        || plan.downcast_ref::<RepartitionExec>().is_some_and(|repartition| !repartition.preserve_order())
-    {
-        let plan = with_children(plan, |input| Ok(BatchSizeExec::around(input, Role::Input)))?;
-        return Ok(BatchSizeExec::around(plan, Role::Repartition));
-    }
-
-    Ok(GroupingExec::around(LargeSortExec::replace(plan)?.data))
+    let is_repartition = plan.is::<ParallelRepartitionExec>()
+        || plan.downcast_ref::<RepartitionExec>().is_some_and(|repartition| !repartition.preserve_order());
+    let role = if is_sampled {
+        Role::Join
+    } else if is_repartition {
+        Role::Repartition
+    } else if plan.is::<SortPreservingMergeExec>() {
+        Role::Merge
+    } else {
+        return Ok(GroupingExec::around(LargeSortExec::replace(plan)?.data));
+    };
+    let plan = with_children(plan, |input| Ok(BatchSizeExec::around(input, Role::Input)))?;
+    Ok(BatchSizeExec::around(plan, role))
 }
 
 /// The number of rows of this size that fill a batch.
@@ -128,15 +132,18 @@ async fn parquet_row_bytes(scan: &FileScanConfig) -> DataFusionResult<usize> {
     Ok(usize::try_from(row_bytes).unwrap_or(0))
 }
 
-/// Reads the first batch of a stream. Returns the number of such rows that fill a batch, and the complete stream.
+/// Reads the first batch of a stream. Returns the number of such rows that fill a batch of `batch_bytes`, and the complete
+/// stream.
 pub(crate) async fn sample(
     mut rows: SendableRecordBatchStream,
+    batch_bytes: usize,
 ) -> DataFusionResult<(usize, SendableRecordBatchStream)> {
     let schema = rows.schema();
     let Some(first) = rows.try_next().await? else {
         return Ok((BATCH_ROWS, Box::pin(RecordBatchStreamAdapter::new(schema, futures::stream::empty()))));
     };
-    let batch_rows = rows_for(used_bytes(&first) / first.num_rows().max(1));
+    let row_bytes = used_bytes(&first) / first.num_rows().max(1);
+    let batch_rows = (batch_bytes / row_bytes.max(1)).clamp(1, BATCH_ROWS);
     let rows = futures::stream::iter([Ok(first)]).chain(rows);
     Ok((batch_rows, Box::pin(RecordBatchStreamAdapter::new(schema, rows))))
 }
@@ -147,13 +154,18 @@ pub(crate) fn with_batch_size(context: &TaskContext, rows: usize) -> Arc<TaskCon
     Arc::new(TaskContext::default().with_session_config(config).with_runtime(context.runtime_env()))
 }
 
+fn with_batch_size_up_to(context: Arc<TaskContext>, rows: usize) -> Arc<TaskContext> {
+    if rows < context.session_config().batch_size() { with_batch_size(&context, rows) } else { context }
+}
+
 #[derive(Debug, Clone, Copy)]
 enum Role {
     /// Sets the batch size of a whole plan.
     Query(usize),
     Repartition,
     Join,
-    /// An input of a repartitioning or a join. It runs in the context that their wrapper received.
+    Merge,
+    /// An input of one of those three. It runs in the context that their wrapper received.
     Input,
 }
 
@@ -189,13 +201,35 @@ impl BatchSizeExec {
         context: Arc<TaskContext>,
     ) -> DataFusionResult<SendableRecordBatchStream> {
         let probe = Arc::clone(join.children()[1]);
-        let (rows, started) = sample(probe.execute(partition, Arc::clone(&context))?).await?;
-        let is_smaller = rows < context.session_config().batch_size();
-        let context = if is_smaller { with_batch_size(&context, rows) } else { context };
-        if let Some(input) = probe.downcast_ref::<Self>() {
+        let (rows, started) = sample(probe.execute(partition, Arc::clone(&context))?, BATCH_BYTES).await?;
+        Self::hand_back(&probe, partition, started);
+        join.execute(partition, with_batch_size_up_to(context, rows))
+    }
+
+    /// Samples the sorted partitions side by side, and then starts their merge, which keeps all batches that its next
+    /// one has a row of.
+    async fn merge(merge: Plan, context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
+        let input = Arc::clone(merge.children()[0]);
+        let bytes = sort_batch_bytes(pool_bytes(context.memory_pool().as_ref()));
+        let mut samples = Vec::new();
+        for partition in 0..partition_count(&input) {
+            let task = SpawnedTask::spawn(sample(input.execute(partition, Arc::clone(&context))?, bytes));
+            samples.push(async { task.await.map_err(|error| DataFusionError::ExecutionJoin(Box::new(error)))? });
+        }
+
+        let mut batch_rows = BATCH_ROWS;
+        for (partition, (rows, started)) in try_join_all(samples).await?.into_iter().enumerate() {
+            batch_rows = batch_rows.min(rows);
+            Self::hand_back(&input, partition, started);
+        }
+        merge.execute(0, with_batch_size_up_to(context, batch_rows))
+    }
+
+    /// Lets an input return this stream when its partition is next executed.
+    fn hand_back(input: &Plan, partition: usize, started: SendableRecordBatchStream) {
+        if let Some(input) = input.downcast_ref::<Self>() {
             input.handoff.lock().started.push((partition, started));
         }
-        join.execute(partition, context)
     }
 }
 
@@ -236,7 +270,7 @@ impl ExecutionPlan for BatchSizeExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
-        if matches!(self.role, Role::Repartition | Role::Join) {
+        if matches!(self.role, Role::Repartition | Role::Join | Role::Merge) {
             for input in self.plan.children().into_iter().filter_map(|input| input.downcast_ref::<Self>()) {
                 input.handoff.lock().context = Some(Arc::clone(&context));
             }
@@ -246,10 +280,8 @@ impl ExecutionPlan for BatchSizeExec {
             Role::Query(rows) => self.plan.execute(partition, with_batch_size(&context, rows)),
             // At this size DataFusion's coalescer passes every batch through unchanged.
             Role::Repartition => Ok(coalesced(self.plan.execute(partition, with_batch_size(&context, 1))?, &context)),
-            Role::Join => {
-                let rows = futures::stream::once(Self::join(Arc::clone(&self.plan), partition, context)).try_flatten();
-                Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
-            }
+            Role::Join => Ok(lazy(self.schema(), Self::join(Arc::clone(&self.plan), partition, context))),
+            Role::Merge => Ok(lazy(self.schema(), Self::merge(Arc::clone(&self.plan), context))),
             Role::Input => {
                 let mut handoff = self.handoff.lock();
                 if let Some(index) = handoff.started.iter().position(|(started, _)| *started == partition) {

@@ -4,6 +4,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use andiron_values::limits::BATCH_BYTES;
 use arrow::array::{Array as _, ArrayRef, BooleanArray, BooleanBufferBuilder, RecordBatch, RecordBatchOptions};
 use arrow::array::{UInt32Array, new_null_array};
 use arrow::buffer::BooleanBuffer;
@@ -37,7 +38,7 @@ pub(super) async fn probed(
     chunk: Option<Chunk>,
     batch_rows: usize,
 ) -> Result<Rows> {
-    let (probe_rows, input) = sample(input).await?;
+    let (probe_rows, input) = sample(input, BATCH_BYTES).await?;
     let build_rows = table.rows.num_rows();
     if build_rows == 0 && chunk.is_none() && table.join.kind.empty_build_side_produces_empty_result() {
         return Ok(futures::stream::empty().boxed());

@@ -18,6 +18,8 @@ use parking_lot::Mutex;
 
 use super::sorted;
 use crate::codec::Plan;
+use crate::compact::used_bytes;
+use crate::memory::{pool_bytes, sort_batch_bytes};
 use crate::no_properties::NoPropertiesExec;
 use crate::operator::lazy;
 use crate::stream_input::StreamInput;
@@ -57,14 +59,18 @@ impl FirstRows {
         let count = self.count;
         Ok(lazy(Arc::clone(&schema), async move {
             let first: Vec<_> = first.try_collect().await?;
-            let first = stream::iter(first).map(Ok);
-            let Some(rest) = feed.rest.lock().take() else {
-                // The rows keep their reservation until all are read.
-                let first = first.inspect(move |_| _ = &feed);
-                return Ok(Box::pin(RecordBatchStreamAdapter::new(schema, first)) as SendableRecordBatchStream);
-            };
+            // The heap's batches are slices of one, which a merge would count again for each.
+            let bytes = first.iter().map(used_bytes).sum::<usize>();
+            let is_small = bytes <= sort_batch_bytes(pool_bytes(context.memory_pool().as_ref()));
+            let rest = feed.rest.lock().take();
+            let is_result = is_small && rest.is_none();
+            let rows = stream::iter(first).map(Ok).chain(stream::iter(rest).flatten());
+            let rows: SendableRecordBatchStream = Box::pin(RecordBatchStreamAdapter::new(schema, rows));
             feed.reservation.free();
-            let all = sorted(Box::pin(RecordBatchStreamAdapter::new(schema, first.chain(rest))), order, context);
+            if is_result {
+                return Ok(rows);
+            }
+            let all = sorted(rows, order, context);
             let metrics = BaselineMetrics::new(&ExecutionPlanMetricsSet::new(), partition);
             Ok(Box::pin(LimitStream::new(all, 0, Some(count), metrics)))
         }))

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use andiron_operators::ConcatenateExec;
 use andiron_operators::codec::window_calls;
 use andiron_operators::join::SpillingJoinExec;
 use andiron_operators::no_properties::NoPropertiesExec;
@@ -28,12 +29,14 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::union::UnionExec;
-use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::{
     ExecutionPlan, ExecutionPlanProperties as _, SortOrderPushdownResult, replace_children_if_necessary,
 };
 
 type Plan = Arc<dyn ExecutionPlan>;
+
+/// Each sorted partition needs memory for its merge, so more than these are first concatenated into one for each core.
+const SORTS_PER_CORE_MAX: usize = 4;
 
 /// Removes the sorts by constants, and those whose order is lost, as Spark's `EliminateSorts` does.
 pub(super) fn remove_sorts(plan: Plan, _config: &ConfigOptions) -> Result<Plan> {
@@ -53,11 +56,8 @@ fn without_needless_sorts(plan: Plan, order_matters: bool) -> Result<Plan> {
         }
     }
 
-    let keeps_order = plan.is::<ProjectionExec>()
-        || plan.is::<FilterExec>()
-        || plan.is::<UnnestExec>()
-        || plan.is::<UnionExec>()
-        || plan.is::<ShuffleExec>();
+    let keeps_order =
+        plan.is::<ProjectionExec>() || plan.is::<FilterExec>() || plan.is::<UnionExec>() || plan.is::<ShuffleExec>();
     let below = match plan.downcast_ref::<AggregateExec>() {
         Some(aggregate) => is_ordered(aggregate),
         None if keeps_order => order_matters,
@@ -75,13 +75,14 @@ fn is_join(plan: &Plan) -> bool {
 
 /// Adds the sorts that windows and ordered aggregates need, and sorts partitions side by side. Must run after the
 /// exchanges are placed.
-pub(super) fn add_sorts(plan: Plan, _config: &ConfigOptions) -> Result<Plan> {
-    plan.transform_up(|node| with_sorts(node).map(Transformed::yes)).data()
+pub(super) fn add_sorts(plan: Plan, config: &ConfigOptions) -> Result<Plan> {
+    let cores = config.execution.target_partitions;
+    plan.transform_up(|node| with_sorts(node, cores).map(Transformed::yes)).data()
 }
 
-fn with_sorts(plan: Plan) -> Result<Plan> {
+fn with_sorts(plan: Plan, cores: usize) -> Result<Plan> {
     if let Some(sort) = plan.downcast_ref::<SortExec>() {
-        return Ok(sorted(Arc::clone(sort.input()), sort.expr().clone(), sort.fetch()));
+        return Ok(sorted(Arc::clone(sort.input()), sort.expr().clone(), sort.fetch(), cores));
     }
     // This exchange would interleave partitions that happen to be sorted, where Spark reads one after the other.
     if let Some(merge) = plan.downcast_ref::<SortPreservingMergeExec>() {
@@ -93,7 +94,7 @@ fn with_sorts(plan: Plan) -> Result<Plan> {
         return Ok(plan);
     }
     let inputs = plan.children().into_iter().zip(orders).map(|(input, order)| match order {
-        Some(order) => in_order(input, order.into_single()),
+        Some(order) => in_order(input, order.into_single(), cores),
         None => Ok(Arc::clone(input)),
     });
     let inputs = inputs.collect::<Result<_>>()?;
@@ -101,7 +102,7 @@ fn with_sorts(plan: Plan) -> Result<Plan> {
 }
 
 /// Sorts the input of an operator, unless a window directly below it has the order.
-fn in_order(input: &Plan, order: LexRequirement) -> Result<Plan> {
+fn in_order(input: &Plan, order: LexRequirement, cores: usize) -> Result<Plan> {
     let known = match input.children()[..] {
         [hidden] if input.is::<NoPropertiesExec>() && is_sorted_for_window(hidden, order.to_vec())? => hidden,
         _ => input,
@@ -109,7 +110,7 @@ fn in_order(input: &Plan, order: LexRequirement) -> Result<Plan> {
     if known.equivalence_properties().ordering_satisfy_requirement(order.clone())? {
         return Ok(Arc::clone(known));
     }
-    Ok(sorted(Arc::clone(input), order.into(), None))
+    Ok(sorted(Arc::clone(input), order.into(), None, cores))
 }
 
 /// Whether a plan is a window, with any projections above it, whose own order begins with these keys. Its properties
@@ -129,14 +130,18 @@ fn is_sorted_for_window(mut plan: &Plan, mut keys: Vec<PhysicalSortRequirement>)
 }
 
 /// Sorts each partition of a plan. Partitions that the plan coalesces are sorted before that, and then merged.
-fn sorted(input: Plan, order: LexOrdering, fetch: Option<usize>) -> Plan {
+fn sorted(input: Plan, order: LexOrdering, fetch: Option<usize>, cores: usize) -> Plan {
     let each_sorted = |input: Plan| {
         let has_several = partition_count(&input) > 1;
         Arc::new(SortExec::new(order.clone(), input).with_preserve_partitioning(has_several).with_fetch(fetch))
     };
     match input.downcast_ref::<CoalescePartitionsExec>() {
         Some(coalesced) if coalesced.fetch().is_none() => {
-            let partitions = each_sorted(Arc::clone(coalesced.input()));
+            let mut partitions = Arc::clone(coalesced.input());
+            if partition_count(&partitions) > SORTS_PER_CORE_MAX * cores {
+                partitions = Arc::new(ConcatenateExec::new(partitions, cores));
+            }
+            let partitions = each_sorted(partitions);
             let merge = SortPreservingMergeExec::new(order, partitions).with_round_robin_repartition(false);
             Arc::new(merge.with_fetch(fetch))
         }
