@@ -19,7 +19,7 @@ use datafusion_common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion_common::{NullEquality, Result as DataFusionResult, internal_err};
 use datafusion_execution::{SendableRecordBatchStream, TaskContext};
 use datafusion_physical_expr::{EquivalenceProperties, PhysicalExpr};
-use datafusion_physical_plan::joins::{HashJoinExec, PartitionMode};
+use datafusion_physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, PartitionMode};
 use datafusion_physical_plan::limit::LimitStream;
 use datafusion_physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
 use datafusion_physical_plan::projection::{EmbeddedProjection, ProjectionExec, try_embed_projection};
@@ -32,7 +32,7 @@ use crate::codec::{Blob, Decoder, Dependency, Encoder, NodeCodec, Plan};
 use crate::concatenate::merged_input;
 use crate::operator::partition_count;
 use broadcast::Broadcast;
-use definition::{Join, tests_existence};
+use definition::{Join, tests_existence, tracks_build_rows};
 use grace::{Side, Work};
 use inequalities::Inequalities;
 use key_filter::{FilterSpec, KeyFilter};
@@ -134,6 +134,14 @@ pub fn partitioned_join(node: &Plan) -> DataFusionResult<Option<Plan>> {
     let inputs: Vec<Plan> = vec![by_hash(left, left_keys)?, by_hash(&join.right, right_keys)?];
     let join = join.builder().with_partition_mode(PartitionMode::Partitioned).with_new_children(inputs)?.build()?;
     Ok(Some(Arc::new(SpillingJoinExec::new(join, Vec::new(), true))))
+}
+
+/// Whether the partitions of a join share a build side whose rows are returned by whichever of them ends last.
+pub fn returns_shared_build_rows(node: &Plan) -> bool {
+    let by_hash = node.downcast_ref::<SpillingJoinExec>().map(|spilling| &spilling.join).or(node.downcast_ref());
+    let broadcast = by_hash.filter(|join| join.mode == PartitionMode::CollectLeft).map(HashJoinExec::join_type);
+    let kind = broadcast.or(node.downcast_ref().map(NestedLoopJoinExec::join_type));
+    kind.is_some_and(|kind| tracks_build_rows(*kind))
 }
 
 impl EmbeddedProjection for SpillingJoinExec {

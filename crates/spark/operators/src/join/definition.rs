@@ -71,8 +71,7 @@ impl Join {
 
     /// Whether the result depends on which rows of the build side have a match.
     pub(super) fn tracks_build_rows(&self) -> bool {
-        use JoinType::{Full, Left, LeftAnti, LeftMark, LeftSemi};
-        matches!(self.kind, Left | Full | LeftSemi | LeftAnti | LeftMark)
+        tracks_build_rows(self.kind)
     }
 
     pub(super) fn tracks_probe_rows(&self) -> bool {
@@ -89,4 +88,9 @@ pub(super) fn tests_existence(kind: JoinType) -> bool {
 /// The values of a key or an operand. As in DataFusion's comparisons, -0.0 is 0.0.
 pub(super) fn compared(value: &Expression, rows: &RecordBatch) -> Result<ArrayRef> {
     Ok(normalize_float_zero(&value.evaluate(rows)?.into_array(rows.num_rows())?))
+}
+
+pub(super) fn tracks_build_rows(kind: JoinType) -> bool {
+    use JoinType::{Full, Left, LeftAnti, LeftMark, LeftSemi};
+    matches!(kind, Left | Full | LeftSemi | LeftAnti | LeftMark)
 }
