@@ -21,6 +21,7 @@ pub mod run;
 pub mod show;
 pub mod small_input;
 pub mod streaming;
+pub mod summary;
 mod workarounds;
 
 pub use resolved::{Resolved, StreamingSource};

@@ -3,7 +3,6 @@
 
 use std::fmt;
 
-use andiron_functions::scalar::effects::Effects;
 use andiron_traversal::{Traverse as _, TraversePlan as _};
 use andiron_values::SparkError;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -11,6 +10,7 @@ use datafusion::common::{DFSchemaRef, Result};
 use datafusion::logical_expr::{Expr, LogicalPlan, UserDefinedLogicalNodeCore};
 
 use crate::streaming::{extension, is_stream, only_input, plan_of};
+use crate::summary::Summaries;
 
 /// The nodes with one number have equal inputs, of which one runs. Nothing moves below them.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Hash)]
@@ -51,13 +51,7 @@ impl UserDefinedLogicalNodeCore for Shared {
 
 /// Whether a plan has no function that gives other values when it runs again.
 pub fn is_deterministic(plan: &LogicalPlan) -> Result<bool> {
-    let found = plan.apply_into_subqueries(|node| {
-        node.apply_exprs(|expr| match matches!(expr, Expr::Column(_)) || Effects::of(expr).is_deterministic() {
-            true => Ok(TreeNodeRecursion::Continue),
-            false => Ok(TreeNodeRecursion::Stop),
-        })
-    })?;
-    Ok(found != TreeNodeRecursion::Stop)
+    Ok(Summaries::default().of(plan)?.is_deterministic)
 }
 
 /// The mark on a relation while a plan is built from it.

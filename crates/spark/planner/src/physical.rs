@@ -13,6 +13,7 @@ use std::sync::Arc;
 use andiron_operators::batch_size::bound_batches;
 use andiron_operators::grouping_sets::ExpandExec;
 use andiron_operators::join::{building_right, with_key_filters};
+use andiron_operators::no_properties::NoPropertiesExec;
 use andiron_operators::per_partition::PerPartitionExec;
 use andiron_operators::window::GroupLimit;
 use andiron_operators::within_memory;
@@ -141,7 +142,12 @@ fn add_exchanges(plan: Plan, config: &ConfigOptions) -> Result<Plan> {
     let root = Arc::new(OutputRequirementExec::new(plan, None, Distribution::UnspecifiedDistribution, None));
     #[expect(clippy::disallowed_methods, reason = "the only traversal of this type")]
     let root = tree_node::TreeNode::transform_up(DistributionContext::new_default(root), |node| {
-        ensure_distribution(node, config)
+        let mut node = ensure_distribution(node, config)?;
+        // Otherwise each operator rebuilds all exchanges below it, to drop orders that are hidden here anyway.
+        if node.data.plan.is::<NoPropertiesExec>() {
+            node.data.children.iter_mut().for_each(|input| input.data = false);
+        }
+        Ok(node)
     })?;
     Ok(Arc::clone(root.data.plan.children()[0]))
 }
