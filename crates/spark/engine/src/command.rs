@@ -17,6 +17,7 @@ mod log_partitions;
 mod partition_command;
 mod partition_write;
 pub(crate) mod plugged;
+mod seeded_condition;
 mod session_command;
 mod show;
 pub(crate) mod show_functions;
@@ -39,6 +40,7 @@ use andiron_values::{Options, SparkError, settings};
 use crate::explain::{ExplainMode, explain};
 
 use self::insert::ColumnMatching;
+use self::seeded_condition::SeededCondition;
 
 #[derive(Debug)]
 pub enum CommandOutcome {
@@ -343,13 +345,15 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
         }
         Statement::Delete { target, condition } => {
             let (format, target) = table_command::dml_target(session, target, "DELETE").await?;
-            let counts = format.delete(session, &target, condition.as_ref()).await?;
+            let condition = SeededCondition::new(session, condition.as_ref()).await?;
+            let counts = format.delete(session, &target, condition.expr().as_ref()).await?;
             cache_command::refresh_path(session, &target.path)?;
             counted(format, "num_affected_rows long", counts.map(|counts| vec![counts.deleted]))
         }
         Statement::Update { target, assignments, condition } => {
             let (format, target) = table_command::dml_target(session, target, "UPDATE").await?;
-            let counts = format.update(session, &target, assignments, condition.as_ref()).await?;
+            let condition = SeededCondition::new(session, condition.as_ref()).await?;
+            let counts = format.update(session, &target, assignments, condition.expr().as_ref()).await?;
             cache_command::refresh_path(session, &target.path)?;
             counted(format, "num_affected_rows long", counts.map(|counts| vec![counts.updated]))
         }
