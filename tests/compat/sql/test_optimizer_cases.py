@@ -54,6 +54,29 @@ def test_a_filter_stays_above_the_first_rows_of_a_static_table(spark, tmp_path):
     assert streamed(spark, tmp_path, lambda keys: keys.dropDuplicates(["k"]).join(static, "k")) == [(2, 2)]
 
 
+def test_a_static_sample_is_the_same_in_each_micro_batch(spark, tmp_path):
+    for _ in range(3):
+        spark.range(100).coalesce(1).write.parquet(str(tmp_path / "ids"), mode="append")
+    ids = spark.readStream.schema("id long").option("maxFilesPerTrigger", 1).parquet(str(tmp_path / "ids"))
+    sample = spark.range(100).sample(0.5, 1)
+    writer = ids.join(sample, "id").writeStream.format("memory").queryName("result")
+    writer.option("checkpointLocation", str(tmp_path / "checkpoint")).trigger(availableNow=True).start().awaitTermination()
+    assert sorted(spark.table("result").collect()) == sorted(sample.collect() * 3)
+
+
+@pytest.mark.parametrize("statement, change", [("DELETE FROM {}", "delete"), ("UPDATE {} SET id = -1", "update_preimage")])
+def test_a_random_subquery_has_the_same_rows_for_a_whole_statement(spark, tmp_path, statement, change):
+    table = f"delta.`{tmp_path}`"
+    spark.sql(f"""CREATE TABLE {table} USING delta PARTITIONED BY (part) TBLPROPERTIES (delta.enableChangeDataFeed = true)
+                  AS SELECT id, id % 20 AS part FROM range(200)""")
+    spark.sql(f"{statement.format(table)} WHERE id IN (SELECT id FROM {table} ORDER BY rand() LIMIT 3)")
+
+    gone = spark.range(200).subtract(spark.table(table).select("id")).collect()
+    feed = spark.read.load(str(tmp_path), "delta", readChangeFeed=True, startingVersion=1)
+    assert len(gone) == 3
+    assert sorted(feed.where(f"_change_type = '{change}'").select("id").collect()) == sorted(gone)
+
+
 def test_a_condition_without_columns_stays_above_a_function_of_batches(spark):
     def count(batches):
         import pandas

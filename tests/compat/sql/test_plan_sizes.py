@@ -113,7 +113,24 @@ def test_views_can_be_deeper_together_than_one_plan(spark, in_time):
     assert in_time(lambda: spark.table(repeated(12, "v", next_view)).collect()) == [(0,), (1,), (2,)]
 
 
-@pytest.mark.parametrize("limit, repeats", [(250_000, 1), (50_000, 10)])
+@pytest.mark.parametrize("step", ["SELECT k, v + 1 AS v FROM {}", "SELECT k, sum(v) + 1 AS v FROM {} GROUP BY k"], ids=["values", "groups"])
+@pytest.mark.parametrize("length", [300, pytest.param(4000, marks=pytest.mark.wide)])
+def test_a_chain_of_common_table_expressions_has_its_rows(spark, in_time, step, length):
+    chain = ", ".join(f"c{n + 1} AS ({step.format(f'c{n}')})" for n in range(length))
+    text = f"WITH c0 AS (SELECT id AS k, id AS v FROM range(3)), {chain} SELECT max(v) FROM c{length}"
+    assert in_time(lambda: spark.sql(text).collect()) == [(length + 2,)]
+
+
+@pytest.mark.parametrize("partitions", [3, 600])
+def test_sorted_partitions_of_wide_rows_are_merged(start, partitions):
+    spark = SparkSession.builder.remote(start(overrides=["andiron.query.memory.bytes=16000000"]).remote).create()
+    rows = spark.range(3000).repartition(partitions).selectExpr("id * 7 % 3000 AS place", "repeat(lpad(id, 100), 200) AS text")
+    last = rows.orderBy("place").offset(2998).collect()
+    assert [(row.place, len(row.text)) for row in last] == [(2998, 20000), (2999, 20000)]
+    spark.stop()
+
+
+@pytest.mark.parametrize("limit, repeats", [(250_000, 1), (50_000, 10), (2_500, 1000)])
 def test_a_sort_with_a_limit_spills(start, limit, repeats):
     spark = SparkSession.builder.remote(start(overrides=["andiron.query.memory.bytes=16000000"]).remote).create()
     count = limit * 6 // 5

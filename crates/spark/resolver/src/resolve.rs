@@ -8,8 +8,10 @@ mod definitions;
 mod filters;
 mod frame_columns;
 mod generators;
+mod group_keys;
 mod grouping;
 mod grouping_sets;
+mod having;
 mod hidden;
 mod input_files;
 mod joins;
@@ -54,6 +56,7 @@ use andiron_plan::spec::{self, GroupKind, Relation, RelationNode as Node, walk};
 use andiron_planner::Resolved;
 use andiron_planner::column_ids::ColumnIds;
 use andiron_planner::resolved::OutputColumn;
+use andiron_planner::summary::Summaries;
 use andiron_routines::Routines;
 use andiron_routines::references::References;
 use andiron_values::datetime::Zone;
@@ -175,6 +178,7 @@ pub(crate) struct Resolver<'a> {
     frames: Mutex<HashMap<i64, Vec<String>>>,
     routines: Routines,
     size: size::PlanSize,
+    summaries: Arc<Summaries>,
 }
 
 impl<'a> Resolver<'a> {
@@ -192,6 +196,7 @@ impl<'a> Resolver<'a> {
             frames: Mutex::default(),
             routines: Routines::default(),
             size: size::PlanSize::default(),
+            summaries: Arc::default(),
         })
     }
 
@@ -276,7 +281,7 @@ impl<'a> Resolver<'a> {
                     (rows.with_seeds(seeds)?, hidden)
                 }
             };
-            self.size.recount(size_before, &rows.plan)?;
+            self.recount(size_before, &rows.plan)?;
             Ok((rows, hidden))
         }
         .boxed()
@@ -329,7 +334,7 @@ impl<'a> Resolver<'a> {
             if only_adds && !node.expressions().into_iter().any(subqueries::occurs_in) {
                 self.size.set(self.size.get() + 1)?;
             } else {
-                self.size.recount(size_before, &resolved.plan)?;
+                self.recount(size_before, &resolved.plan)?;
             }
 
             frame_columns::add_plan_id(&mut resolved, relation.plan_id);
@@ -337,6 +342,16 @@ impl<'a> Resolver<'a> {
             Ok((resolved, hidden))
         }
         .boxed()
+    }
+
+    /// Sets the size to `before` plus the operators of a plan.
+    fn recount(&self, before: usize, plan: &LogicalPlan) -> Result<(), SparkError> {
+        self.size.set(before.saturating_add(self.summaries.of(plan)?.operators))
+    }
+
+    /// Whether a plan or one of its subqueries reads a stream.
+    fn reads_stream(&self, plan: &LogicalPlan) -> Result<bool, SparkError> {
+        Ok(self.summaries.of(plan)?.reads_stream)
     }
 
     /// Resolves a unary node over its resolved input.

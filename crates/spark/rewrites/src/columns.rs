@@ -1,17 +1,39 @@
 //! Adds columns to a plan.
 
+use std::sync::Arc;
+
 use andiron_functions::scalar::effects::{Effects, has_subquery};
 use andiron_planner::column_ids::ColumnIds;
 use andiron_planner::plans::{column, projected};
 use andiron_planner::streaming::aggregate_of;
 use andiron_values::SparkError;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::expr::Sort;
+use datafusion::logical_expr::{self, Distinct, Expr, LogicalPlan, LogicalPlanBuilder};
 
 /// Passes a column from further down up to the plan's output. `None` if a node in between merges rows.
 pub fn pull_up_column(plan: &LogicalPlan, name: &str) -> Result<Option<LogicalPlan>, SparkError> {
+    pulled_up(plan, name, false)
+}
+
+/// The same, also through `distinct` and `dropDuplicates`, where the column has the value of the row that stays.
+pub fn pull_up_through_distinct(plan: &LogicalPlan, name: &str) -> Result<Option<LogicalPlan>, SparkError> {
+    pulled_up(plan, name, true)
+}
+
+fn pulled_up(plan: &LogicalPlan, name: &str, passes_distinct: bool) -> Result<Option<LogicalPlan>, SparkError> {
     use LogicalPlan as P;
     if plan.schema().has_column_with_unqualified_name(name) {
         return Ok(Some(plan.clone()));
+    }
+    if let (P::Distinct(distinct), true) = (plan, passes_distinct) {
+        let Some(input) = pulled_up(distinct.input(), name, true)? else { return Ok(None) };
+        let all = Vec::from_iter(plan.schema().columns().into_iter().map(Expr::Column));
+        let (keys, mut values) = match distinct {
+            Distinct::All(_) => (all.clone(), all),
+            Distinct::On(on) => (on.on_expr.clone(), on.select_expr.clone()),
+        };
+        values.push(column(name));
+        return Ok(Some(LogicalPlanBuilder::from(input).distinct_on(keys, values, None)?.build()?));
     }
     if aggregate_of(plan).is_some() || matches!(plan, P::Distinct(_) | P::Union(_)) {
         return Ok(None);
@@ -23,7 +45,7 @@ pub fn pull_up_column(plan: &LogicalPlan, name: &str) -> Result<Option<LogicalPl
         if index > 0 && !inputs[index].schema().has_column_with_unqualified_name(name) {
             continue;
         }
-        let Some(input) = pull_up_column(&inputs[index], name)? else { continue };
+        let Some(input) = pulled_up(&inputs[index], name, passes_distinct)? else { continue };
         inputs[index] = input;
         return propagate_column(plan, inputs, name);
     }
@@ -65,4 +87,39 @@ pub fn evaluated_once<'e>(
     }
     let existing = plan.schema().columns().into_iter().map(Expr::Column);
     projected(plan, existing.chain(added))
+}
+
+/// The keys by which a plan is sorted, if it is, and the plan with their columns.
+pub(crate) fn with_input_order(plan: LogicalPlan) -> Result<(LogicalPlan, Vec<Sort>), SparkError> {
+    let mut below = &plan;
+    while let LogicalPlan::Projection(_) | LogicalPlan::Filter(_) | LogicalPlan::Limit(_) = below {
+        below = below.inputs()[0];
+    }
+    let LogicalPlan::Sort(sort) = below else { return Ok((plan, Vec::new())) };
+    let mut extended = plan.clone();
+    for key in sort.expr.iter().flat_map(|key| key.expr.column_refs()) {
+        let Some(with_key) = pull_up_column(&extended, &key.name)? else {
+            return Ok((plan, Vec::new()));
+        };
+        extended = with_key;
+    }
+    Ok((extended, sort.expr.clone()))
+}
+
+/// Sorts the result of joins by the keys that [`with_input_order`] gave for their input. The planner removes the first
+/// sort, and this one too if nothing sees its order.
+pub(crate) fn sorted_again(plan: LogicalPlan, order: Vec<Sort>) -> LogicalPlan {
+    if order.is_empty() || !plan.all_out_ref_exprs().is_empty() {
+        return plan;
+    }
+    LogicalPlan::Sort(logical_expr::Sort { expr: order, input: Arc::new(plan), fetch: None })
+}
+
+/// Whether a plan is a limit, with any projections, filters and left joins that keep its order above it.
+pub(crate) fn is_limited(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Projection(_) | LogicalPlan::Filter(_) => is_limited(plan.inputs()[0]),
+        LogicalPlan::Sort(sort) => matches!(&*sort.input, LogicalPlan::Join(join) if is_limited(&join.left)),
+        other => matches!(other, LogicalPlan::Limit(_)),
+    }
 }

@@ -11,6 +11,13 @@ pub fn replace_aliases(expr: &spec::Expr, list: &[spec::Expr], is_column: &dyn F
     let replace = |part: &E| replace_aliases(part, list, is_column);
     match expr {
         E::Function(call) if is_aggregate(&call.name) => return expr.clone(),
+        // These name their fields after their arguments.
+        E::Function(call) if matches!(&*call.name, "struct" | "arrays_zip") => {
+            return map_children(expr, &|part| match (part, replace(part)) {
+                (E::Attribute { name, .. }, element) if element != *part => element.alias(&name[name.len() - 1]),
+                (_, other) => other,
+            });
+        }
         E::Window(_) => {
             return map_children(expr, &|part| {
                 if let E::Function(_) = part { map_children(part, &replace) } else { replace(part) }

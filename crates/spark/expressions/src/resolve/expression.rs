@@ -35,8 +35,11 @@ impl Scope<'_> {
                     None => Ok(self.attribute(name, *plan_id)?.0),
                 }
             }
-            E::Function(function) => Ok(self.in_default_collation(self.function(function, expr)?, &function.name)),
-            E::Cast { expr, data_type, mode } => self.explicit_cast(expr, data_type, *mode),
+            E::Function(function) => {
+                let value = self.in_default_collation(self.function(function, expr)?, &function.name);
+                Ok(self.apart_from_key(value))
+            }
+            E::Cast { expr, data_type, mode } => Ok(self.apart_from_key(self.explicit_cast(expr, data_type, *mode)?)),
             E::Alias { expr, .. } => self.expr(expr),
             // SQL's `ARRAY[1]`, unless there is a column of that name.
             E::ExtractValue { child, extraction }
@@ -80,6 +83,15 @@ impl Scope<'_> {
             )),
             other @ E::Extension(_) => Err(SparkError::unsupported(other.name())),
         }
+    }
+
+    /// A call that changes nothing resolves to its column, but in `ROLLUP(to_date(day), day)` these are two keys.
+    fn apart_from_key(&self, value: Typed) -> Typed {
+        let is_key = |groups: &RefCell<Aggregates>| groups.borrow().is_repeated_set_key(&value.expr);
+        if value.expr.try_as_col().is_some() && self.aggregates.is_some_and(is_key) {
+            return self.run("nullable", KernelId::Identity, Nulls::Always, value.data_type, vec![value.expr]);
+        }
+        value
     }
 
     /// The function that a name without parentheses calls, unless a column has that name.

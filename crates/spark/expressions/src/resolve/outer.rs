@@ -2,18 +2,20 @@
 
 use std::sync::Arc;
 
+use andiron_functions::scalar::effects::Effects;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::Nulls;
 use andiron_plan::spec::{self, SubqueryKind, SubqueryRef};
 use andiron_planner::Resolved;
 use andiron_planner::plans::projected;
 use andiron_planner::resolved::OutputColumn;
+use andiron_rewrites::decorrelate::arguments::{self, Argument};
 use andiron_rewrites::decorrelate::{always_has_a_row, has_one_row_at_most, membership, subquery};
 use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
 use arrow::datatypes::{DataType, Field, FieldRef};
-use datafusion::common::Column;
 use datafusion::common::tree_node::Transformed;
+use datafusion::common::{Column, DFSchema};
 use datafusion::functions_aggregate::{count::count, first_last::first_value};
 use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, lit};
@@ -255,7 +257,39 @@ impl Scope<'_> {
         };
         Ok(match <[Expr; 1]>::try_from(left) {
             Ok([value]) => Expr::InSubquery(InSubquery { expr: Box::new(value), subquery: subquery(rows), negated }),
-            Err(several) => membership(self.ids, &several, &rows, negated, self.schema)?,
+            Err(several) if several.iter().all(|value| self.is_over_input(value)) => {
+                membership(self.ids, &several, &rows, negated, self.schema)?
+            }
+            Err(several) => self.membership_of_arguments(several, &rows, negated)?,
         })
+    }
+
+    /// Whether a subquery can compute a value from the columns of the scope, with their types.
+    fn is_over_input(&self, value: &Expr) -> bool {
+        self.aggregates.is_none() && !arguments::has_subquery(value) && Effects::of(value).is_deterministic()
+    }
+
+    /// IN whose values stay outside the subquery, where groups and other subqueries can replace their parts.
+    fn membership_of_arguments(
+        &self,
+        values: Vec<Expr>,
+        rows: &LogicalPlan,
+        negated: bool,
+    ) -> Result<Expr, SparkError> {
+        let mut all = Vec::new();
+        for value in values {
+            let value = self.typed(value)?;
+            let nullable = self.may_be_null(&value);
+            all.push(Argument {
+                parameter: self.ids.column(),
+                value: value.expr,
+                data_type: value.data_type,
+                nullable,
+            });
+        }
+        let fields = all.iter().map(|it| Field::new(&it.parameter, it.data_type.clone(), it.nullable));
+        let schema = DFSchema::from_unqualified_fields(fields.collect(), Default::default())?;
+        let parameters = Vec::from_iter(all.iter().map(|it| column(&it.parameter)));
+        arguments::value(membership(self.ids, &parameters, rows, negated, &schema)?, &DataType::Boolean, all)
     }
 }

@@ -9,6 +9,7 @@ use andiron_codecs::registry::RegistryClients;
 use andiron_functions::scalar::cast::CastRules;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Nulls, full_list_of, list_of};
+use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_functions::scalar::words::distance;
 pub use andiron_names::HIDDEN;
 use andiron_planner::column_ids::{ColumnIds, original};
@@ -95,11 +96,36 @@ pub struct Aggregates {
     pub found: Vec<(Expr, String, DataType)>,
     /// The keys of grouping sets. They are null in the sets that lack them, whatever their input is.
     set_keys: Vec<Expr>,
+    /// The keys of any aggregation that are computed from columns.
+    computed_keys: Vec<Expr>,
 }
 
 impl Aggregates {
-    pub fn over_sets(set_keys: Vec<Expr>) -> Self {
-        Self { found: Vec::new(), set_keys }
+    pub fn by_keys(keys: Vec<Expr>, has_sets: bool) -> Self {
+        let computed_keys = keys.iter().filter(|key| key.try_as_col().is_none() && key.any_column_refs());
+        let computed_keys = computed_keys.cloned().collect();
+        Self { found: Vec::new(), set_keys: if has_sets { keys } else { Vec::new() }, computed_keys }
+    }
+
+    /// Whether one key contains another, or a key of sets occurs twice. Such keys differ from what they resolve to in the
+    /// select list, unless they are resolved again in its scope.
+    pub fn has_nested_keys(&self) -> bool {
+        let is_nested = |key: &Expr| self.set_keys.iter().filter(|part| contains(key, part)).count() > 1;
+        self.set_keys.iter().any(is_nested) || self.computed_keys.len() > 1 && self.computed_keys.iter().any(has_lambda)
+    }
+
+    pub(crate) fn is_computed_key(&self, expr: &Expr) -> bool {
+        self.computed_keys.iter().any(|key| is_same(key, expr))
+    }
+
+    pub(crate) fn is_repeated_set_key(&self, expr: &Expr) -> bool {
+        self.set_keys.iter().filter(|key| *key == expr).count() > 1
+    }
+
+    /// The keys of grouping sets, each once.
+    pub(crate) fn distinct_set_keys(&self) -> Vec<Expr> {
+        let is_first = |at: &usize| !self.set_keys[..*at].iter().any(|key| is_same(key, &self.set_keys[*at]));
+        (0..self.set_keys.len()).filter(is_first).map(|at| self.set_keys[at].clone()).collect()
     }
 
     pub(crate) fn has_set_key(&self, expr: &Expr) -> bool {
@@ -130,6 +156,11 @@ impl Aggregates {
 
 pub fn contains(expr: &Expr, part: &Expr) -> bool {
     expr.exists(|inner| Ok(is_same(inner, part))).unwrap_or(false)
+}
+
+fn has_lambda(expr: &Expr) -> bool {
+    let is_lambda = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if matches!(SparkFunction::kernel_of(call), Some(ScalarKernel::Lambda(_))));
+    expr.exists(|part| Ok(is_lambda(part))).unwrap_or(false)
 }
 
 /// A lambda variable.

@@ -24,7 +24,7 @@ impl Resolver<'_> {
             let size = self.size.get();
             let mut rows = self.relation(definition, &inner, depth).await?;
             self.size.set(size)?;
-            if !is_legacy {
+            if !is_legacy && !self.summaries.of(&rows.plan)?.is_deterministic {
                 marks.push(Once::mark(&mut rows.plan)?);
             }
             inner.definitions.insert(name.to_lowercase(), rows);

@@ -8,7 +8,7 @@ use andiron_rewrites::decorrelate;
 use andiron_values::{SparkError, keys};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Expr, lit};
+use datafusion::logical_expr::{Expr, cast, lit};
 
 use super::coerce::sql_name;
 use super::generator_calls;
@@ -57,11 +57,23 @@ impl Resolver<'_> {
         seed: Option<i64>,
     ) -> Result<Resolved, SparkError> {
         check_fraction(to - from, 1.0)?;
-        let (input, number) = self.with_hidden_column(input, &self.ids.alias(), &random(seed))?;
+        let number = self.sample_number(&input, seed)?;
+        let (input, number) = self.with_hidden_value(input, &self.ids.alias(), number)?;
         let compared = |operator: &str, bound: f64| {
             E::function(operator, vec![number.clone(), E::Literal(Literal::Double(bound))])
         };
         self.filter(input, &E::function("and", vec![compared(">=", from), compared("<", to)]))
+    }
+
+    /// The random number of a row. A static table has the same sample in each micro-batch, which removes literal seeds.
+    fn sample_number(&self, input: &Resolved, seed: Option<i64>) -> Result<Typed, SparkError> {
+        let mut number = self.scope(input).expr(&random(seed))?;
+        if let (Expr::ScalarFunction(call), Some(seed)) = (&mut number.expr, seed)
+            && !self.reads_stream(&input.plan)?
+        {
+            call.args = vec![cast(lit(seed), DataType::Int64)];
+        }
+        Ok(number)
     }
 
     /// Repeats each row a random number of times, `fraction` on average.
@@ -78,7 +90,7 @@ impl Resolver<'_> {
             KernelId::Poisson,
             Nulls::Never,
             DataType::Int32,
-            vec![scope.expr(&random(seed))?.expr, lit(fraction)],
+            vec![self.sample_number(&input, seed)?.expr, lit(fraction)],
         );
         let list = scope.call_named("array_repeat", vec![Typed::literal(true.into()), copies])?;
         Ok(Resolved { plan: generator_calls::unnested(&self.ids, input.plan, list.expr, &self.ids.column())?, ..input })

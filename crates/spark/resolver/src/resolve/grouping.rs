@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use andiron_plan::spec::{self, GroupKind, RelationNode as Node};
+use andiron_plan::spec::{self, GroupKind};
 use andiron_planner::Resolved;
 use andiron_planner::plans::projected;
 use andiron_planner::resolved::OutputColumn;
@@ -11,7 +11,6 @@ use andiron_planner::streaming::{
     Deduplicate, SessionAggregate, is_session_window, plan_of, row_count, with_column_names, with_key_names,
 };
 use andiron_rewrites::decorrelate;
-use andiron_rewrites::equivalence::is_same;
 use andiron_rewrites::grouping_sets::keys_of_sessions;
 use andiron_strings::groups as collated;
 use andiron_traversal::Traverse as _;
@@ -23,19 +22,17 @@ use datafusion::logical_expr::{Aggregate, Expr, GroupingSet, LogicalPlan, Logica
 
 use super::aggregates::has_aggregate;
 use super::aliases::replace_aliases;
+use super::group_keys::{Key, has_sets, is_repetition, key_of};
 use super::grouping_sets::bind_grouping_call;
 use super::items::Item;
 use super::names::pretty;
 use super::python_calls::has_part;
-use super::scope::{Aggregates, HIDDEN, Scope, Typed, column, contains};
+use super::scope::{Aggregates, HIDDEN, Scope, column};
 use super::sorting::is_all;
 use super::{Resolver, subqueries, time_windows, windows};
 
 /// Follows the plan ids that a key had before grouping sets. In Spark 4 `drop` does not find it by those.
 pub(super) const SET_KEY: i64 = -1;
-
-/// A grouping expression, and its column.
-pub(super) type Key = (Expr, OutputColumn);
 
 impl Resolver<'_> {
     /// A global aggregation: a select list of aggregates without GROUP BY.
@@ -69,15 +66,6 @@ impl Resolver<'_> {
         })
     }
 
-    /// With a legacy setting, HAVING without GROUP BY filters the select list.
-    pub(super) fn having_as_where(&self, aggregate: &spec::Aggregate) -> Option<Box<spec::Relation>> {
-        let is_global = aggregate.kind == GroupKind::GroupBy && aggregate.grouping.is_empty();
-        let condition =
-            aggregate.having.as_ref().filter(|_| is_global && self.session.conf().value(settings::HAVING_AS_WHERE))?;
-        let list = Node::Project { input: aggregate.input.clone(), expressions: aggregate.aggregates.clone() };
-        Some(Box::new(Node::Filter { input: Box::new(list.into()), condition: condition.clone() }.into()))
-    }
-
     fn aggregate_list(&self, input: Resolved, aggregate: &spec::Aggregate) -> Result<Resolved, SparkError> {
         // `groupingSets` without columns groups by the members of its sets, and returns only the aggregates.
         if let (GroupKind::GroupingSets(sets), []) = (&aggregate.kind, aggregate.grouping.as_slice())
@@ -105,15 +93,12 @@ impl Resolver<'_> {
         }
 
         let scope = self.scope(&input);
-        let is_plain =
-            aggregate.grouping.is_empty() || matches!(aggregate.kind, GroupKind::GroupBy | GroupKind::Pivot { .. });
+        let is_plain = !has_sets(aggregate);
         let mut keys_by_expression = self.grouping_keys(&scope, aggregate, is_plain)?;
-        let set_keys: Vec<_> =
-            keys_by_expression.iter().flatten().filter(|_| !is_plain).map(|(key, _)| key.clone()).collect();
-        let has_nested_keys = set_keys.iter().any(|key| set_keys.iter().any(|part| part != key && contains(key, part)));
-        let aggregates = RefCell::new(Aggregates::over_sets(set_keys));
+        let key_values = keys_by_expression.iter().flatten().map(|(key, _)| key.clone());
+        let aggregates = RefCell::new(Aggregates::by_keys(key_values.collect(), !is_plain));
         let aggregate_scope = scope.with_aggregates(&aggregates);
-        if has_nested_keys {
+        if aggregates.borrow().has_nested_keys() {
             // A key must have the type that it has in the select list, where the keys inside it may be null.
             keys_by_expression = self.grouping_keys(&aggregate_scope, aggregate, is_plain)?;
         }
@@ -121,15 +106,11 @@ impl Resolver<'_> {
         let mut seen = std::collections::HashSet::new();
         keys.retain(|(_, key_column)| seen.insert(key_column.internal.clone()));
 
-        let items = self.all_items(&aggregate_scope, &aggregate.aggregates)?;
-        let having = aggregate
-            .having
-            .as_ref()
-            .map(|having| self.having(&aggregate_scope, having, aggregate, &keys))
-            .transpose()?;
+        let mut items = self.all_items(&aggregate_scope, &aggregate.aggregates)?;
+        let having = self.having(&aggregate_scope, aggregate, &keys, &items)?;
 
         let calls = aggregates.take().found.into_iter();
-        let calls = calls.map(|(expr, name, _)| Ok(bind_grouping_call(expr, &keys, is_plain)?.alias(name)));
+        let calls = calls.map(|(expr, name, _)| Ok(bind_grouping_call(expr, &keys, aggregate)?.alias(name)));
         let sets = (!is_plain).then(|| self.grouping_sets(&scope, aggregate, &keys_by_expression)).transpose()?;
         let mut plan = self.grouped(&input, &keys, sets, calls.collect::<Result<_, SparkError>>()?)?;
         plan = collated::with_representatives(plan)?;
@@ -140,15 +121,21 @@ impl Resolver<'_> {
         for (expr, key_column) in keys_by_expression.iter().flatten().filter(|_| !aggregate.is_select_list) {
             output.push(Item::kept(key_column, scope.typed(expr.clone())?.data_type));
         }
-        for mut item in items {
-            item.value.expr = self.over_groups(item.value.expr, &keys, &input, aggregate, Some(&item.name))?;
-            output.push(item);
-        }
-        for item in output.iter_mut().filter(|_| !is_plain) {
-            item.plan_ids.push(SET_KEY);
+        for item in &mut items {
+            let value = std::mem::take(&mut item.value.expr);
+            item.value.expr = self.over_groups(value, &keys, &input, aggregate, Some(&item.name))?;
         }
         if let Some(having) = having {
-            plan = decorrelate::filter(&self.ids, plan, self.over_groups(having, &keys, &input, aggregate, None)?)?;
+            plan = having.input(plan, &mut items)?;
+            plan = decorrelate::filter(
+                &self.ids,
+                plan,
+                self.over_groups(having.condition, &keys, &input, aggregate, None)?,
+            )?;
+        }
+        output.extend(items);
+        for item in output.iter_mut().filter(|_| !is_plain) {
+            item.plan_ids.push(SET_KEY);
         }
         self.projection(plan, output)
     }
@@ -179,8 +166,9 @@ impl Resolver<'_> {
         }
 
         let mut keyed = self.aggregation_input(input, keys, &mut calls)?;
+        let reads_stream = self.reads_stream(&input.plan)?;
         let mut session = session_key(input, keys);
-        if let Some(position) = session.take_if(|_| !input.is_streaming()) {
+        if let Some(position) = session.take_if(|_| !reads_stream) {
             let window = &keys[position].1.internal;
             let others = sets.as_ref().map_or(Ok(key_columns(keys)), |sets| keys_of_sessions(sets, &column(window)))?;
             let others = others.iter().filter_map(Expr::try_as_col).map(|key| key.name.as_str());
@@ -194,7 +182,8 @@ impl Resolver<'_> {
         };
         let plan = match session {
             Some(window) => named(plan_of(SessionAggregate { aggregate, window }), input, keys),
-            None => named(LogicalPlan::Aggregate(aggregate), input, keys),
+            None if reads_stream => named(LogicalPlan::Aggregate(aggregate), input, keys),
+            None => LogicalPlan::Aggregate(aggregate),
         };
         let Some(count) = count.filter(|_| skips_empty) else { return Ok(plan) };
         decorrelate::filter(&self.ids, plan, column(&count).gt(lit(0i64)))
@@ -246,7 +235,7 @@ impl Resolver<'_> {
             let keys =
                 items.into_iter().map(|Item { value, name, qualifiers, plan_ids, metadata, interval_fields, udt }| {
                     let internal = match (
-                        all.iter().flatten().find(|(known, _)| is_same(known, &value.expr)),
+                        all.iter().flatten().find(|known| is_repetition(known, &value.expr, &name, aggregate)),
                         scope.key(value.clone()).expr,
                     ) {
                         (Some((_, known)), _) => known.internal.clone(),
@@ -299,23 +288,6 @@ impl Resolver<'_> {
         }
     }
 
-    /// Resolves HAVING, which may use the aliases of the select list.
-    fn having(
-        &self,
-        scope: &Scope<'_>,
-        having: &spec::Expr,
-        aggregate: &spec::Aggregate,
-        keys: &[Key],
-    ) -> Result<Expr, SparkError> {
-        windows::check_no_windows(having, "HAVING clause")?;
-        let is_key = |name: &[String]| {
-            scope.attribute(name, None).is_ok_and(|(value, _)| keys.iter().any(|(key, _)| is_same(key, &value.expr)))
-        };
-        let replaced = replace_aliases(having, &aggregate.aggregates, &is_key);
-        let value: Typed = scope.expr(&replaced)?;
-        scope.boolean(value, &pretty(having))
-    }
-
     /// Rewrites an expression over the input into one over groups. Grouping expressions become their columns; any other
     /// input column is an error. `name` is that of its column; HAVING has none.
     fn over_groups(
@@ -326,11 +298,10 @@ impl Resolver<'_> {
         aggregate: &spec::Aggregate,
         name: Option<&str>,
     ) -> Result<Expr, SparkError> {
+        let mut name_of_whole = name;
         let rewritten = expr
-            .transform_down(|e| match keys.iter().find(|(key, _)| is_same(key, &e)) {
-                Some((_, key_column)) => {
-                    Ok(Transformed::new(column(&key_column.internal), true, TreeNodeRecursion::Jump))
-                }
+            .transform_down(|e| match key_of(&e, name_of_whole.take(), keys, aggregate) {
+                Some(key_column) => Ok(Transformed::new(column(&key_column.internal), true, TreeNodeRecursion::Jump)),
                 None => Ok(Transformed::no(e)),
             })?
             .data;
@@ -388,7 +359,7 @@ impl Resolver<'_> {
             check_set_column(&item.name, &item.value.data_type)?;
             collated::check_keys(&input.plan, [&item.value.data_type])?;
         }
-        if input.is_streaming() {
+        if self.reads_stream(&input.plan)? {
             // In a stream Spark does not normalize the keys, so 0.0 and -0.0 differ.
             let Resolved { plan, columns } = self.projection(input.plan.clone(), items)?;
             let mut keys: Vec<_> = columns.iter().filter(|c| is_key(&c.name)).collect();
@@ -435,8 +406,11 @@ pub(super) fn key_columns(keys: &[Key]) -> Vec<Expr> {
 
 /// Repeats the keys that are renamed columns under the names by which subqueries refer to them.
 fn with_input_names(groups: LogicalPlan, keys: &[Key]) -> Result<LogicalPlan, SparkError> {
+    let mut seen = std::collections::HashSet::new();
     let renamed = keys.iter().filter_map(|(expr, key)| {
-        expr.try_as_col().filter(|old| old.name != key.internal).map(|old| column(&key.internal).alias(&old.name))
+        expr.try_as_col()
+            .filter(|old| old.name != key.internal && seen.insert(&old.name))
+            .map(|old| column(&key.internal).alias(&old.name))
     });
     let existing = groups.schema().columns().into_iter().map(Expr::Column);
     projected(groups, existing.chain(renamed))

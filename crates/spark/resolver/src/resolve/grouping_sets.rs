@@ -8,11 +8,13 @@ use andiron_planner::plans::projected;
 use andiron_rewrites::equivalence::is_same;
 use andiron_rewrites::grouping_sets::{aggregated, listed};
 use andiron_values::SparkError;
+use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Aggregate, Expr, Filter, GroupingSet, LogicalPlan, lit};
 
 use super::Resolver;
 use super::aggregates::no_grouping_sets;
-use super::grouping::{Key, key_columns, named};
+use super::group_keys::{Key, has_sets, key_of};
+use super::grouping::{key_columns, named};
 use super::scope::{Scope, column};
 
 impl Resolver<'_> {
@@ -92,7 +94,7 @@ impl Resolver<'_> {
             keys.iter().filter(|(_, key_column)| !grouped.schema.has_column_with_unqualified_name(&key_column.internal))
         {
             let field = grouped.input.schema().field_with_unqualified_name(&unused.internal)?;
-            exprs.push(lit(datafusion::common::ScalarValue::try_new_null(field.data_type())?).alias(&unused.internal));
+            exprs.push(lit(ScalarValue::try_new_null(field.data_type())?).alias(&unused.internal));
         }
 
         let grouped = named(LogicalPlan::Aggregate(grouped), input, keys);
@@ -103,20 +105,21 @@ impl Resolver<'_> {
 
 /// Binds the arguments of `grouping(..)` to key columns; without arguments it refers to all keys. Other aggregates are
 /// unchanged.
-pub(super) fn bind_grouping_call(expr: Expr, keys: &[Key], is_plain: bool) -> Result<Expr, SparkError> {
+pub(super) fn bind_grouping_call(expr: Expr, keys: &[Key], aggregate: &spec::Aggregate) -> Result<Expr, SparkError> {
     let Expr::AggregateFunction(mut call) = expr else { return Ok(expr) };
     if call.func.name() != "grouping" {
         return Ok(Expr::AggregateFunction(call));
     }
-    if is_plain {
+    if !has_sets(aggregate) {
         return Err(no_grouping_sets());
     }
 
-    call.params.args = if matches!(call.params.args.as_slice(), [] | [Expr::Literal(..)]) {
+    call.params.args = if matches!(call.params.args.as_slice(), [Expr::Literal(ScalarValue::UInt8(_), _)]) {
         keys.iter().map(|(_, key_column)| column(&key_column.internal)).collect()
     } else {
         let of_key = |arg: &Expr| {
-            keys.iter().find(|(key, _)| is_same(key, arg)).map(|(_, key_column)| column(&key_column.internal))
+            let constant = || keys.iter().find(|(key, _)| key == arg).map(|(_, key_column)| key_column);
+            key_of(arg, None, keys, aggregate).or_else(constant).map(|key_column| column(&key_column.internal))
         };
         call.params.args.iter().map(of_key).collect::<Option<Vec<_>>>().ok_or_else(|| {
             SparkError::analysis(

@@ -7,7 +7,7 @@ use andiron_plan::spec::{self, RelationNode as Node};
 use andiron_planner::Resolved;
 use andiron_planner::plans::projected;
 use andiron_planner::resolved::OutputColumn;
-use andiron_rewrites::columns::pull_up_column;
+use andiron_rewrites::columns::{pull_up_column, pull_up_through_distinct};
 use andiron_values::SparkError;
 
 use super::Resolver;
@@ -77,7 +77,10 @@ impl Resolver<'_> {
                 if input.columns.iter().any(|c| self.same_name(&c.name, &referenced.name) && self.refers_to(expr, c)) {
                     continue;
                 }
-                let Some(plan) = pull_up_column(&input.plan, &referenced.internal)? else { continue };
+                // Otherwise `frame.name` would mean another column of that name.
+                let is_of_frame = matches!(expr, spec::Expr::Attribute { plan_id: Some(_), .. });
+                let pull_up = if is_of_frame { pull_up_through_distinct } else { pull_up_column };
+                let Some(plan) = pull_up(&input.plan, &referenced.internal)? else { continue };
                 let mut added = OutputColumn { internal: self.ids.column(), ..(*referenced).clone() };
                 added.qualifiers.push(HIDDEN.to_owned());
                 let existing = input.columns.iter().map(|c| column(&c.internal));
@@ -108,12 +111,19 @@ impl Resolver<'_> {
         name: &str,
         value: &spec::Expr,
     ) -> Result<(Resolved, spec::Expr), SparkError> {
-        let scope = self.scope(&input);
-        let mut items = scope.kept_items()?;
-        items.push(super::items::Item {
-            qualifiers: vec![HIDDEN.to_owned()],
-            ..super::items::Item::new(name, scope.expr(value)?)
-        });
+        let value = self.scope(&input).expr(value)?;
+        self.with_hidden_value(input, name, value)
+    }
+
+    /// The same for a value that is resolved.
+    pub(super) fn with_hidden_value(
+        &self,
+        input: Resolved,
+        name: &str,
+        value: super::scope::Typed,
+    ) -> Result<(Resolved, spec::Expr), SparkError> {
+        let mut items = self.scope(&input).kept_items()?;
+        items.push(super::items::Item { qualifiers: vec![HIDDEN.to_owned()], ..super::items::Item::new(name, value) });
         Ok((self.projection(input.plan.clone(), items)?, spec::Expr::attribute([HIDDEN, name])))
     }
 }

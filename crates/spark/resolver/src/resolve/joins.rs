@@ -103,7 +103,7 @@ impl Resolver<'_> {
                 return Err(SparkError::unsupported("a lateral subquery that refers to a stream"));
             }
             true => decorrelate::lateral_join(&self.ids, &left.plan, &right.plan, kind, condition)?,
-            false if is_stream(&left.plan) && is_stream(&right.plan) => {
+            false if self.reads_stream(&left.plan)? && is_stream(&left.plan) && is_stream(&right.plan) => {
                 with_column_names(decorrelate::join(&self.ids, left.plan, right.plan, kind, condition)?, &both.columns)
             }
             false => decorrelate::join(&self.ids, left.plan, right.plan, kind, condition)?,
@@ -164,7 +164,10 @@ impl Resolver<'_> {
         let pair = |name: &String| Ok([find(left, name, "left")?, find(right, name, "right")?]);
         match criteria {
             JoinCriteria::Using(names) => names.iter().map(pair).collect(),
-            JoinCriteria::Natural => Ok(left.columns.iter().flat_map(|c| pair(&c.name)).collect()),
+            JoinCriteria::Natural => {
+                let mut seen = std::collections::HashSet::new();
+                Ok(left.columns.iter().filter(|c| seen.insert(&c.name)).flat_map(|c| pair(&c.name)).collect())
+            }
             JoinCriteria::None | JoinCriteria::On(_) => Ok(Vec::new()),
         }
     }

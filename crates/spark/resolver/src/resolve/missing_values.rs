@@ -122,8 +122,10 @@ impl Resolver<'_> {
         for input_column in &input.columns {
             let data_type = scope.type_of(input_column)?;
             let mut item = Item::kept(input_column, data_type.clone());
-            let is_named =
-                |parts: &Vec<String>| matches!(&parts[..], [name] if self.same_name(name, &input_column.name));
+            let is_named = |parts: &Vec<String>| {
+                matches!(&parts[..], [table @ .., name]
+                    if self.same_name(name, &input_column.name) && input_column.has_qualifier(table, |a, b| self.same_name(a, b)))
+            };
             let selected = subset.is_empty() || subset.iter().any(is_named);
             let (mut conditions, mut values) = (Vec::new(), Vec::new());
             for (old, new) in replacements.iter().filter(|_| selected) {
@@ -142,6 +144,7 @@ impl Resolver<'_> {
             if !conditions.is_empty() {
                 values.push(item.value.clone());
                 item.value = scope.case(conditions, values, "replace")?;
+                item.plan_ids.clear();
                 item.metadata = Default::default();
             }
             items.push(item);

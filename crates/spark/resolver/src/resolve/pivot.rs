@@ -1,5 +1,6 @@
 //! Pivot, unpivot and transpose.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use andiron_coercion::tightest;
@@ -37,6 +38,17 @@ fn filter_aggregates(expr: &spec::Expr, condition: &spec::Expr) -> spec::Expr {
     }
 }
 
+/// Makes each `first` and `last` of an expression skip nulls.
+fn ignoring_nulls(expr: &spec::Expr) -> spec::Expr {
+    match expr {
+        spec::Expr::Function(call) if matches!(&*call.name, "first" | "first_value" | "last" | "last_value") => {
+            let arguments = call.arguments.iter().take(1).cloned().chain([spec::Expr::Literal(Literal::Boolean(true))]);
+            spec::Expr::Function(Function { arguments: arguments.collect(), ..call.clone() })
+        }
+        other => map_children(other, &ignoring_nulls),
+    }
+}
+
 /// Collects the internal names of the columns that an expression refers to.
 fn collect_columns<'s>(scope: &'s Scope<'_>, expr: &spec::Expr, found: &mut Vec<&'s str>) {
     if let spec::Expr::Attribute { name, .. } = expr {
@@ -71,11 +83,16 @@ impl Resolver<'_> {
             return Box::pin(self.pivot(input, &aggregate, column, values)).await;
         }
 
+        let has_only_numbers = self.has_only_numbers(&input, &aggregate.aggregates);
         let several = aggregate.aggregates.len() > 1;
         let mut list = Vec::new();
         for (value_name, condition) in self.pivot_values(&input, column, values).await? {
             for expr in &aggregate.aggregates {
                 let name = if several { format!("{value_name}_{}", column_name(expr)) } else { value_name.clone() };
+                if !has_only_numbers {
+                    list.push(filter_aggregates(&ignoring_nulls(expr), &condition).alias(name));
+                    continue;
+                }
                 // If a group has no rows for this value, the result is null, even for `count`.
                 let rows = spec::Expr::function("count", vec![spec::Expr::Literal(Literal::Integer(1))]);
                 let any = spec::Expr::function(
@@ -93,6 +110,15 @@ impl Resolver<'_> {
 
         let aggregate = spec::Aggregate { kind: GroupKind::GroupBy, aggregates: list, ..aggregate.clone() };
         self.aggregate(input, &aggregate)
+    }
+
+    /// Whether all results are numbers or Booleans. Otherwise Spark has another plan, in which each function gets a null
+    /// for each row of the other values. A cell without rows then has the function's result for no rows.
+    fn has_only_numbers(&self, input: &Resolved, results: &[spec::Expr]) -> bool {
+        let scope = self.scope(input);
+        let calls = RefCell::default();
+        let mut values = results.iter().flat_map(|result| scope.with_aggregates(&calls).expr(result));
+        values.all(|value| value.data_type.is_numeric() || value.data_type == DataType::Boolean)
     }
 
     /// The column name of each pivot value, and the condition that selects its rows.

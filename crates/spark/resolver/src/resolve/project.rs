@@ -25,7 +25,7 @@ use super::{size, time_windows, windows};
 
 /// Whether an expression may have a different value each time it is evaluated.
 fn is_random(expr: &spec::Expr) -> bool {
-    let random = ["rand", "random", "randn", "uuid", "shuffle"];
+    let random = ["rand", "random", "randn", "randstr", "uniform", "uuid", "shuffle"];
     matches!(expr, spec::Expr::Function(f) if random.iter().any(|name| f.name.eq_ignore_ascii_case(name)))
         || matches!(expr, spec::Expr::PythonUdf(udf) if !udf.deterministic)
         || parts(expr).into_iter().any(is_random)
@@ -94,6 +94,7 @@ impl Resolver<'_> {
             return Ok(rows);
         }
         let (mut rows, mut expanded, mut is_lateral) = (input.clone(), Vec::with_capacity(list.len()), false);
+        let mut random = Vec::new();
         for element in list {
             let replaced = replace_aliases(element, &expanded, &is_column);
             let is_changed = replaced != *element;
@@ -103,6 +104,9 @@ impl Resolver<'_> {
                     EXPANDED_ALIAS_NODES_MAX,
                     "nodes",
                 ));
+            }
+            if is_changed && replace_aliases(element, &random, &is_column) != *element {
+                return Err(SparkError::unsupported("a lateral column alias in a select list with random values"));
             }
             is_lateral |= is_changed;
             let mut replaced = match element {
@@ -116,21 +120,30 @@ impl Resolver<'_> {
             // generator, which then stays as it is.
             if let spec::Expr::Alias { expr, .. } = &mut replaced
                 && !is_grouped
-                && (is_random(expr) || self.routines.is_random(expr) || node_count(expr) > COPIED_OPERAND_NODES_MAX)
+                && (self.is_volatile(expr) || node_count(expr) > COPIED_OPERAND_NODES_MAX)
                 && let Ok((extended, column)) = self.with_hidden_column(rows.clone(), &self.ids.alias(), expr)
             {
                 (rows, **expr) = (extended, column);
             }
+            random.extend(self.is_random(&replaced).then(|| replaced.clone()));
             expanded.push(replaced);
         }
 
         if !is_lateral {
             return select(input, list);
         }
-        if expanded.iter().any(|element| is_random(element) || self.routines.is_random(element)) {
-            return Err(SparkError::unsupported("a lateral column alias in a select list with random values"));
-        }
         select(rows, &expanded)
+    }
+
+    /// Whether a copy of an expression may have other values.
+    pub(super) fn is_volatile(&self, expr: &spec::Expr) -> bool {
+        const ROW_ID: &str = "monotonically_increasing_id";
+        self.is_random(expr)
+            || has_part(expr, &|part| matches!(part, spec::Expr::Function(call) if call.name == ROW_ID))
+    }
+
+    fn is_random(&self, expr: &spec::Expr) -> bool {
+        is_random(expr) || self.routines.is_random(expr)
     }
 
     fn project_list(&self, input: Resolved, expressions: &[spec::Expr]) -> Result<Resolved, SparkError> {
@@ -177,7 +190,10 @@ impl Resolver<'_> {
                 let requested_name = column_name(expression);
                 Ok(vec![match source {
                     // A hidden column that is selected by name becomes visible.
-                    Some(source) if !is_visible(source) => Item::new(requested_name, value),
+                    Some(source) if !is_visible(source) => {
+                        let qualifiers = source.qualifiers.iter().filter(|name| *name != super::scope::HIDDEN);
+                        Item { qualifiers: qualifiers.cloned().collect(), ..Item::new(requested_name, value) }
+                    }
                     Some(source) => Item { value, name: requested_name, ..Item::kept(source, DataType::Null) },
                     None => scope.item(requested_name, expression, value)?,
                 }])

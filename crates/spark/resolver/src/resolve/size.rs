@@ -2,12 +2,10 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use andiron_traversal::TraversePlan as _;
 use andiron_values::SparkError;
 use andiron_values::limits::{COLUMN_NAME_BYTES_MAX, COLUMNS_MAX, PLAN_NODES_MAX, TYPE_NODES_MAX};
 use arrow::datatypes::DataType;
-use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::Expr;
 
 use super::items::Item;
 
@@ -33,16 +31,6 @@ impl PlanSize {
         let unit = "operators once its views and subqueries are expanded. Use checkpoint() or a table for a result that \
             is used several times";
         Err(too_large("The plan", PLAN_NODES_MAX, unit))
-    }
-
-    /// Sets the count to `before` plus the operators of a plan.
-    pub(super) fn recount(&self, before: usize, plan: &LogicalPlan) -> Result<(), SparkError> {
-        let mut nodes = before;
-        plan.apply_into_subqueries(|_| {
-            nodes += 1;
-            Ok(if nodes > PLAN_NODES_MAX { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-        })?;
-        self.set(nodes)
     }
 }
 

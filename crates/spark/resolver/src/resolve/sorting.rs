@@ -2,15 +2,19 @@
 
 use std::sync::Arc;
 
+use andiron_plan::spec::walk::map_children;
 use andiron_plan::spec::{self, Literal, RelationNode as Node, SortOrder};
 use andiron_planner::{Resolved, layout};
 use andiron_rewrites::columns::evaluated_once;
 use andiron_rewrites::decorrelate;
 use andiron_values::{SparkError, settings};
 use datafusion::logical_expr::{LogicalPlan, Sort};
+use parking_lot::Mutex;
 
 use super::aggregates::has_aggregate;
 use super::aliases::replace_aliases;
+use super::group_keys::has_sets;
+use super::having::mentions;
 use super::hidden::Hidden;
 use super::python_calls::has_part;
 use super::scope::{HIDDEN, Scope, is_visible};
@@ -98,10 +102,28 @@ impl Resolver<'_> {
             Node::Project { expressions, .. } => expressions,
             _ => return Ok((input, exprs)),
         };
-        for expr in exprs.iter_mut().filter(|expr| is_missing(expr)) {
+        // A copy of a random element has other values, and that of a key of sets may mean another key.
+        let is_over_sets = matches!(&relation.node, Node::Aggregate(aggregate) if has_sets(aggregate));
+        let varies = |element: &&spec::Expr| self.is_volatile(element) || (is_over_sets && !has_aggregate(element));
+        let varying = Vec::from_iter(list.iter().filter(varies).cloned());
+        let is_whole = |part: &spec::Expr| matches!(part, spec::Expr::Window(_) | spec::Expr::Lambda { .. });
+        let needs_column = |expr: &spec::Expr| mentions(expr, &varying) && !has_part(expr, &is_whole);
+        let is_input = |name: &[String]| {
+            is_qualified_column(&self.scope(&rows), name) && self.scope(&input).attribute(name, None).is_err()
+        };
+        let list = Mutex::new(list);
+        let as_column = |part: &spec::Expr| {
+            if !is_missing(part) {
+                return part.clone();
+            }
+            let mut list = list.lock();
             let name = self.ids.alias();
-            list.push(replace_aliases(expr, list, &|_| false).alias(&name));
-            *expr = spec::Expr::attribute([HIDDEN, &name]);
+            let element = replace_aliases(part, &list, &is_input).alias(&name);
+            list.push(element);
+            spec::Expr::attribute([HIDDEN, &name])
+        };
+        for expr in &mut exprs {
+            *expr = with_parts_changed(expr, &needs_column, &as_column);
         }
 
         match self.over_input(&extended.node, rows, hidden, names, depth).await {
@@ -114,6 +136,20 @@ impl Resolver<'_> {
             Err(_) => Ok((input, original)),
         }
     }
+}
+
+/// Changes the largest parts of an expression that need not stay.
+fn with_parts_changed(
+    expr: &spec::Expr,
+    stays: &dyn Fn(&spec::Expr) -> bool,
+    change: &dyn Fn(&spec::Expr) -> spec::Expr,
+) -> spec::Expr {
+    if stays(expr) { map_children(expr, &|part| with_parts_changed(part, stays, change)) } else { change(expr) }
+}
+
+/// Whether a name of several parts is a column or a field.
+pub(super) fn is_qualified_column(scope: &Scope<'_>, name: &[String]) -> bool {
+    name.len() > 1 && scope.attribute(name, None).is_ok()
 }
 
 fn generates_from_sorted(plan: &LogicalPlan, is_below_generator: bool) -> bool {

@@ -34,6 +34,7 @@ impl Resolver<'_> {
         Ok(Resolver {
             outer: Outer { columns, ..Outer::default() },
             ids: self.ids.clone(),
+            summaries: Arc::clone(&self.summaries),
             ..Resolver::new(self.session)?
         })
     }

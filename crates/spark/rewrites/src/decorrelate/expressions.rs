@@ -14,12 +14,13 @@ use datafusion::functions_aggregate::expr_fn::{bool_or, count};
 use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::utils::{conjunction, disjunction, split_binary_owned, split_conjunction_owned};
 use datafusion::logical_expr::{
-    BinaryExpr, Expr, ExprSchemable as _, FetchType, JoinType, LogicalPlan, Operator, SkipType, Subquery, binary_expr,
-    lit,
+    BinaryExpr, Expr, ExprSchemable as _, FetchType, JoinType, LogicalPlan, Operator, SkipType, SortExpr, Subquery,
+    binary_expr, lit,
 };
 
 use super::operators::{aggregated, columns, extended, filtered, first_row, is_correlated, provides, rewritten};
 use super::{DependentJoin, arguments, is_over_one_row};
+use crate::columns::{is_limited, sorted_again, with_input_order};
 use andiron_planner::column_ids::ColumnIds;
 use andiron_planner::once::Once;
 use andiron_planner::plans::{column, joined, projected};
@@ -150,6 +151,31 @@ fn may_precede(conjunct: &Expr, earlier: &[Expr]) -> bool {
 
 /// Joins on a condition that may have subqueries. The result may have additional columns.
 pub fn join(
+    ids: &ColumnIds,
+    left: LogicalPlan,
+    right: LogicalPlan,
+    kind: JoinType,
+    condition: Option<Expr>,
+) -> Result<LogicalPlan, SparkError> {
+    // Spark keeps the sort below these joins, and reads the left side in its order. It removes a sort below any other.
+    let keeps_order = match kind {
+        JoinType::LeftSemi | JoinType::LeftAnti => true,
+        JoinType::Left => is_limited(&left),
+        _ => false,
+    };
+    if keeps_order
+        && let (with_keys, order) = with_input_order(left.clone())?
+        && !order.is_empty()
+        && !is_stream(&right)
+    {
+        let right_columns = columns(&right).into_iter().filter(|_| kind == JoinType::Left);
+        let joined = sorted_again(unordered_join(ids, with_keys, right, kind, condition)?, order);
+        return projected(joined, columns(&left).into_iter().chain(right_columns));
+    }
+    unordered_join(ids, left, right, kind, condition)
+}
+
+fn unordered_join(
     ids: &ColumnIds,
     left: LogicalPlan,
     right: LogicalPlan,
@@ -308,16 +334,20 @@ struct OuterQuery<'a> {
     /// The plan before the first join. Domains are taken from it, or each would double the plan.
     input: LogicalPlan,
     marks: Vec<Once>,
+    /// The order of the input, which joins lose. In Spark the rows keep it through IN and EXISTS.
+    order: Vec<SortExpr>,
 }
 
 impl<'a> OuterQuery<'a> {
-    fn new(ids: &'a ColumnIds, mut plan: LogicalPlan) -> Result<Self, SparkError> {
+    fn new(ids: &'a ColumnIds, plan: LogicalPlan) -> Result<Self, SparkError> {
+        let (mut plan, order) = with_input_order(plan)?;
         let marks = vec![Once::mark(&mut plan)?];
-        Ok(Self { ids, input: plan.clone(), plan, marks })
+        Ok(Self { ids, input: plan.clone(), plan, marks, order })
     }
 
     fn finish(self) -> Result<LogicalPlan, SparkError> {
-        self.marks.into_iter().rev().try_fold(self.plan, |plan, mark| mark.finish(plan))
+        let plan = self.marks.into_iter().rev().try_fold(self.plan, |plan, mark| mark.finish(plan))?;
+        Ok(sorted_again(plan, self.order))
     }
 
     fn has_columns_of(&self, expr: &Expr) -> bool {

@@ -20,13 +20,16 @@ use datafusion::functions_aggregate::first_last::{first_value_udaf, last_value_u
 use datafusion::functions_aggregate::grouping::grouping_udaf;
 use datafusion::functions_aggregate::min_max::{max_udaf, min_udaf};
 use datafusion::functions_aggregate::sum::sum_udaf;
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Expr, lit};
 
 use super::{Aggregation, Built, literal};
 use crate::resolve::scope::Typed;
 
 /// HyperLogLog has at most 2^24 registers, which is a relative standard deviation of 0.03%.
 const REGISTER_BITS_MAX: f64 = 24.0;
+
+/// The keys of one call of DataFusion's `grouping`, whose result is an INT.
+const GROUPING_KEYS_MAX: usize = 31;
 
 /// The default of `percentile_approx`.
 const ACCURACY: i64 = 10_000;
@@ -192,12 +195,28 @@ pub(super) fn regression(mut a: Aggregation<'_>) -> Built {
     Ok(Typed { expr, data_type: DataType::Float64 })
 }
 
-/// A placeholder that `resolve::grouping` replaces. A constant argument stands for all keys.
+/// Placeholders that `resolve::grouping` binds to the keys. An unsigned constant, which no query can write, stands for all keys.
 pub(super) fn grouping(a: Aggregation<'_>) -> Built {
-    if a.scope.aggregates.is_none() || a.window.is_some() {
+    let Some(aggregates) = a.scope.aggregates.filter(|_| a.window.is_none()) else {
         return Err(crate::resolve::aggregates::no_grouping_sets());
+    };
+    let mut keys = a.args.clone();
+    if keys.is_empty() {
+        let all = aggregates.borrow().distinct_set_keys();
+        keys = if all.len() > GROUPING_KEYS_MAX {
+            all.into_iter().map(|key| a.scope.typed(key)).collect::<Result<_, _>>()?
+        } else {
+            vec![literal(1u8)]
+        };
     }
-    let bits = a.accumulate(grouping_udaf(), if a.args.is_empty() { vec![literal(1i64)] } else { a.args.clone() })?;
+
+    let rest = keys.split_off(keys.len().min(GROUPING_KEYS_MAX));
+    let mut bits = a.accumulate(grouping_udaf(), keys)?;
+    for further in rest.chunks(GROUPING_KEYS_MAX) {
+        let high = a.scope.reinterpret(bits, DataType::Int64).expr << lit(further.len() as i64);
+        let low = a.scope.reinterpret(a.accumulate(grouping_udaf(), further.to_vec())?, DataType::Int64);
+        bits = Typed { expr: high | low.expr, ..low };
+    }
     let returns = if a.name == "grouping" { DataType::Int8 } else { DataType::Int64 };
     Ok(a.scope.with_nullability(a.scope.reinterpret(bits, returns), false))
 }

@@ -203,7 +203,8 @@ impl Scope<'_> {
         let value = body_scope.expr(body)?;
 
         let nullable = body_scope.may_be_null(&value);
-        let (body, inputs) = with_captures(value.expr, &parameters)?;
+        let is_key = |part: &Expr| self.aggregates.is_some_and(|groups| groups.borrow().is_computed_key(part));
+        let (body, inputs) = with_captures(value.expr, &parameters, &is_key)?;
         let captured =
             inputs.iter().map(|(name, input)| Ok((name.clone(), body_scope.typed(input.clone())?.data_type)));
         let captured = captured.collect::<Result<_, SparkError>>()?;
@@ -215,8 +216,12 @@ impl Scope<'_> {
 }
 
 /// Finds what a body needs beside its variables, by the names of their columns: other columns, and the parts that only
-/// a plan can compute, which it replaces with columns.
-fn with_captures(body: Expr, parameters: &[Variable]) -> Result<(Expr, BTreeMap<String, Expr>), SparkError> {
+/// a plan can compute, such as the keys of groups, which it replaces with columns.
+fn with_captures(
+    body: Expr,
+    parameters: &[Variable],
+    is_key: &dyn Fn(&Expr) -> bool,
+) -> Result<(Expr, BTreeMap<String, Expr>), SparkError> {
     let is_variable = |name: &str| parameters.iter().any(|v| v.internal == name);
     let mut inputs = BTreeMap::new();
     let body = body.transform_down(|part| {
@@ -224,7 +229,8 @@ fn with_captures(body: Expr, parameters: &[Variable]) -> Result<(Expr, BTreeMap<
             Expr::Column(column) if !is_variable(&column.name) => column.name.clone(),
             _ if matches!(part, Expr::OuterReferenceColumn(..) | Expr::WindowFunction(_))
                 || subquery_of(&part).is_some()
-                || is_now(&part) =>
+                || is_now(&part)
+                || is_key(&part) =>
             {
                 format!("#captured{}", inputs.len())
             }

@@ -109,14 +109,15 @@ fn all_rows(call: &Call<'_>) -> [ArrayRef; 1] {
     [Arc::new(Int32Array::from_value(0, call.rows))]
 }
 
-/// Prepares a call for a micro-batch by removing its seed; otherwise every batch would get the same values.
+/// Prepares a call for a micro-batch by removing its seed; otherwise every batch would get the same values. A seed
+/// that is no literal stays: it belongs to the sample of a static table.
 pub fn in_micro_batch(mut call: ScalarFunction) -> Result<Expr, SparkError> {
     if call.name() == "monotonically_increasing_id" {
         let message =
             "Expression(s): monotonically_increasing_id() is not supported with streaming DataFrames/Datasets";
         return Err(SparkError::plain(Exception::Analysis, message));
     }
-    if let Some(seed) = call.args.last_mut() {
+    if let Some(seed @ Expr::Literal(..)) = call.args.last_mut() {
         *seed = Expr::Literal(None::<i64>.into(), None);
     }
     Ok(Expr::ScalarFunction(call))
