@@ -316,6 +316,22 @@ class Group(Operator):
 
 
 @dataclass(frozen=True)
+class LabelledRollup(Operator):
+    """A rollup whose first key is a constant, which HAVING has too."""
+
+    keys: tuple[str, ...]
+    values: tuple[str, ...]
+    label: int
+
+    def sql(self, dialect: Dialect) -> str:
+        labelled = f"{self.label} AS label {self.from_left(dialect)}"
+        if dialect.is_duckdb:
+            labelled = f"label FROM (SELECT *, {labelled}) l"
+        keys = ", ".join(f"l.{key}" for key in self.keys)
+        return f"SELECT {ALL} FROM ({select(self.values)}, {labelled} GROUP BY ROLLUP(label, {keys}) HAVING count(*) > {self.label}) l"
+
+
+@dataclass(frozen=True)
 class Distinct(Operator):
     """One row for each value of the keys. `values` use only the keys, since any row of a group may stay."""
 
@@ -431,6 +447,24 @@ class Limit(Operator):
 
 
 @dataclass(frozen=True)
+class FirstMatches(Limit):
+    """Has a filter between the sort and the limit. `test` has {} for the second input."""
+
+    test: str = "true"
+
+    def sql(self, dialect: Dialect) -> str:
+        where = f"WHERE {self.test.format(self.inputs[1].source(dialect))}"
+        rows = f"SELECT a, b, c, s {self.from_left(dialect)}"
+        if dialect.is_duckdb:
+            return f"{rows} {where}{order_by(self.order)}{self.page.sql()}"
+        return f"SELECT {ALL} FROM ({rows}{order_by(self.order)}) l {where}{self.page.sql()}"
+
+    def frame(self, frames: Frames) -> Any:
+        test = frames.expr(self.test.format(f"({frames.query(self.inputs[1])})"))
+        return self.page.of(sorted_frame(self.left(frames), self.order).where(test))
+
+
+@dataclass(frozen=True)
 class Sort(Operator):
     """Changes no row. With `partitions`, it sorts within so many partitions of the first key."""
 
@@ -532,6 +566,21 @@ class Tagged(Operator):
 
     def frame(self, frames: Frames) -> Any:
         return self.left(frames).withColumn("id", frames.expr(self.call)).distinct().drop("id")
+
+
+@dataclass(frozen=True)
+class Halves(Operator):
+    """Splits the rows by a seeded random number and unites the parts, which must give each row once."""
+
+    def sql(self, dialect: Dialect) -> str:
+        rows = f"SELECT {ALL} {self.from_left(dialect)}"
+        if dialect.is_duckdb:
+            return rows
+        return f"SELECT {ALL} FROM ({rows} WHERE rand(1) < 0.5 UNION ALL {rows} WHERE rand(1) >= 0.5) l"
+
+    def frame(self, frames: Frames) -> Any:
+        first, second = self.left(frames).randomSplit([1.0, 1.0], 1)
+        return first.union(second)
 
 
 @dataclass(frozen=True)

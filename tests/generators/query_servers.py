@@ -118,7 +118,10 @@ class Program(Frames):
             frame = self.stream(case.root, frame)
         return ranked(case.dataset, self.server.collect(frame))
 
-    def uncache(self) -> None:
+    def release(self, case: Case) -> None:
+        """Caches and the rows of a memory sink would take memory from later cases."""
+        if case.is_stream():
+            self.server.execute("DROP VIEW IF EXISTS sink")
         for frame in self.cached_frames:
             frame.unpersist()
         for name in self.cached_views.values():
@@ -217,7 +220,7 @@ class Servers:
             with contextlib.suppress(Exception):
                 self.running.pop(case.place).processes.close()
         else:
-            program.uncache()
+            program.release(case)
         return found
 
 

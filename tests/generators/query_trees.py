@@ -20,7 +20,8 @@ SEEDS_PER_VARIANT = 5000
 SEEDS_PER_KEY_TYPE = {"tiny": 250, "large": 1250, "huge": 5000}
 
 KINDS = ("project", "filter", "filter", "join", "join", "join", "chain", "semi", "group", "group", "cube", "distinct", "window", "window",
-         "moving", "top", "limit", "limit", "sort", "set", "set", "exists", "scalar", "explode", "collect", "tagged", "twice", "cached")
+         "moving", "top", "limit", "limit", "sort", "set", "set", "exists", "scalar", "explode", "collect", "tagged", "twice", "cached",
+         "first_matches", "labelled", "halves")
 STATELESS_KINDS = ("project", "filter", "join", "join", "semi", "exists", "scalar", "explode")
 RESULTS = ("aggregated", "unordered", "unordered", "ordered", "ordered", "paged", "paged", "paged", "best_values")
 # Steps that programs often take one after the other, and the result that they then often ask for. All other sequences occur too, but more seldom.
@@ -39,6 +40,7 @@ IDIOMS = (
     (("set", "group"), "paged"),
 )
 IDIOM_SHARE = 0.35
+ROW_ID = "monotonically_increasing_id()"
 
 
 @dataclass(frozen=True)
@@ -69,7 +71,7 @@ class Trees(Expressions):
         self.stores = HUGE_STORES if dataset.size == "huge" else STORES
         self.store = self.choice(self.stores)
         self.is_sql = self.chance(0.6)
-        self.id_calls = ["uuid()", "monotonically_increasing_id()"]
+        self.id_calls = ["uuid()", ROW_ID]
         # How many operators the second inputs may still have.
         self.spare = self.one(0, 0, 1) if self.is_large else self.one(0, 1, 2, 3)
 
@@ -161,6 +163,10 @@ class Trees(Expressions):
             return operators.Group((tree,), keys, values, "GROUPING SETS", tuple(self.sample(sets, len(sets))))
         return operators.Group((tree,), keys, values, self.one("ROLLUP", "CUBE"))
 
+    def labelled(self, tree: Operator) -> Operator:
+        keys = self.keys(self.one(1, 2))
+        return operators.LabelledRollup((tree,), keys, self.grouped_values(tree, keys), self.one(0, 1))
+
     def distinct(self, tree: Operator) -> Operator:
         # As in Spark, the state of a stream tells 0.0 from -0.0 when it drops duplicates.
         columns = NUMBERS if reads_stream(tree) and self.dataset.key.has_equal_values() else COLUMNS
@@ -233,14 +239,20 @@ class Trees(Expressions):
     def set(self, tree: Operator) -> Operator:
         return operators.SetOperation(self.two_inputs(tree), self.one("UNION ALL", "UNION ALL", *operators.SET_METHODS))
 
-    def exists(self, tree: Operator) -> Operator:
+    def existence_test(self) -> str:
         negation = self.one("", "NOT ")
         if self.chance(0.5):
             test = f"{negation}EXISTS (SELECT 1 FROM {{}} r WHERE {' AND '.join(self.link())})"
         else:
             correlation = "" if self.is_large else self.one("", "", " WHERE l.s = r.s")
             test = f"{self.column()} {negation}IN (SELECT {self.column('r')} FROM {{}} r{correlation})"
-        return operators.Subquery(self.two_inputs(tree), test + (f" OR {self.condition()}" if self.chance(0.3) else ""))
+        return test + (f" OR {self.condition()}" if self.chance(0.3) else "")
+
+    def exists(self, tree: Operator) -> Operator:
+        return operators.Subquery(self.two_inputs(tree), self.existence_test())
+
+    def first_matches(self, tree: Operator) -> Operator:
+        return operators.FirstMatches(self.two_inputs(tree), self.order(), self.page(), test=self.existence_test())
 
     def scalar(self, tree: Operator) -> Operator:
         link = "l.a = r.a" if reads_stream(tree) else " AND ".join(self.link())
@@ -262,6 +274,12 @@ class Trees(Expressions):
 
     def tagged(self, tree: Operator) -> Operator:
         return operators.Tagged((tree,), self.choice(self.id_calls)) if self.id_calls else tree
+
+    def halves(self, tree: Operator) -> Operator:
+        # A stream has new seeds in each batch. Spilling changes the order of rows, and so do groups by `uuid()`.
+        is_repeatable = ROW_ID in self.id_calls and self.dataset.size != "huge"
+        has_new_ids = any(isinstance(operator, operators.Tagged) for operator in tree.walk())
+        return operators.Halves((tree,)) if is_repeatable and not has_new_ids else tree
 
     def twice(self, tree: Operator) -> Operator:
         """Combines a common table expression with itself."""
@@ -331,7 +349,7 @@ class Trees(Expressions):
 
     def stream(self) -> Operator:
         """At most one operator has state. The other inputs are tables with any operators."""
-        self.id_calls.remove("monotonically_increasing_id()")
+        self.id_calls.remove(ROW_ID)
         source = Table((), 0, self.choice(STREAM_STORES), is_stream=True)
         tree = self.stack(source, self.choices(STATELESS_KINDS, k=self.one(0, 1, 1) if self.is_large else self.one(1, 1, 2, 3)))
         stateful = self.one("", "", "group", "group", "cube", "distinct", "twice")

@@ -20,7 +20,7 @@ from typing import Any
 
 import harness  # Extends the import path.
 from query_judges import DuckDB, Expected, Fault, Unsuitable, apache_spark
-from query_operators import Operator, Table
+from query_operators import Operator, Table, Window
 from query_roots import Rows, Write
 from query_servers import OUT_OF_MEMORY, TIMEOUT, Servers, describe
 from query_trees import ACTIONS, PLACES, SEEDS_PER_VARIANT, Case, generate
@@ -76,6 +76,11 @@ def smaller_cases(case: Case) -> Iterator[Case]:
         yield dataclasses.replace(case, root=root)
     yield dataclasses.replace(case, is_sql=True)
     yield dataclasses.replace(case, dataset=dataclasses.replace(dataset, key_type="string"))
+
+
+def holds_rows(case: Case) -> bool:
+    """Whether the manual lets a query fail for lack of memory: a memory sink cannot spill, nor can the partition of a window."""
+    return case.is_stream() or any(isinstance(operator, Window) for operator in case.root.walk())
 
 
 @dataclass
@@ -140,8 +145,7 @@ class Run:
         if not fault:
             return None
         found = Difference(seed, case, expected, fault)
-        # Some operators cannot spill, as the manual says.
-        if case.place == "spilling" and fault.kind == OUT_OF_MEMORY:
+        if case.place == "spilling" and fault.kind == OUT_OF_MEMORY and holds_rows(case):
             self.counts["out of memory"] += 1
             emit({**found.report(), "explained": True})
             return None
