@@ -77,6 +77,18 @@ def test_a_random_subquery_has_the_same_rows_for_a_whole_statement(spark, tmp_pa
     assert sorted(feed.where(f"_change_type = '{change}'").select("id").collect()) == sorted(gone)
 
 
+def test_a_python_function_in_a_pivot_gets_the_rows_of_its_cell(spark):
+    text = functions.udf(str)(functions.collect_list("id"))
+    assert spark.range(2).groupBy().pivot("id", [0, 1]).agg(text).collect() == [("[0]", "[1]")]
+
+
+def test_a_key_of_a_join_is_read_from_the_cache_above_distinct(spark):
+    right = spark.range(3)
+    cached = spark.range(3).join(right, "id").distinct().withColumn("u", functions.expr("uuid()")).cache()
+    assert sorted(cached.select(right.id, "u").collect()) == sorted(cached.collect())
+    cached.unpersist()
+
+
 def test_a_condition_without_columns_stays_above_a_function_of_batches(spark):
     def count(batches):
         import pandas

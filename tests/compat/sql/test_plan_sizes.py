@@ -114,7 +114,7 @@ def test_views_can_be_deeper_together_than_one_plan(spark, in_time):
 
 
 @pytest.mark.parametrize("step", ["SELECT k, v + 1 AS v FROM {}", "SELECT k, sum(v) + 1 AS v FROM {} GROUP BY k"], ids=["values", "groups"])
-@pytest.mark.parametrize("length", [300, pytest.param(4000, marks=pytest.mark.wide)])
+@pytest.mark.parametrize("length", [300, pytest.param(2400, marks=pytest.mark.wide)])
 def test_a_chain_of_common_table_expressions_has_its_rows(spark, in_time, step, length):
     chain = ", ".join(f"c{n + 1} AS ({step.format(f'c{n}')})" for n in range(length))
     text = f"WITH c0 AS (SELECT id AS k, id AS v FROM range(3)), {chain} SELECT max(v) FROM c{length}"

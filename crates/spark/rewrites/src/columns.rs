@@ -39,6 +39,8 @@ fn pulled_up(plan: &LogicalPlan, name: &str, passes_distinct: bool) -> Result<Op
         return Ok(None);
     }
 
+    // Below a cache, the new plan would no longer be the cached one.
+    let passes_distinct = passes_distinct && !matches!(plan, P::Extension(_));
     let mut inputs: Vec<P> = plan.inputs().into_iter().cloned().collect();
     for index in 0..inputs.len() {
         // The right side of a join has new internal names, so the same name further down there is a different column.

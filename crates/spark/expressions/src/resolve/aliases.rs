@@ -11,13 +11,6 @@ pub fn replace_aliases(expr: &spec::Expr, list: &[spec::Expr], is_column: &dyn F
     let replace = |part: &E| replace_aliases(part, list, is_column);
     match expr {
         E::Function(call) if is_aggregate(&call.name) => return expr.clone(),
-        // These name their fields after their arguments.
-        E::Function(call) if matches!(&*call.name, "struct" | "arrays_zip") => {
-            return map_children(expr, &|part| match (part, replace(part)) {
-                (E::Attribute { name, .. }, element) if element != *part => element.alias(&name[name.len() - 1]),
-                (_, other) => other,
-            });
-        }
         E::Window(_) => {
             return map_children(expr, &|part| {
                 if let E::Function(_) = part { map_children(part, &replace) } else { replace(part) }
@@ -27,7 +20,7 @@ pub fn replace_aliases(expr: &spec::Expr, list: &[spec::Expr], is_column: &dyn F
     }
 
     let E::Attribute { name, .. } = expr else {
-        return map_children(expr, &replace);
+        return with_replaced_parts(expr, &replace);
     };
     let Some((alias, fields)) = name.split_first().filter(|_| !is_column(name)) else { return expr.clone() };
     let found = list.iter().find_map(|element| match element {
@@ -38,5 +31,14 @@ pub fn replace_aliases(expr: &spec::Expr, list: &[spec::Expr], is_column: &dyn F
     fields.iter().fold(found, |child, field| E::ExtractValue {
         child: Box::new(child),
         extraction: Box::new(E::Literal(spec::Literal::String(field.clone()))),
+    })
+}
+
+/// Replaces the direct parts of an expression. Functions that name their fields after their arguments keep those names.
+pub fn with_replaced_parts(expr: &spec::Expr, replace: &dyn Fn(&spec::Expr) -> spec::Expr) -> spec::Expr {
+    let has_fields = matches!(expr, spec::Expr::Function(call) if matches!(&*call.name, "struct" | "arrays_zip"));
+    map_children(expr, &|part| match (part, replace(part)) {
+        (spec::Expr::Attribute { name, .. }, new) if has_fields && new != *part => new.alias(&name[name.len() - 1]),
+        (_, new) => new,
     })
 }

@@ -34,7 +34,7 @@ pub fn parts(expr: &E) -> Vec<&E> {
     }
 }
 
-/// Rebuilds an expression with `change` applied to each child.
+/// Rebuilds an expression with `change` applied to each child. Python aggregates and plugged calls keep their arguments.
 pub fn map_children(expr: &E, change: &dyn Fn(&E) -> E) -> E {
     let boxed = |expr: &E| Box::new(change(expr));
     let optional = |expr: &Option<Box<E>>| expr.as_ref().map(|e| Box::new(change(e)));
@@ -71,6 +71,11 @@ pub fn map_children(expr: &E, change: &dyn Fn(&E) -> E) -> E {
             kind: SubqueryKind::In { values: values.iter().map(change).collect(), negated: *negated },
             query: query.clone(),
         },
+        E::PythonUdf(udf) if !udf.is_aggregate() => {
+            let mut call = udf.clone();
+            call.arguments = udf.arguments.iter().map(change).collect();
+            E::PythonUdf(call)
+        }
         other => other.clone(),
     }
 }

@@ -22,7 +22,7 @@ use datafusion::logical_expr::{Aggregate, Expr, GroupingSet, LogicalPlan, Logica
 
 use super::aggregates::has_aggregate;
 use super::aliases::replace_aliases;
-use super::group_keys::{Key, has_sets, is_repetition, key_of};
+use super::group_keys::{Key, distinct, has_sets, is_repetition, key_of, share_subqueries};
 use super::grouping_sets::bind_grouping_call;
 use super::items::Item;
 use super::names::pretty;
@@ -94,19 +94,20 @@ impl Resolver<'_> {
 
         let scope = self.scope(&input);
         let is_plain = !has_sets(aggregate);
-        let mut keys_by_expression = self.grouping_keys(&scope, aggregate, is_plain)?;
-        let key_values = keys_by_expression.iter().flatten().map(|(key, _)| key.clone());
+        let is_stream = self.reads_stream(&input.plan)?;
+        let mut keys_by_expression = self.grouping_keys(&scope, aggregate, is_stream)?;
+        let all_keys = if is_stream { distinct(&keys_by_expression) } else { keys_by_expression.concat() };
+        let key_values = all_keys.into_iter().map(|(key, _)| key);
         let aggregates = RefCell::new(Aggregates::by_keys(key_values.collect(), !is_plain));
         let aggregate_scope = scope.with_aggregates(&aggregates);
         if aggregates.borrow().has_nested_keys() {
             // A key must have the type that it has in the select list, where the keys inside it may be null.
-            keys_by_expression = self.grouping_keys(&aggregate_scope, aggregate, is_plain)?;
+            keys_by_expression = self.grouping_keys(&aggregate_scope, aggregate, is_stream)?;
         }
-        let mut keys = keys_by_expression.concat();
-        let mut seen = std::collections::HashSet::new();
-        keys.retain(|(_, key_column)| seen.insert(key_column.internal.clone()));
+        let keys = distinct(&keys_by_expression);
 
         let mut items = self.all_items(&aggregate_scope, &aggregate.aggregates)?;
+        share_subqueries(&mut items, &keys_by_expression, aggregate);
         let having = self.having(&aggregate_scope, aggregate, &keys, &items)?;
 
         let calls = aggregates.take().found.into_iter();
@@ -211,8 +212,9 @@ impl Resolver<'_> {
         &self,
         scope: &Scope<'_>,
         aggregate: &spec::Aggregate,
-        is_plain: bool,
+        is_stream: bool,
     ) -> Result<Vec<Vec<Key>>, SparkError> {
+        let is_plain = !has_sets(aggregate);
         let mut all: Vec<Vec<Key>> = Vec::new();
         for expression in &aggregate.grouping {
             windows::check_no_windows(expression, "GROUP BY clause")?;
@@ -235,7 +237,9 @@ impl Resolver<'_> {
             let keys =
                 items.into_iter().map(|Item { value, name, qualifiers, plan_ids, metadata, interval_fields, udt }| {
                     let internal = match (
-                        all.iter().flatten().find(|known| is_repetition(known, &value.expr, &name, aggregate)),
+                        all.iter()
+                            .flatten()
+                            .find(|known| is_repetition(known, &value.expr, &name, aggregate, is_stream)),
                         scope.key(value.clone()).expr,
                     ) {
                         (Some((_, known)), _) => known.internal.clone(),
@@ -301,8 +305,11 @@ impl Resolver<'_> {
         let mut name_of_whole = name;
         let rewritten = expr
             .transform_down(|e| match key_of(&e, name_of_whole.take(), keys, aggregate) {
-                Some(key_column) => Ok(Transformed::new(column(&key_column.internal), true, TreeNodeRecursion::Jump)),
-                None => Ok(Transformed::no(e)),
+                // The literals of HAVING are never keys.
+                Some(key_column) if name.is_some() || e.as_literal().is_none() => {
+                    Ok(Transformed::new(column(&key_column.internal), true, TreeNodeRecursion::Jump))
+                }
+                _ => Ok(Transformed::no(e)),
             })?
             .data;
 

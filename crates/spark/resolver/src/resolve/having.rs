@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use andiron_functions::scalar::effects::{Effects, has_subquery};
-use andiron_plan::spec::walk::map_children;
 use andiron_plan::spec::{self, GroupKind, RelationNode as Node};
 use andiron_planner::plans::projected;
 use andiron_planner::resolved::OutputColumn;
@@ -14,10 +13,11 @@ use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
 use super::aggregates::has_aggregate;
-use super::aliases::replace_aliases;
+use super::aliases::{replace_aliases, with_replaced_parts};
 use super::group_keys::{Key, alias_of, has_sets};
 use super::items::Item;
 use super::names::pretty;
+use super::python_calls::has_part;
 use super::scope::{Scope, column};
 use super::sorting::is_qualified_column;
 use super::{Resolver, windows};
@@ -68,8 +68,10 @@ impl Resolver<'_> {
             let value = &item.value.expr;
             let is_key =
                 keys.iter().any(|(key, column)| self.same_name(&column.name, &item.name) && is_same(key, value));
+            if has_subquery(value) {
+                return is_key;
+            }
             ((is_key && has_sets(aggregate)) || !Effects::of(value).is_deterministic())
-                && !has_subquery(value)
                 && windows::check_none_in(value, &item.name).is_ok()
         };
         let mut list = aggregate.aggregates.clone();
@@ -89,7 +91,7 @@ impl Resolver<'_> {
 
         let schema = DFSchema::from_unqualified_fields(fields.into(), Default::default())?;
         let scope = Scope { columns: &visible, schema: &schema, ..*scope };
-        let value = scope.expr(&with_elements(&scope, having, &list, keys))?;
+        let value = scope.expr(&without_aliases(&scope, having, &list, keys, has_sets(aggregate)))?;
         Ok(Some(Having { condition: scope.boolean(value, &pretty(having))?, columns }))
     }
 
@@ -117,15 +119,41 @@ fn with_own_name(element: &spec::Expr) -> Option<spec::Expr> {
     name.last().filter(|_| name.len() > 1).map(|last| element.clone().alias(last))
 }
 
-/// Replaces aliases with their elements, except in the parts that are keys as they stand: in
-/// `SELECT year(day) AS day .. HAVING year(day) > 2000`, the name means the column.
-fn with_elements(scope: &Scope<'_>, expr: &spec::Expr, list: &[spec::Expr], keys: &[Key]) -> spec::Expr {
-    let is_key = |value: &Expr| keys.iter().any(|(key, _)| is_same(key, value));
-    if !mentions(expr, list) || (!has_aggregate(expr) && scope.expr(expr).is_ok_and(|value| is_key(&value.expr))) {
+/// Decides between an alias and a column of the same name. In `SELECT year(day) AS day .. GROUP BY 1 HAVING year(day) > 2000`
+/// it is the column. Over grouping sets Spark prefers only a key that is a plain name, and only in a condition without
+/// aggregates. It refuses such a name beside `grouping`, where the key wins here.
+fn without_aliases(
+    scope: &Scope<'_>,
+    having: &spec::Expr,
+    list: &[spec::Expr],
+    keys: &[Key],
+    has_sets: bool,
+) -> spec::Expr {
+    let is_key = |part: &spec::Expr| {
+        let may_be_key = if has_sets { matches!(part, spec::Expr::Attribute { .. }) } else { !has_aggregate(part) };
+        may_be_key && scope.expr(part).is_ok_and(|value| keys.iter().any(|(key, _)| is_same(key, &value.expr)))
+    };
+    let is_grouping =
+        |part: &spec::Expr| matches!(part, spec::Expr::Function(call) if call.name.starts_with("grouping"));
+    let with_keys = with_elements(scope, having, list, &is_key);
+    if has_sets && has_aggregate(&with_keys) && !has_part(having, &is_grouping) {
+        return with_elements(scope, having, list, &|_| false);
+    }
+    with_keys
+}
+
+/// Replaces aliases with their elements, except in the parts that stay.
+fn with_elements(
+    scope: &Scope<'_>,
+    expr: &spec::Expr,
+    list: &[spec::Expr],
+    stays: &dyn Fn(&spec::Expr) -> bool,
+) -> spec::Expr {
+    if !mentions(expr, list) || stays(expr) {
         return expr.clone();
     }
     let spec::Expr::Attribute { name, .. } = expr else {
-        return map_children(expr, &|part| with_elements(scope, part, list, keys));
+        return with_replaced_parts(expr, &|part| with_elements(scope, part, list, stays));
     };
     // The first part of a name may be both an alias and a table.
     let element = replace_aliases(expr, list, &|_| false);

@@ -144,7 +144,6 @@ impl Resolver<'_> {
             if !conditions.is_empty() {
                 values.push(item.value.clone());
                 item.value = scope.case(conditions, values, "replace")?;
-                item.plan_ids.clear();
                 item.metadata = Default::default();
             }
             items.push(item);

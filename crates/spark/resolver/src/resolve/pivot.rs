@@ -84,19 +84,21 @@ impl Resolver<'_> {
         }
 
         let has_only_numbers = self.has_only_numbers(&input, &aggregate.aggregates);
+        let is_stream = self.reads_stream(&input.plan)?;
         let several = aggregate.aggregates.len() > 1;
         let mut list = Vec::new();
         for (value_name, condition) in self.pivot_values(&input, column, values).await? {
             for expr in &aggregate.aggregates {
                 let name = if several { format!("{value_name}_{}", column_name(expr)) } else { value_name.clone() };
-                if !has_only_numbers {
+                if !has_only_numbers && !is_stream {
                     list.push(filter_aggregates(&ignoring_nulls(expr), &condition).alias(name));
                     continue;
                 }
-                // If a group has no rows for this value, the result is null, even for `count`.
+                // If a group has no rows for this value, a number is null, even that of `count`. The stored state of a
+                // stream has this count, and `first` and `last` as they are written, for all types.
                 let rows = spec::Expr::function("count", vec![spec::Expr::Literal(Literal::Integer(1))]);
                 let any = spec::Expr::function(
-                    ">",
+                    if has_only_numbers { ">" } else { ">=" },
                     vec![filter_aggregates(&rows, &condition), spec::Expr::Literal(Literal::Integer(0))],
                 );
                 let value = spec::Expr::Case {

@@ -107,7 +107,8 @@ impl Resolver<'_> {
         let varies = |element: &&spec::Expr| self.is_volatile(element) || (is_over_sets && !has_aggregate(element));
         let varying = Vec::from_iter(list.iter().filter(varies).cloned());
         let is_whole = |part: &spec::Expr| matches!(part, spec::Expr::Window(_) | spec::Expr::Lambda { .. });
-        let needs_column = |expr: &spec::Expr| mentions(expr, &varying) && !has_part(expr, &is_whole);
+        let is_key = |expr: &spec::Expr| matches!(&relation.node, Node::Aggregate(it) if it.grouping.contains(expr));
+        let needs_column = |expr: &spec::Expr| mentions(expr, &varying) && !has_part(expr, &is_whole) && !is_key(expr);
         let is_input = |name: &[String]| {
             is_qualified_column(&self.scope(&rows), name) && self.scope(&input).attribute(name, None).is_err()
         };
