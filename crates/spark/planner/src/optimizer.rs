@@ -38,7 +38,6 @@ use crate::workarounds;
 use filters::PushDownFilters;
 use separation::{EliminateCommonSubexpressions, OptimizeProjections};
 
-pub(crate) use expressions::with_changed_expressions;
 pub use lowering::lowered;
 
 type Rule = Arc<dyn OptimizerRule + Send + Sync>;

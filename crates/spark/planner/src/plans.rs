@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
+use andiron_traversal::{Traverse as _, TraversePlan as _};
 use andiron_values::SparkError;
-use datafusion::common::{Column, NullEquality};
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{Column, NullEquality, Result};
 use datafusion::functions_window::row_number;
 use datafusion::logical_expr::expr::{Sort, WindowFunction};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Expr, Join, JoinConstraint, JoinType, LogicalPlan, Operator, Projection, Window, lit};
 
@@ -49,4 +52,23 @@ pub fn numbered(
     let mut function = WindowFunction::new(row_number::row_number_udwf(), Vec::new());
     (function.params.partition_by, function.params.order_by) = (partition_by, order_by);
     Ok(LogicalPlan::Window(Window::try_new(vec![Expr::from(function).alias(name)], Arc::new(plan))?))
+}
+
+/// Changes each expression that is no plain column, and keeps its name.
+pub(crate) fn with_changed_expressions(
+    node: LogicalPlan,
+    change: &dyn Fn(Expr) -> Result<Expr>,
+) -> Result<Transformed<LogicalPlan>> {
+    let names = NamePreserver::new(&node);
+    let under_its_name = |expr: Expr| {
+        if let Expr::Column(_) = expr {
+            return Ok(Transformed::no(expr));
+        }
+        let name = names.save(&expr);
+        Ok(Transformed::yes(name.restore(change(expr)?)))
+    };
+    node.map_exprs(|expr| match expr {
+        Expr::GroupingSet(_) => expr.map_children(under_its_name),
+        other => under_its_name(other),
+    })
 }

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use andiron_functions::scalar::simplify::simplified;
-use andiron_traversal::{Traverse as _, TraversePlan as _};
+use andiron_traversal::Traverse as _;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _};
 use datafusion::common::{DFSchema, DFSchemaRef, Result};
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::OptimizerConfig;
 
+use crate::plans::with_changed_expressions;
 use crate::resolved::is_now;
 
 pub(super) fn simplify(node: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
@@ -38,25 +38,6 @@ fn rewritten(
     let context = SimplifyContext::builder().with_schema(schema).with_config_options(config.options());
     let context = context.with_query_execution_start_time(config.query_execution_start_time()).build();
     with_changed_expressions(node, &|expr| change(expr, &context))
-}
-
-/// Changes each expression that is no plain column, and keeps its name.
-pub(crate) fn with_changed_expressions(
-    node: LogicalPlan,
-    change: &dyn Fn(Expr) -> Result<Expr>,
-) -> Result<Transformed<LogicalPlan>> {
-    let names = NamePreserver::new(&node);
-    let under_its_name = |expr: Expr| {
-        if let Expr::Column(_) = expr {
-            return Ok(Transformed::no(expr));
-        }
-        let name = names.save(&expr);
-        Ok(Transformed::yes(name.restore(change(expr)?)))
-    };
-    node.map_exprs(|expr| match expr {
-        Expr::GroupingSet(_) => expr.map_children(under_its_name),
-        other => under_its_name(other),
-    })
 }
 
 /// The columns to which the expressions of an operator can refer. None if it has no expressions.

@@ -12,8 +12,9 @@ use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Expr, Filter, Join, JoinType, LogicalPlan, Projection, build_join_schema};
 
-use super::expressions::{visible_columns, with_changed_expressions};
+use super::expressions::visible_columns;
 use super::filters::{Condition, filtered};
+use crate::plans::with_changed_expressions;
 use crate::workarounds::{with_few_window_keys, without_empty_keys};
 
 /// The conditions of a filter that DataFusion sees. It analyzes their ranges in cubic time.

@@ -13,7 +13,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, binary_e
 use datafusion::optimizer::AnalyzerRule;
 
 use super::kernel_call;
-use crate::optimizer::with_changed_expressions;
+use crate::plans::with_changed_expressions;
 
 /// The longest chain of AND or OR that keeps its shape.
 const CHAIN_LENGTH_MAX: usize = 32;

@@ -128,11 +128,8 @@ impl Resolver<'_> {
         }
         if let Some(having) = having {
             plan = having.input(plan, &mut items)?;
-            plan = decorrelate::filter(
-                &self.ids,
-                plan,
-                self.over_groups(having.condition, &keys, &input, aggregate, None)?,
-            )?;
+            let condition = self.over_groups(having.condition, &keys, &input, aggregate, None)?;
+            plan = decorrelate::filter(&self.ids, plan, condition)?;
         }
         output.extend(items);
         for item in output.iter_mut().filter(|_| !is_plain) {
@@ -236,12 +233,8 @@ impl Resolver<'_> {
             items.iter().try_for_each(|item| check_group_key(&item.name, &item.value.data_type))?;
             let keys =
                 items.into_iter().map(|Item { value, name, qualifiers, plan_ids, metadata, interval_fields, udt }| {
-                    let internal = match (
-                        all.iter()
-                            .flatten()
-                            .find(|known| is_repetition(known, &value.expr, &name, aggregate, is_stream)),
-                        scope.key(value.clone()).expr,
-                    ) {
+                    let is_repeated = |known: &&Key| is_repetition(known, &value.expr, &name, aggregate, is_stream);
+                    let internal = match (all.iter().flatten().find(is_repeated), scope.key(value.clone()).expr) {
                         (Some((_, known)), _) => known.internal.clone(),
                         (None, Expr::Column(plain)) if is_plain => plain.name,
                         _ => self.ids.column(),
