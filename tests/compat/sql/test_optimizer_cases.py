@@ -77,6 +77,19 @@ def test_a_random_subquery_has_the_same_rows_for_a_whole_statement(spark, tmp_pa
     assert sorted(feed.where(f"_change_type = '{change}'").select("id").collect()) == sorted(gone)
 
 
+@pytest.mark.parametrize("query, key_count, value_count", [
+    (lambda rows: rows.groupBy("id").pivot("id", [0, 1]).agg(functions.expr("max(string(id))")), 1, 4),
+    (lambda rows: rows.rollup("id", rows.id.alias("again")).agg(functions.max("id")), 2, 2),
+], ids=["pivot", "equal keys"])
+def test_the_state_of_a_stream_keeps_its_columns(spark, tmp_path, query, key_count, value_count):
+    """Stored checkpoints have these, although a batch query has other keys and calls."""
+    spark.range(2).write.parquet(str(tmp_path / "ids"))
+    writer = query(spark.readStream.schema("id long").parquet(str(tmp_path / "ids"))).writeStream.format("noop").outputMode("complete")
+    writer.option("checkpointLocation", str(tmp_path / "checkpoint")).trigger(availableNow=True).start().awaitTermination()
+    state = spark.read.load(str(tmp_path / "checkpoint"), "statestore").first()
+    assert (len(state.key), len(state.value)) == (key_count, value_count)
+
+
 def test_a_python_function_in_a_pivot_gets_the_rows_of_its_cell(spark):
     text = functions.udf(str)(functions.collect_list("id"))
     assert spark.range(2).groupBy().pivot("id", [0, 1]).agg(text).collect() == [("[0]", "[1]")]
