@@ -90,6 +90,17 @@ def test_the_state_of_a_stream_keeps_its_columns(spark, tmp_path, query, key_cou
     assert (len(state.key), len(state.value)) == (key_count, value_count)
 
 
+@pytest.mark.parametrize("call", ["randstr(3, 1)", "uniform(0, 9, 1)"])
+def test_an_aggregation_takes_a_lateral_alias_of_a_seeded_value(spark, call):
+    rows = spark.sql(f"SELECT {call} AS x, array(x) AS y FROM range(3) GROUP BY id").collect()
+    assert [row.y == [row.x] for row in rows] == [True] * 3
+
+
+def test_a_key_with_in_of_several_columns_can_be_part_of_an_expression(spark):
+    key = "if((id, id) IN (SELECT 0L, 0L), 'y', 'n')"
+    assert sorted(spark.sql(f"SELECT upper({key}), count(*) FROM range(3) GROUP BY {key}").collect()) == [("N", 2), ("Y", 1)]
+
+
 def test_a_python_function_in_a_pivot_gets_the_rows_of_its_cell(spark):
     text = functions.udf(str)(functions.collect_list("id"))
     assert spark.range(2).groupBy().pivot("id", [0, 1]).agg(text).collect() == [("[0]", "[1]")]

@@ -260,7 +260,11 @@ impl Scope<'_> {
             Err(several) if several.iter().all(|value| self.is_over_input(value)) => {
                 membership(self.ids, &several, &rows, negated, self.schema)?
             }
-            Err(several) => self.membership_of_arguments(several, &rows, negated)?,
+            Err(several) => match (self.aggregates, membership(self.ids, &several, &rows, negated, self.schema)) {
+                // A key of GROUP BY has this form.
+                (Some(groups), Ok(test)) if groups.borrow().is_in_computed_key(&test) => test,
+                _ => self.membership_of_arguments(several, &rows, negated)?,
+            },
         })
     }
 

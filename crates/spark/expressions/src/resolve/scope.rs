@@ -16,6 +16,7 @@ use andiron_planner::column_ids::{ColumnIds, original};
 pub use andiron_planner::plans::column;
 use andiron_planner::resolved::OutputColumn;
 use andiron_python::UserCode;
+use andiron_rewrites::decorrelate::arguments::has_subquery;
 use andiron_rewrites::equivalence::is_same;
 use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
@@ -96,14 +97,14 @@ pub struct Aggregates {
     pub found: Vec<(Expr, String, DataType)>,
     /// The keys of grouping sets. They are null in the sets that lack them, whatever their input is.
     set_keys: Vec<Expr>,
-    /// The keys of any aggregation that are computed from columns.
+    /// The keys of any aggregation that are computed from columns or subqueries.
     computed_keys: Vec<Expr>,
 }
 
 impl Aggregates {
     pub fn by_keys(keys: Vec<Expr>, has_sets: bool) -> Self {
-        let computed_keys = keys.iter().filter(|key| key.try_as_col().is_none() && key.any_column_refs());
-        let computed_keys = computed_keys.cloned().collect();
+        let is_computed = |key: &&Expr| key.try_as_col().is_none() && (key.any_column_refs() || has_subquery(key));
+        let computed_keys = keys.iter().filter(is_computed).cloned().collect();
         Self { found: Vec::new(), set_keys: if has_sets { keys } else { Vec::new() }, computed_keys }
     }
 
@@ -116,6 +117,10 @@ impl Aggregates {
 
     pub(crate) fn is_computed_key(&self, expr: &Expr) -> bool {
         self.computed_keys.iter().any(|key| is_same(key, expr))
+    }
+
+    pub(crate) fn is_in_computed_key(&self, expr: &Expr) -> bool {
+        self.computed_keys.iter().any(|key| contains(key, expr))
     }
 
     pub(crate) fn is_repeated_set_key(&self, expr: &Expr) -> bool {

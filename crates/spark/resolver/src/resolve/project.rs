@@ -25,7 +25,7 @@ use super::{size, time_windows, windows};
 
 /// Whether an expression may have a different value each time it is evaluated.
 fn is_random(expr: &spec::Expr) -> bool {
-    let random = ["rand", "random", "randn", "randstr", "uniform", "uuid", "shuffle"];
+    let random = ["rand", "random", "randn", "uuid", "shuffle"];
     matches!(expr, spec::Expr::Function(f) if random.iter().any(|name| f.name.eq_ignore_ascii_case(name)))
         || matches!(expr, spec::Expr::PythonUdf(udf) if !udf.deterministic)
         || parts(expr).into_iter().any(is_random)
@@ -137,9 +137,10 @@ impl Resolver<'_> {
 
     /// Whether a copy of an expression may have other values.
     pub(super) fn is_volatile(&self, expr: &spec::Expr) -> bool {
-        const ROW_ID: &str = "monotonically_increasing_id";
+        // An aggregation copies a lateral alias of these, where it refuses one of the others.
+        let copied = ["monotonically_increasing_id", "randstr", "uniform"];
         self.is_random(expr)
-            || has_part(expr, &|part| matches!(part, spec::Expr::Function(call) if call.name == ROW_ID))
+            || has_part(expr, &|part| matches!(part, spec::Expr::Function(call) if copied.contains(&&*call.name)))
     }
 
     fn is_random(&self, expr: &spec::Expr) -> bool {
