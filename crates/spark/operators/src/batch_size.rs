@@ -55,7 +55,7 @@ pub fn bound_batches(plan: Plan) -> BoxFuture<'static, DataFusionResult<Plan>> {
         })?;
         let mut rows = BATCH_ROWS;
         for scan in scans {
-            rows = rows.min(rows_for(parquet_row_bytes(&scan).await?));
+            rows = rows.min(rows_for(parquet_row_bytes(&scan).await?, BATCH_BYTES));
         }
 
         bound_to(plan, rows, 1)
@@ -110,8 +110,8 @@ fn bound_operator(plan: Plan, width: usize) -> DataFusionResult<Plan> {
 }
 
 /// The number of rows of this size that fill a batch.
-pub(crate) fn rows_for(row_bytes: usize) -> usize {
-    (BATCH_BYTES / row_bytes.max(1)).clamp(1, BATCH_ROWS)
+pub(crate) fn rows_for(row_bytes: usize, batch_bytes: usize) -> usize {
+    (batch_bytes / row_bytes.max(1)).clamp(1, BATCH_ROWS)
 }
 
 /// The greatest mean row size of a row group, in the scan's largest files.
@@ -143,9 +143,8 @@ pub(crate) async fn sample(
         return Ok((BATCH_ROWS, Box::pin(RecordBatchStreamAdapter::new(schema, futures::stream::empty()))));
     };
     let row_bytes = used_bytes(&first) / first.num_rows().max(1);
-    let batch_rows = (batch_bytes / row_bytes.max(1)).clamp(1, BATCH_ROWS);
     let rows = futures::stream::iter([Ok(first)]).chain(rows);
-    Ok((batch_rows, Box::pin(RecordBatchStreamAdapter::new(schema, rows))))
+    Ok((rows_for(row_bytes, batch_bytes), Box::pin(RecordBatchStreamAdapter::new(schema, rows))))
 }
 
 /// A context for one operator with another batch size.

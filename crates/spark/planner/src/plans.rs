@@ -17,8 +17,22 @@ pub fn column(internal: &str) -> Expr {
     Expr::Column(Column::new_unqualified(internal))
 }
 
+pub fn columns(plan: &LogicalPlan) -> Vec<Expr> {
+    plan.schema().columns().into_iter().map(Expr::Column).collect()
+}
+
 pub fn projected(plan: LogicalPlan, exprs: impl IntoIterator<Item = Expr>) -> Result<LogicalPlan, SparkError> {
     Ok(LogicalPlan::Projection(Projection::try_new(exprs.into_iter().collect(), Arc::new(plan))?))
+}
+
+/// Appends columns, if there are any.
+pub fn extended(plan: LogicalPlan, added: impl IntoIterator<Item = Expr>) -> Result<LogicalPlan, SparkError> {
+    let mut added = added.into_iter().peekable();
+    if added.peek().is_none() {
+        return Ok(plan);
+    }
+    let existing = columns(&plan);
+    projected(plan, existing.into_iter().chain(added))
 }
 
 /// Builds a join from a condition. The optimizer extracts the equi-join keys.

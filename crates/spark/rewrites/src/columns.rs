@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use andiron_functions::scalar::effects::{Effects, has_subquery};
 use andiron_planner::column_ids::ColumnIds;
-use andiron_planner::plans::{column, projected};
+use andiron_planner::plans::{column, columns, extended};
 use andiron_planner::streaming::aggregate_of;
 use andiron_values::SparkError;
 use datafusion::logical_expr::expr::Sort;
@@ -27,7 +27,7 @@ fn pulled_up(plan: &LogicalPlan, name: &str, passes_distinct: bool) -> Result<Op
     }
     if let (P::Distinct(distinct), true) = (plan, passes_distinct) {
         let Some(input) = pulled_up(distinct.input(), name, true)? else { return Ok(None) };
-        let all = Vec::from_iter(plan.schema().columns().into_iter().map(Expr::Column));
+        let all = columns(plan);
         let (keys, mut values) = match distinct {
             Distinct::All(_) => (all.clone(), all),
             Distinct::On(on) => (on.on_expr.clone(), on.select_expr.clone()),
@@ -83,12 +83,7 @@ pub fn evaluated_once<'e>(
             added.push(std::mem::replace(expr, column(&name)).alias(name));
         }
     }
-
-    if added.is_empty() {
-        return Ok(plan);
-    }
-    let existing = plan.schema().columns().into_iter().map(Expr::Column);
-    projected(plan, existing.chain(added))
+    extended(plan, added)
 }
 
 /// The keys by which a plan is sorted, if it is, and the plan with their columns.
@@ -98,14 +93,14 @@ pub(crate) fn with_input_order(plan: LogicalPlan) -> Result<(LogicalPlan, Vec<So
         below = below.inputs()[0];
     }
     let LogicalPlan::Sort(sort) = below else { return Ok((plan, Vec::new())) };
-    let mut extended = plan.clone();
+    let mut with_keys = plan.clone();
     for key in sort.expr.iter().flat_map(|key| key.expr.column_refs()) {
-        let Some(with_key) = pull_up_column(&extended, &key.name)? else {
+        let Some(with_key) = pull_up_column(&with_keys, &key.name)? else {
             return Ok((plan, Vec::new()));
         };
-        extended = with_key;
+        with_keys = with_key;
     }
-    Ok((extended, sort.expr.clone()))
+    Ok((with_keys, sort.expr.clone()))
 }
 
 /// Sorts the result of joins by the keys that [`with_input_order`] gave for their input. The planner removes the first

@@ -16,11 +16,11 @@ use datafusion::logical_expr::{Expr, ExprSchemable as _, FetchType, JoinType, Lo
 
 use andiron_planner::column_ids::ColumnIds;
 use andiron_planner::once::Once;
-use andiron_planner::plans::{column, joined, projected};
+use andiron_planner::plans::{column, columns, extended, joined, projected};
 use andiron_planner::streaming::is_stream;
 use domain::Domain;
 pub use expressions::{computed, filter, join, membership, subquery, subquery_of};
-use operators::{bound_to, columns, extended, filtered, is_correlated, is_global_aggregate, with_empty_groups};
+use operators::{bound_to, filtered, is_correlated, is_global_aggregate, with_empty_groups};
 use predicates::Decorrelated;
 
 /// An inner or left join whose right side may refer to the left. The result may have additional columns.

@@ -8,7 +8,7 @@ use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
 use andiron_planner::column_ids::ColumnIds;
-use andiron_planner::plans::{column, projected};
+use andiron_planner::plans::{column, extended};
 
 /// Computes them once above the plan, and replaces them with their columns.
 pub fn computed(ids: &ColumnIds, plan: LogicalPlan, exprs: Vec<&mut Expr>) -> Result<LogicalPlan, SparkError> {
@@ -37,8 +37,7 @@ pub fn computed(ids: &ColumnIds, plan: LogicalPlan, exprs: Vec<&mut Expr>) -> Re
     for expr in exprs {
         *expr = std::mem::take(expr).transform_down(replace)?.data;
     }
-    let kept = plan.schema().columns().into_iter().map(Expr::Column);
-    projected(plan, kept.chain(shared.into_iter().map(|(call, name)| call.alias(name))))
+    extended(plan, shared.into_iter().map(|(call, name)| call.alias(name)))
 }
 
 fn is_deterministic_call(expr: &Expr) -> bool {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use andiron_functions::scalar::effects::Effects;
 use andiron_planner::column_ids::ColumnIds;
-use andiron_planner::plans::{column, projected};
+use andiron_planner::plans::{column, extended};
 use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
 use datafusion::common::tree_node::Transformed;
@@ -85,11 +85,7 @@ fn with_stateful_values(
             *value = column(&added[index].1);
         }
     }
-    if added.is_empty() {
-        return Ok(plan);
-    }
-    let existing = plan.schema().columns().into_iter().map(Expr::Column);
-    projected(plan, existing.chain(added.into_iter().map(|(value, name)| value.alias(name))))
+    extended(plan, added.into_iter().map(|(value, name)| value.alias(name)))
 }
 
 /// Whether a function over a window without ORDER BY sees the order of its input.

@@ -45,7 +45,7 @@ pub(super) async fn probed(
     }
     let sampled = table.rows.slice(0, build_rows.min(batch_rows));
     let row_bytes = used_bytes(&sampled) / sampled.num_rows().max(1);
-    let limit = rows_for(row_bytes).min(batch_rows).min(probe_rows);
+    let limit = rows_for(row_bytes, BATCH_BYTES).min(batch_rows).min(probe_rows);
 
     let slices = move |batch: RecordBatch| {
         let starts = (0..batch.num_rows()).step_by(limit);

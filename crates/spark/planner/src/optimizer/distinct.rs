@@ -9,7 +9,7 @@ use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::logical_expr::{Aggregate, Distinct, DistinctOn, Expr, Limit, LogicalPlan, Projection, lit};
 use datafusion::optimizer::OptimizerConfig;
 
-use crate::plans::column;
+use crate::plans::{column, columns};
 
 pub(super) fn as_groups(plan: LogicalPlan, _config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
     match plan {
@@ -20,7 +20,7 @@ pub(super) fn as_groups(plan: LogicalPlan, _config: &dyn OptimizerConfig) -> Res
 }
 
 fn distinct_rows(input: Arc<LogicalPlan>) -> Result<LogicalPlan> {
-    let keys = Vec::from_iter(input.schema().columns().into_iter().map(Expr::Column));
+    let keys = columns(&input);
     if keys.is_empty() {
         return Ok(LogicalPlan::Limit(Limit { skip: None, fetch: Some(Box::new(lit(1i64))), input }));
     }

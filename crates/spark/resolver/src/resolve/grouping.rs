@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use andiron_plan::spec::{self, GroupKind};
 use andiron_planner::Resolved;
-use andiron_planner::plans::projected;
+use andiron_planner::plans::{extended, projected};
 use andiron_planner::resolved::OutputColumn;
 use andiron_planner::streaming::{
     Deduplicate, SessionAggregate, is_session_window, plan_of, row_count, with_column_names, with_key_names,
@@ -412,6 +412,5 @@ fn with_input_names(groups: LogicalPlan, keys: &[Key]) -> Result<LogicalPlan, Sp
             .filter(|old| old.name != key.internal && seen.insert(&old.name))
             .map(|old| column(&key.internal).alias(&old.name))
     });
-    let existing = groups.schema().columns().into_iter().map(Expr::Column);
-    projected(groups, existing.chain(renamed))
+    extended(groups, renamed)
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use andiron_functions::scalar::effects::{Effects, has_subquery};
 use andiron_plan::spec::{self, GroupKind, RelationNode as Node};
-use andiron_planner::plans::projected;
+use andiron_planner::plans::extended;
 use andiron_planner::resolved::OutputColumn;
 use andiron_rewrites::equivalence::is_same;
 use andiron_values::{SparkError, settings};
@@ -31,14 +31,11 @@ pub(super) struct Having {
 impl Having {
     /// Computes those items above the groups, and replaces them with their columns.
     pub(super) fn input(&self, groups: LogicalPlan, items: &mut [Item]) -> Result<LogicalPlan, SparkError> {
-        if self.columns.is_empty() {
-            return Ok(groups);
-        }
-        let mut exprs = Vec::from_iter(groups.schema().columns().into_iter().map(Expr::Column));
+        let mut added = Vec::new();
         for (at, internal) in &self.columns {
-            exprs.push(std::mem::replace(&mut items[*at].value.expr, column(internal)).alias(internal));
+            added.push(std::mem::replace(&mut items[*at].value.expr, column(internal)).alias(internal));
         }
-        projected(groups, exprs)
+        extended(groups, added)
     }
 }
 

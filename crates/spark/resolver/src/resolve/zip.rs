@@ -2,7 +2,7 @@
 
 use andiron_plan::spec::{Relation, RelationNode as Node};
 use andiron_planner::Resolved;
-use andiron_planner::plans::projected;
+use andiron_planner::plans::extended;
 use andiron_values::SparkError;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
@@ -34,8 +34,7 @@ fn with_columns_of(plan: LogicalPlan, side: &LogicalPlan, base: &LogicalPlan) ->
         LogicalPlan::Projection(projection) => {
             let plan = with_columns_of(plan, &projection.input, base)?;
             let computed = projection.expr.iter().filter(|expr| !matches!(expr, Expr::Column(_))).cloned();
-            let exprs = plan.schema().columns().into_iter().map(Expr::Column).chain(computed);
-            projected(plan, exprs)
+            extended(plan, computed)
         }
         _ => Err(not_mergeable()),
     }

@@ -15,10 +15,9 @@ use datafusion::common::{Column, DFSchema, Result as DataFusionResult};
 use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::{EmptyRelation, Expr, JoinType, LogicalPlan, lit};
 
-use super::operators::columns;
 use super::{computed, lateral_join, subquery, subquery_of};
 use andiron_planner::column_ids::ColumnIds;
-use andiron_planner::plans::{column, projected};
+use andiron_planner::plans::{column, columns, projected};
 
 pub struct Argument {
     /// The internal name of the parameter's column.

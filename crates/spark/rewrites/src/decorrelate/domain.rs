@@ -6,12 +6,12 @@ use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Expr, Join, JoinType, LogicalPlan, LogicalPlanBuilder};
 
 use super::operators::{
-    Keyed, aggregated, bound_to, columns, is_correlated, is_global_aggregate, is_sorted, per_key, provides, rewritten,
+    Keyed, aggregated, bound_to, is_correlated, is_global_aggregate, is_sorted, per_key, provides, rewritten,
     with_empty_groups,
 };
 use super::predicates::{Decorrelated, pulled_up};
 use andiron_planner::column_ids::ColumnIds;
-use andiron_planner::plans::{joined, not_distinct, projected};
+use andiron_planner::plans::{columns, joined, not_distinct, projected};
 
 pub(super) struct Domain<'a> {
     ids: &'a ColumnIds,

@@ -18,12 +18,12 @@ use datafusion::logical_expr::{
     binary_expr, lit,
 };
 
-use super::operators::{aggregated, columns, extended, filtered, first_row, is_correlated, provides, rewritten};
+use super::operators::{aggregated, filtered, first_row, is_correlated, provides, rewritten};
 use super::{DependentJoin, arguments, is_over_one_row};
 use crate::columns::{is_limited, sorted_again, with_input_order};
 use andiron_planner::column_ids::ColumnIds;
 use andiron_planner::once::Once;
-use andiron_planner::plans::{column, joined, projected};
+use andiron_planner::plans::{column, columns, extended, joined, projected};
 use andiron_planner::streaming::is_stream;
 
 /// For so many nullable columns of IN, each combination of nulls has a join of its own.

@@ -12,22 +12,12 @@ use datafusion::logical_expr::{
 };
 
 use andiron_planner::column_ids::ColumnIds;
-use andiron_planner::plans::{column, joined, numbered, projected};
+use andiron_planner::plans::{column, columns, joined, numbered, projected};
 use andiron_planner::python::PythonMap;
 use andiron_planner::streaming::extension;
 
 /// A plan and its key columns.
 pub(super) type Keyed = (LogicalPlan, Vec<Expr>);
-
-pub(super) fn columns(plan: &LogicalPlan) -> Vec<Expr> {
-    plan.schema().columns().into_iter().map(Expr::Column).collect()
-}
-
-/// Appends columns.
-pub(super) fn extended(plan: LogicalPlan, added: impl IntoIterator<Item = Expr>) -> Result<LogicalPlan, SparkError> {
-    let existing = columns(&plan);
-    projected(plan, existing.into_iter().chain(added))
-}
 
 pub(super) fn filtered(
     plan: LogicalPlan,

@@ -13,10 +13,10 @@ use datafusion::logical_expr::{
 };
 
 use super::operators::{
-    aggregated, extended, filtered, first_row, is_by_row, is_correlated, is_global_aggregate, per_key, rewritten,
+    aggregated, filtered, first_row, is_by_row, is_correlated, is_global_aggregate, per_key, rewritten,
 };
 use andiron_planner::column_ids::ColumnIds;
-use andiron_planner::plans::{column, joined, projected};
+use andiron_planner::plans::{column, extended, joined, projected};
 
 /// A subquery as a plan without outer references. Its rows for an outer row are those that meet the conditions.
 pub(super) struct Decorrelated {
