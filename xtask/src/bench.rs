@@ -1,7 +1,7 @@
 //! Measured paths, each beside its peer in the same run: scripts under `benches/`, run against the release build in an
 //! environment that has the peers' clients. docs/development/benchmarks.md describes them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, bail};
@@ -89,6 +89,20 @@ enum Benchmark {
 }
 
 impl Benchmark {
+    fn is_suite(self) -> bool {
+        matches!(self, Self::Tpch | Self::Tpcds | Self::Clickbench)
+    }
+
+    /// Whether `against.py` measures it. For a suite, that is the time to plan its queries.
+    fn has_pairs(self) -> bool {
+        matches!(self, Self::Flights | Self::Broker | Self::Pipeline | Self::Tpch | Self::Tpcds)
+    }
+
+    /// Whether `against_queries.py` measures it.
+    fn has_queries(self) -> bool {
+        self.is_suite() || self == Self::Sweep
+    }
+
     fn has_options(self) -> bool {
         matches!(
             self,
@@ -118,18 +132,13 @@ impl Benchmark {
 pub fn run(bench: &Bench) -> anyhow::Result<()> {
     let what = bench.what.to_possible_value().context("every benchmark has a name")?;
     let what = what.get_name();
-    let has_pairs = [Benchmark::Flights, Benchmark::Broker, Benchmark::Pipeline, Benchmark::Tpch, Benchmark::Tpcds];
-    if bench.against.is_some() && !has_pairs.contains(&bench.what) {
-        bail!("--against measures flights, broker, pipeline, tpch and tpcds, not {what}");
-    }
-    let has_options = bench.against.is_none() && bench.what.has_options();
+    let has_options = if bench.against.is_some() { bench.what.has_queries() } else { bench.what.has_options() };
     if !bench.options.is_empty() && !has_options {
         bail!("{what} has no option {}", bench.options.join(" "));
     }
-    let against = match &bench.against {
-        Some(old) => Some(old.canonicalize().with_context(|| format!("--against {}", old.display()))?),
-        None => None,
-    };
+    if let Some(old) = &bench.against {
+        return against(bench, what, old);
+    }
     let binary = crate::python::andiron(true)?;
     if matches!(bench.what, Benchmark::Ml) {
         return ["spark-3.5", "pipeline"].into_iter().try_for_each(|requirements| {
@@ -140,18 +149,16 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
     }
     // Only Spark 4 has real-time mode, and Delta's sink fails there.
     let needs_spark_4 = matches!(bench.what, Benchmark::Pipeline) && !bench.options.iter().any(|part| part == "delta");
-    let requirements = if needs_spark_4 && against.is_none() { "pipeline" } else { "spark-3.5" };
+    let requirements = if needs_spark_4 { "pipeline" } else { "spark-3.5" };
     let python = crate::python::environment(requirements)?;
     let scripts = crate::tidy::root()?.join("benches");
-    let is_suite = matches!(bench.what, Benchmark::Tpch | Benchmark::Tpcds | Benchmark::Clickbench);
     let mut command = Command::new(python);
-    match against {
-        Some(old) => command.arg(scripts.join("against.py")).arg(what).arg(binary).arg(old),
-        None if matches!(bench.what, Benchmark::Scale) => command.arg(scripts.join("crowd.py")).arg(binary),
-        None if is_suite => command.arg(scripts.join("tpc_queries.py")).arg(what).arg(binary),
-        None => command.arg(scripts.join(format!("{what}.py"))).arg(binary),
+    match bench.what {
+        Benchmark::Scale => command.arg(scripts.join("crowd.py")).arg(binary),
+        suite if suite.is_suite() => command.arg(scripts.join("tpc_queries.py")).arg(what).arg(binary),
+        _ => command.arg(scripts.join(format!("{what}.py"))).arg(binary),
     };
-    if is_suite || matches!(bench.what, Benchmark::Sweep | Benchmark::Distributed | Benchmark::Report) {
+    if bench.what.has_queries() || matches!(bench.what, Benchmark::Distributed | Benchmark::Report) {
         command.env("ANDIRON_TPC_PYTHON", crate::python::environment("tpc")?);
     }
     if matches!(bench.what, Benchmark::Latency | Benchmark::Cluster | Benchmark::Report) {
@@ -164,4 +171,29 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
         command.env("ANDIRON_FLINK_PYTHON", crate::python::environment("flink")?);
     }
     crate::python::run(command.args(&bench.options).env("ANDIRON_CACHE", crate::python::cache()?))
+}
+
+/// Runs this build and an older one in turns. With options, a suite leaves out the time to plan its queries.
+fn against(bench: &Bench, what: &str, old: &Path) -> anyhow::Result<()> {
+    if !bench.what.has_pairs() && !bench.what.has_queries() {
+        bail!("--against measures flights, broker, pipeline, tpch, tpcds, clickbench and sweep, not {what}");
+    }
+    let old = old.canonicalize().with_context(|| format!("--against {}", old.display()))?;
+    let binary = crate::python::andiron(true)?;
+    let run_script = |name: &str| {
+        let mut command = Command::new(crate::python::environment("spark-3.5")?);
+        command.arg(crate::tidy::root()?.join("benches").join(name)).arg(what).arg(&binary).arg(&old);
+        if bench.what.has_queries() {
+            command.env("ANDIRON_TPC_PYTHON", crate::python::environment("tpc")?);
+        }
+        crate::python::run(command.args(&bench.options).env("ANDIRON_CACHE", crate::python::cache()?))
+    };
+
+    if bench.what.has_queries() {
+        run_script("against_queries.py")?;
+    }
+    if bench.what.has_pairs() && bench.options.is_empty() {
+        run_script("against.py")?;
+    }
+    Ok(())
 }
