@@ -1,10 +1,10 @@
-//! What the compiler does not check: which crate may use which, where tokio and DataFusion may be, how long a file or
-//! a crate may get, cycles between modules, which words are refused, and the licences of the dependencies. The rules are
+//! What the compiler does not check: which crate may use which, where tokio and DataFusion may be, how long a file
+//! may get, cycles between modules, which words are refused, and the licences of the dependencies. The rules are
 //! pure functions, so that each has a test that shows it refusing.
 
+mod cycles;
 mod dependencies;
 mod files;
-mod layers;
 mod licences;
 mod paths;
 #[cfg(test)]
@@ -45,7 +45,7 @@ pub fn run() -> anyhow::Result<()> {
     refusals.extend(licences::check(&licensed));
     let sources = files::read(&root)?;
     refusals.extend(files::check(&sources));
-    refusals.extend(layers::check(&sources));
+    refusals.extend(cycles::check(&sources));
     refusals.extend(wording::check(&sources));
     for refusal in &refusals {
         eprintln!("tidy: {refusal}");

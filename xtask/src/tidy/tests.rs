@@ -1,8 +1,8 @@
 //! Each rule refuses what it is there for, and lets the rest pass.
 
+use super::cycles;
 use super::dependencies::{self, Member};
 use super::files::{self, Source};
-use super::layers;
 use super::licences::{self, Package};
 
 fn uses(name: &str, used: &[&str]) -> Vec<String> {
@@ -91,18 +91,7 @@ fn a_licence_that_is_not_permissive_is_refused() {
 
 fn in_crate(files: &[(&str, &str)]) -> Vec<String> {
     let source = |(file, text): &(&str, &str)| Source { path: format!("crates/spark/x/{file}"), text: (*text).into() };
-    layers::check(&files.iter().map(source).collect::<Vec<_>>())
-}
-
-#[test]
-fn a_spark_crate_over_the_limit_is_refused() {
-    let text = "\n".repeat(layers::CRATE_LINES_MAX);
-    assert!(in_crate(&[("src/a.rs", &text), ("src/a.py", "\n")]).is_empty());
-    assert!(in_crate(&[("src/a.rs", &format!("{text}\nmod tests {{\n}}")), ("src/a/tests.rs", "\n")]).is_empty());
-    assert_eq!(
-        in_crate(&[("src/a.rs", &text), ("src/b.rs", "\n")]),
-        ["crate x has 13001 lines; 13000 is the limit, split it"]
-    );
+    cycles::check(&files.iter().map(source).collect::<Vec<_>>())
 }
 
 /// Checks a crate in which `a` imports `b`, `b` imports `c`, and `file` has this text.

@@ -121,6 +121,10 @@ impl ConnectorSession for ResolverSession {
         resolve::pretty(expr)
     }
 
+    fn without_collations(&self, rows: Resolved) -> Result<Resolved, SparkError> {
+        andiron_strings::tables::without_collations(rows)
+    }
+
     fn replace_view(&self, name: &str, rows: Resolved) -> Result<(), SparkError> {
         self.catalog().create_view(name, rows, true)
     }

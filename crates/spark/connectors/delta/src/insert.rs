@@ -26,7 +26,7 @@ pub(super) fn inserted_rows(
         return Err(too_few_columns("data columns", names.len(), rows.columns.len()));
     }
 
-    let rows = andiron_strings::tables::without_collations(rows)?;
+    let rows = session.without_collations(rows)?;
     let source = rows.schema()?.without_udts();
     let fits = source.fields.iter().zip(names).all(|(column, name)| {
         &column.name == name

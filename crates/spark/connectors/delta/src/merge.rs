@@ -43,7 +43,7 @@ pub(super) async fn merge_rows(
     txn: Option<super::Txn>,
 ) -> Result<Option<RowCounts>, SparkError> {
     let now_ms = andiron_values::datetime::now_ms();
-    let source = andiron_strings::tables::without_collations(source.at_time(now_ms)?)?;
+    let source = session.without_collations(source.at_time(now_ms)?)?;
     andiron_planner::resolved::refuse_streaming(&source)?;
     let (table, mut plan) = super::dml::open(session, target_table).await?;
 

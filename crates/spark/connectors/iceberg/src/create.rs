@@ -71,7 +71,7 @@ async fn fill(
 ) -> Result<(), SparkError> {
     let mut draft = table.draft();
     edit(&mut draft)?;
-    let rows = write::assigned(session, draft.metadata(), andiron_strings::tables::without_collations(rows)?).await?;
+    let rows = write::assigned(session, draft.metadata(), session.without_collations(rows)?).await?;
     let added = files::write(session, table, draft.metadata(), WriteInput::new(session, &rows).await?, options).await?;
 
     let removed = if create.mode == SaveMode::Overwrite { Removal::Rows(Predicate::True) } else { Removal::Nothing };

@@ -83,7 +83,7 @@ pub(crate) fn inserted_rows(
         field.ok_or_else(|| SparkError::unresolved_column(name, &known()))
     });
     let fields = andiron_values::types::arrow_fields(&StructType::new(fields.collect::<Result<Vec<_>, _>>()?))?;
-    let rows = andiron_strings::tables::without_collations(rows)?;
+    let rows = session.without_collations(rows)?;
     Assignment { session, table: None, matching: Matching::ByPosition }.projected(&rows, &fields)
 }
 

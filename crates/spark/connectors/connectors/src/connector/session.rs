@@ -37,6 +37,9 @@ pub trait ConnectorSession: Send + Sync + 'static {
     /// Prints an expression as Spark does in messages.
     fn expression_text(&self, expr: &Expr) -> String;
 
+    /// The rows with plain strings, for a table that keeps no collation.
+    fn without_collations(&self, rows: Resolved) -> Result<Resolved, SparkError>;
+
     /// Creates or replaces a temporary view.
     fn replace_view(&self, name: &str, rows: Resolved) -> Result<(), SparkError>;
 

@@ -102,7 +102,7 @@ fn cast_values(
     targets: &[Option<(DataType, String)>],
 ) -> Result<Resolved, SparkError> {
     let ids = ColumnIds::default();
-    let query = ids.import(andiron_strings::tables::without_collations(query)?)?;
+    let query = ids.import(assignment.session.without_collations(query)?)?;
     let (mut expressions, mut columns) = (Vec::new(), Vec::new());
     for (position, (given, field)) in query.columns.iter().zip(query.plan.schema().fields()).enumerate() {
         let mut value = PlanExpr::Column(Column::new_unqualified(&given.internal));

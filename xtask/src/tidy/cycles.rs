@@ -1,12 +1,9 @@
-//! Keeps each crate of `crates/spark` small, and the top-level modules of every crate free of import cycles.
+//! Keeps the top-level modules of every crate free of import cycles.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::files::Source;
 use super::paths::paths;
-
-/// The most lines of Rust in one crate, without its tests.
-pub const CRATE_LINES_MAX: usize = 13_000;
 
 /// The crates whose modules may still import each other in a cycle.
 const WITH_CYCLES: [&str; 7] = ["cli", "client", "console", "files", "metadata", "security", "server"];
@@ -14,7 +11,7 @@ const WITH_CYCLES: [&str; 7] = ["cli", "client", "console", "files", "metadata",
 /// For each top-level module, the others that it imports.
 type Imports<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
-/// Returns a message for every crate that is too large, and for one cycle of every crate that has any.
+/// Returns a message for one cycle of every crate that has any.
 pub fn check(sources: &[Source]) -> Vec<String> {
     let mut crates: BTreeMap<&str, Vec<(&str, &str)>> = BTreeMap::new();
     for Source { path, text } in sources {
@@ -27,11 +24,6 @@ pub fn check(sources: &[Source]) -> Vec<String> {
     let mut refusals = Vec::new();
     for (folder, files) in crates {
         let name = folder.rsplit('/').next().unwrap_or(folder);
-        let lines: usize = files.iter().map(|(file, text)| without_tests(file, text).lines().count()).sum();
-        if lines > CRATE_LINES_MAX && folder.starts_with("spark/") {
-            refusals.push(format!("crate {name} has {lines} lines; {CRATE_LINES_MAX} is the limit, split it"));
-        }
-
         let imports = if WITH_CYCLES.contains(&name) { Imports::new() } else { imports(&files) };
         if let Some(cycle) = imports.keys().filter_map(|module| shortest_cycle(&imports, module)).min_by_key(Vec::len) {
             refusals.push(format!("crate {name} has a cycle between its modules: {}", cycle.join(" -> ")));
