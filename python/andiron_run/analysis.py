@@ -16,7 +16,7 @@ from pyspark.sql.connect.streaming import readwriter as streaming
 
 from andiron_run.patching import Method, around, module_of
 
-# The extensions of a request; see crates/spark/connect/src/analyze.rs.
+# The extensions of a request; see crates/spark/service/connect/src/analyze.rs.
 KEEP, RUN_NOTHING, COUNT_PARTITIONS = "andiron/KeepRelation", "andiron/RunNothing", "andiron/CountPartitions"
 SEEDED_FUNCTIONS = "spark.andiron.seededFunctions"
 # Each analysis sends the whole plan. A larger one is analyzed only by its actions.

@@ -16,7 +16,7 @@ from pyspark.sql.types import _parse_datatype_string
 from andiron_run.calls import quoted, string_literal
 from andiron_run.session import is_own
 
-# The extension by which an explain request gets the text of a projection's expressions; see crates/spark/connect/src/analyze.rs.
+# The extension by which an explain request gets the text of a projection's expressions; see crates/spark/service/connect/src/analyze.rs.
 EXPRESSION_TEXT = "andiron/ExpressionText"
 # The names in Spark Connect that a local Spark spells otherwise.
 FUNCTIONS = {"==": "=", "not": "!", "startsWith": "startswith", "endsWith": "endswith"}

@@ -15,7 +15,7 @@ from andiron_run.context import SparkContext, default_parallelism
 
 # The settings of the command line.
 SUBMITTED: dict[str, str] = json.loads(os.environ.get("ANDIRON_RUN_CONF", "{}"))
-# By this the server divides ranges and local rows; see crates/spark/resolver/src/resolve/slices.rs.
+# By this the server divides ranges and local rows; see crates/spark/sql/analyzer/src/resolve/slices.rs.
 PARALLELISM = "spark.andiron.defaultParallelism"
 # The addresses for which a job gets the sessions of its run. Other sessions would outlive it.
 OWN_SERVER = re.compile(r"local|sc://(localhost|127\.0\.0\.1|\[::1])\b")

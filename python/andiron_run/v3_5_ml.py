@@ -1,6 +1,6 @@
 """`pyspark.ml` of PySpark 3.5, whose classes call Java. Here they send the messages of PySpark 4, as fields that their protocol lacks.
 
-The numbers of the fields are in ml.proto and relations.proto of crates/spark/plan/proto.
+The numbers of the fields are in ml.proto and relations.proto of crates/spark/data/plan/proto.
 """
 from __future__ import annotations
 

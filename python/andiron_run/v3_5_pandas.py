@@ -13,7 +13,7 @@ from pyspark.sql.connect.dataframe import DataFrame
 
 from andiron_run.v3_5_protocol import encoded
 
-# The field of Relation. Those of AsOfJoin are in crates/spark/plan/proto.
+# The field of Relation. Those of AsOfJoin are in crates/spark/data/plan/proto.
 AS_OF_JOIN = 39
 
 

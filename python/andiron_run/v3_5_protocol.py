@@ -1,4 +1,4 @@
-"""Checkpoints, observations and `df["*"]` for PySpark 3.5, with fields that its messages lack. The numbers are in crates/spark/plan/proto."""
+"""Checkpoints, observations and `df["*"]` for PySpark 3.5, with fields that its messages lack. The numbers are in crates/spark/data/plan/proto."""
 from __future__ import annotations
 
 import uuid

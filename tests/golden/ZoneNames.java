@@ -6,7 +6,7 @@ import java.util.*;
 
 /**
  * Prints the English names of time zones as Java 17 formats and parses them:
- * java tests/golden/ZoneNames.java > crates/spark/values/src/datetime/zone_names.tsv
+ * java tests/golden/ZoneNames.java > crates/spark/data/values/src/datetime/zone_names.tsv
  */
 public class ZoneNames {
     public static void main(String[] arguments) {

@@ -11,7 +11,7 @@ import sys
 import tempfile
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-CORPUS = ROOT / "crates/spark/engine/testdata/golden"
+CORPUS = ROOT / "crates/spark/service/engine/testdata/golden"
 sys.path += [str(ROOT / "tests/peers"), str(ROOT / "examples")]
 
 from peers import SparkAnswers  # noqa: E402

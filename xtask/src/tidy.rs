@@ -25,6 +25,7 @@ pub fn run() -> anyhow::Result<()> {
         .iter()
         .map(|package| dependencies::Member {
             name: package.name.to_string(),
+            folder: folder(&metadata, package),
             uses: package
                 .dependencies
                 .iter()
@@ -55,6 +56,12 @@ pub fn run() -> anyhow::Result<()> {
     }
     println!("tidy: {} crates, {} dependencies, all in order", members.len(), licensed.len());
     Ok(())
+}
+
+/// The folder of a package, from the root of the workspace.
+fn folder(metadata: &cargo_metadata::Metadata, package: &cargo_metadata::Package) -> String {
+    let folder = package.manifest_path.parent().and_then(|folder| folder.strip_prefix(&metadata.workspace_root).ok());
+    folder.map(ToString::to_string).unwrap_or_default()
 }
 
 fn read(manifest: &Path) -> anyhow::Result<cargo_metadata::Metadata> {

@@ -92,19 +92,28 @@ const PARTS: [(&str, &[&str]); 4] = [
             "planner",
             "distributed",
             "store",
-            "connectors",
+            "connector_api",
             "files",
-            "topics",
+            "kafka_connector",
             "delta",
-            "resolver",
+            "analyzer",
             "state",
             "stateful",
         ],
     ),
     ("client", &["security", "http", "registry_client"]),
     ("registry", &["schemas"]),
-    // A target is matched by its start, and `connect` is that of `connectors`.
+    // A target is matched by its start, and `connect` is that of `connector_api`.
     ("server", &["network", "connect::"]),
+];
+
+/// Targets that have had another name, by that name.
+const ALIASES: [(&str, &str); 5] = [
+    ("andiron_connectors", "andiron_connector_api"),
+    ("andiron_delta_log", "andiron_delta"),
+    ("andiron_iceberg_catalog", "andiron_iceberg_metadata::catalogs"),
+    ("andiron_resolver", "andiron_analyzer"),
+    ("andiron_topics", "andiron_kafka_connector"),
 ];
 
 /// Reads a filter as in `ANDIRON_LOG`.
@@ -118,7 +127,7 @@ pub(crate) fn parse_filter(text: &str) -> EnvFilter {
     }
 
     // Of two directives for one crate the later counts.
-    directives.push(text.to_owned());
+    directives.push(ALIASES.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new)));
     EnvFilter::new(directives.join(","))
 }
 
@@ -206,7 +215,12 @@ mod tests {
     fn the_level_of_the_engine_applies_to_its_parts() {
         let filter = super::parse_filter("warn,andiron_delta=error,andiron_engine=debug").to_string();
         let directives: Vec<&str> = filter.split(',').collect();
-        assert!(directives.contains(&"andiron_connectors=debug") && directives.contains(&"andiron_delta=error"));
+        assert!(directives.contains(&"andiron_connector_api=debug") && directives.contains(&"andiron_delta=error"));
         assert!(!directives.contains(&"andiron_delta=debug"));
+    }
+
+    #[test]
+    fn a_target_keeps_its_earlier_name() {
+        assert_eq!(parse_filter("andiron_topics::sink=debug").to_string(), "andiron_kafka_connector::sink=debug");
     }
 }

@@ -21,7 +21,7 @@ pub(crate) use options::Run;
 #[cfg(feature = "spark")]
 pub(crate) use python::BRIDGE;
 
-/// The setting of Spark that `andiron_connectors::kafka_access` reads.
+/// The setting of Spark that `andiron_connector_api::kafka_access` reads.
 const ALIASES: &str = "spark.andiron.kafka.aliases";
 
 /// The environment variables that tell a script where everything is.

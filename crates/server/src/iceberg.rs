@@ -12,7 +12,7 @@ use hyper::{Method, Request};
 use andiron_broker::config::BrokerConfig;
 use andiron_broker::metrics::BrokerState;
 use andiron_console::{Admission, ApiError, Console};
-use andiron_iceberg_catalog::service::{Reader, Reply, Service};
+use andiron_iceberg_metadata::catalogs::service::{Reader, Reply, Service};
 
 use crate::console;
 use crate::http::{self, Answer};

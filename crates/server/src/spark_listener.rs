@@ -12,7 +12,7 @@ use andiron_engine::EngineOptions;
 use andiron_engine::conf::{Conf, Settings};
 use andiron_engine::options::redacted;
 use andiron_engine::settings::{CATALOG_PREFIX, DEFAULT_CATALOG, DELTA_PROPERTY_DEFAULTS, Definition, WAREHOUSE_DIR};
-use andiron_iceberg_catalog::DEFAULT_WAREHOUSE;
+use andiron_iceberg_metadata::catalogs::DEFAULT_WAREHOUSE;
 use andiron_metadata::config::SESSION_PREFIXES;
 use andiron_security::tls::ClientAuth;
 
@@ -113,7 +113,8 @@ fn session_settings(config: &BrokerConfig) -> Settings {
     }
     let default = conf.value(DEFAULT_CATALOG);
     let is_missing = conf.get(&format!("{CATALOG_PREFIX}{default}")).is_none();
-    if is_missing && !["spark_catalog", andiron_iceberg_catalog::DEFAULT_CATALOG].contains(&default.as_str()) {
+    if is_missing && !["spark_catalog", andiron_iceberg_metadata::catalogs::DEFAULT_CATALOG].contains(&default.as_str())
+    {
         tracing::warn!("config {} is ignored: there is no catalog {default}", DEFAULT_CATALOG.key);
         conf.unset(DEFAULT_CATALOG.key);
     }

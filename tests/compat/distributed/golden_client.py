@@ -12,7 +12,7 @@ import pyarrow as pa
 from pyspark.sql.connect import proto
 from pyspark.sql.connect.proto.base_pb2_grpc import SparkConnectServiceStub
 
-CORPUS = pathlib.Path(__file__).parents[3] / "crates/spark/engine/testdata/golden"
+CORPUS = pathlib.Path(__file__).parents[3] / "crates/spark/service/engine/testdata/golden"
 TIMEOUT_SECONDS = 120
 # Operators whose rows come in an order that depends on the number of cores.
 UNORDERED = re.compile(r"\b(GROUP BY|DISTINCT|OVER|JOIN|LATERAL|UNION|INTERSECT|EXCEPT|MINUS|PIVOT|(DISTRIBUTE|CLUSTER|SORT) BY)\b"

@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("no_cloud")]
 if not pyspark.__version__.startswith("3."):
     pytestmark.append(pytest.mark.wide)
 
-SPARK_TABLES = pathlib.Path(__file__).parents[3] / "crates/spark/engine/testdata/delta"
+SPARK_TABLES = pathlib.Path(__file__).parents[3] / "crates/spark/service/engine/testdata/delta"
 COLUMNS = ["id", "concat('v', id) s", "timestamp_seconds(id * 5000) t", "elt(int(id % 3) + 1, 'a b', 'x:y%', null) k"]
 FORMATS = {"parquet": {"compression": "zstd"}, "json": {"timestampFormat": "yyyy-MM-dd HH:mm:ss"}, "csv": {"header": True, "sep": ";"},
            "avro": {}, "xml": {"rowTag": "r"}, "text": {}}

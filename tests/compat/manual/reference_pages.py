@@ -94,12 +94,12 @@ def spark_settings() -> str:
 OPTION_SECTIONS = {
     "Files": {
         "Selecting files": "connectors/files/options FILE_SELECTION", "Streams of files": "connectors/files/source OPTIONS",
-        "Reading CSV": "codecs/csv/option_tables CSV_READ", "Writing CSV": "codecs/csv/option_tables CSV_WRITE",
+        "Reading CSV": "data/codecs/csv/option_tables CSV_READ", "Writing CSV": "data/codecs/csv/option_tables CSV_WRITE",
         "Reading JSON": "connectors/files/options JSON_READ", "Writing JSON": "connectors/files/options JSON_WRITE",
         "Reading text": "connectors/files/options TEXT_READ", "Writing text": "connectors/files/options TEXT_WRITE",
         "Reading parquet": "connectors/files/options PARQUET_READ", "Writing parquet": "connectors/files/options PARQUET_WRITE",
         "Reading Avro": "connectors/files/options AVRO_READ", "Writing Avro": "connectors/files/options AVRO_WRITE",
-        "Reading and writing XML": "functions/xml/options OPTIONS", "Writing XML": "connectors/files/options XML_WRITE"},
+        "Reading and writing XML": "execution/functions/xml/options OPTIONS", "Writing XML": "connectors/files/options XML_WRITE"},
     "Delta": {
         "Reading Delta": "connectors/delta/options READ", "Streams from Delta": "connectors/delta/source/options OPTIONS",
         "Writing Delta": "connectors/delta/options WRITE"},
@@ -111,7 +111,7 @@ OPTION_SECTIONS = {
         "Connections to MySQL and MariaDB": "connectors/jdbc/mysql/properties PROPERTIES", "Cassandra": "connectors/nosql/cassandra/options OPTIONS",
         "MongoDB": "connectors/nosql/mongodb/options OPTIONS", "Connections to MongoDB": "connectors/nosql/mongodb/uri OPTIONS",
         "Elasticsearch": "connectors/nosql/elasticsearch/options UNSUPPORTED"},
-    "Others": {"The console sink": "engine/connectors/console OPTIONS", "The state reader": "engine/connectors/state OPTIONS"},
+    "Others": {"The console sink": "service/engine/connectors/console OPTIONS", "The state reader": "service/engine/connectors/state OPTIONS"},
 }
 OPTION_TABLE = re.compile(r"const (\w+): &OptionTable =\s*&\[(.*?)\];", re.DOTALL)
 OPTION = re.compile(r'\(\s*"([\w.*-]+)",\s*(?:OptionUse::)?(\w+)(?:\(("(?:\\.|[^"\\])*"|[^()]*)\))?,?\s*\),?')

@@ -57,7 +57,7 @@ def is_known(spark, name):
 
 @pytest.mark.skipif(pyspark.__version__ < "4", reason="the list is that of Spark 4")
 def test_the_functions_are_those_of_the_engine(spark):
-    recorded = (ROOT / "crates/spark/engine/testdata/golden/function_list.txt").read_text()
+    recorded = (ROOT / "crates/spark/service/engine/testdata/golden/function_list.txt").read_text()
     of_spark = re.search(r"\tstring not null\t(.*)", recorded)[1].split("\t")
     every = [name for name in of_spark if name.isidentifier() and name not in ("and", "or", "not", "in", "between", "case", "cast", "div")]
     known = [name for name in every if is_known(spark, name)]

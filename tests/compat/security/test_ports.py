@@ -283,14 +283,15 @@ def test_every_route_has_a_line():
         return "/" + "/".join(part.strip('"') if part[0] == '"' else f"{{{part}}}" for part in segments.split(", ") if part)
 
     grpc_method = r'^ +"([A-Z]\w+)" =>'
+    iceberg_service = "spark/connectors/iceberg-metadata/src/catalogs/service.rs"
     routes = {
         "console": map(" ".join, found("console/src/api.rs", r'\("([A-Z]+)", "(.+?)"\)')),
         "monitoring": ["/", *found("server/src/monitoring.rs", r'"(/\w+)" =>')],
         "iceberg": [*(f"POST {route}" for route in found("server/src/iceberg.rs", r'== "/v1/(.+?)"')),
-                    *(f"GET {path(route)[1:]}" for route in found("spark/connectors/iceberg-catalog/src/service.rs", r'^ +\[(".*)\] =>'))],
+                    *(f"GET {path(route)[1:]}" for route in found(iceberg_service, r'^ +\[(".*)\] =>'))],
         "registry": map(path, found("schema/registry/src/rest/path.rs", r"^ +\[(.*)\] =>")),
-        "connect": [*(f"SparkConnectService/{name}" for name in found("spark/connect/src/service.rs", grpc_method)),
-                    *(f"StreamingQueries/{name}" for name in found("spark/connect/src/queries.rs", grpc_method))]}
+        "connect": [*(f"SparkConnectService/{name}" for name in found("spark/service/connect/src/service.rs", grpc_method)),
+                    *(f"StreamingQueries/{name}" for name in found("spark/service/connect/src/queries.rs", grpc_method))]}
     listed = {(port, route.partition(": ")[0]) for port, route, *_ in ROWS if port in routes}
     assert listed == {(port, route) for port in routes for route in routes[port]}
 

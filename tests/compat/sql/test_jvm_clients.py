@@ -18,7 +18,7 @@ from pyspark.sql import SparkSession
 from sql_tools import BRINGS_ITS_PYSPARK, WITHOUT_DELTA, check_recorded
 
 HERE = pathlib.Path(__file__).resolve().parent
-CLASSES = HERE.parents[2] / "crates/spark/connect/src/jvm_errors.tsv"
+CLASSES = HERE.parents[2] / "crates/spark/service/connect/src/jvm_errors.tsv"
 # The first and the newest release of each version.
 RELEASES = ["4.0.0", "4.0.5", "4.1.0", "4.1.4", "4.2.0", "4.2.1", "4.3.0"]
 VERBATIM = "_LEGACY_ERROR_TEMP_3100"

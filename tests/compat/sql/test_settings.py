@@ -26,7 +26,7 @@ Setting = collections.namedtuple("Setting", "key type defaults scope other_key s
 
 
 def table(name):
-    lines = (ROOT / f"crates/spark/values/src/settings/{name}.tsv").read_text().splitlines()
+    lines = (ROOT / f"crates/spark/data/values/src/settings/{name}.tsv").read_text().splitlines()
     return {setting.key: setting for setting in (Setting(*line.split("\t")) for line in lines[1:])}
 
 

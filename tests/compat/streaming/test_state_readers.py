@@ -21,7 +21,7 @@ from test_stateful_recovery import send, stream
 pytestmark = pytest.mark.spark
 
 CASES = pathlib.Path(__file__).with_name("state_readers.txt")
-STORED = pathlib.Path(__file__).resolve().parents[3] / "crates/spark/engine/testdata/checkpoints"
+STORED = pathlib.Path(__file__).resolve().parents[3] / "crates/spark/service/engine/testdata/checkpoints"
 # A record is the events of one batch: a key, seconds after 1970, and a value.
 BATCHES = [[("a", 101, 1), ("a", 103, 2), ("b", 107, 3), (None, 108, None)], [("a", 121, 4), ("a", 121, 4), ("c", 122, 5)]]
 

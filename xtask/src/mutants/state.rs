@@ -9,7 +9,7 @@ const POWER: Check = Check::State("a_power_loss");
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a batch is committed before its state is written",
-        file: "crates/spark/engine/src/query/driver/batch.rs",
+        file: "crates/spark/service/engine/src/query/driver/batch.rs",
         original: r#"let (written, saved, staged) = self.progress.time("addBatch", writes).await;"#,
         // The early commit is deleted again, so that the regular one succeeds.
         mutated: r#"drop(writes);
@@ -22,7 +22,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "the name of a state file is not synced",
-        file: "crates/spark/store/src/durable.rs",
+        file: "crates/spark/data/store/src/durable.rs",
         original: "sync_all(BTreeSet::from([parent(path).to_owned()])).await",
         mutated: r#"if parent(path).ends_with("state") { return Ok(()); }
             sync_all(BTreeSet::from([parent(path).to_owned()])).await"#,
@@ -30,7 +30,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "a batch that runs again starts from the state that it wrote",
-        file: "crates/spark/engine/src/query/driver.rs",
+        file: "crates/spark/service/engine/src/query/driver.rs",
         original: "self.state.recover(self.store.root(), machine.batch(), watermarks, retained_batches).await?;",
         mutated: r#"let written = self.store.root().join(format!("state/{}.0.state", machine.batch() + 1));
             let version = machine.batch() + i64::from(andiron_store::exists(&written).await?);
@@ -39,28 +39,28 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "a restart takes the watermark from the offset log, not from the commit",
-        file: "crates/spark/streaming/src/watermark.rs",
+        file: "crates/spark/streams/streaming/src/watermark.rs",
         original: "(latest_ms, latest_ms.max(commit.next_batch_watermark_ms))",
         mutated: "(latest_ms, latest_ms)",
         found_by: ACTIONS,
     },
     Mutant {
         name: "a batch that runs again drops late rows by its own watermark",
-        file: "crates/spark/streaming/src/watermark.rs",
+        file: "crates/spark/streams/streaming/src/watermark.rs",
         original: "_ => (previous_ms, latest_ms),",
         mutated: "_ => (latest_ms, latest_ms),",
         found_by: ACTIONS,
     },
     Mutant {
         name: "the state that a batch started from is deleted before its commit",
-        file: "crates/spark/state/src/directory.rs",
+        file: "crates/spark/streams/state/src/directory.rs",
         original: "version < oldest && !kept",
         mutated: "version <= oldest && !kept",
         found_by: POWER,
     },
     Mutant {
         name: "state files are deleted while a retained version needs them",
-        file: "crates/spark/state/src/directory.rs",
+        file: "crates/spark/streams/state/src/directory.rs",
         original: "needed.push(manifest.oldest);",
         mutated: "needed.push(id.version);",
         found_by: POWER,

@@ -1,14 +1,25 @@
-//! Which crate may use which. Permissions are transitive. ARCHITECTURE.md describes the crates.
+//! Which crate may use which: in the Spark half by their folders, elsewhere by a table. ARCHITECTURE.md describes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A crate of the workspace and the names of its normal and build dependencies.
 pub struct Member {
     pub name: String,
+    /// From the root of the workspace.
+    pub folder: String,
     pub uses: Vec<String>,
 }
 
-/// (crate, the crates it may use directly).
+/// The folders of `crates/spark`. A crate may use those of its own folder and of the folders before it.
+const LAYERS: [&str; 6] = ["data", "execution", "streams", "connectors", "sql", "service"];
+
+/// What the Spark half may use of the other crates. It reaches a broker only as a client.
+const FOR_SPARK_HALF: &[&str] = &["client", "schemas", "jobs"];
+
+/// Stands for all crates of `crates/spark` in the tables below.
+const SPARK_HALF: &str = "the Spark half";
+
+/// (crate, the crates it may use directly), outside the Spark half. Permissions are transitive.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("backoff", &[]),
     ("secret", &[]),
@@ -33,181 +44,123 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("http", &["security", "backoff"]),
     ("registry-client", &["http"]),
     ("client", &["registry-client"]),
-    ("dead-letters", &["client"]),
+    ("inspect", &["client", "registry"]),
     ("network", &["broker", "client"]),
-    ("serdes", &["registry", "registry-client"]),
-    ("tools", &["dead-letters", "serdes", "coordinator", "storage"]),
-    ("console", &["serdes", "metadata", "dead-letters", "jobs"]),
-    ("plan", &[]),
-    ("streaming", &["java"]),
-    ("values", &["java", "plan", "secret"]),
-    ("codecs", &["values", "schemas", "registry-client"]),
-    ("python", &["codecs", "streaming"]),
-    ("function-def", &["values"]),
-    ("variant", &["function-def", "codecs"]),
-    ("xml", &["variant"]),
-    ("sketches", &["function-def"]),
-    ("traversal", &[]),
-    ("functions", &["traversal", "python", "xml", "sketches"]),
-    ("aggregates", &["functions"]),
-    ("plan-codec", &["aggregates"]),
-    ("operators", &["plan-codec"]),
-    ("planner", &["operators"]),
-    ("distributed", &["planner"]),
-    ("store", &["values", "security", "backoff"]),
-    ("state", &["store"]),
-    ("connectors", &["planner", "store", "streaming", "client"]),
-    ("files", &["connectors"]),
-    ("dml", &["connectors"]),
-    ("delta-log", &["files"]),
-    ("delta", &["delta-log", "dml"]),
-    ("iceberg-metadata", &["codecs", "store"]),
-    ("iceberg-catalog", &["iceberg-metadata"]),
-    ("iceberg", &["iceberg-catalog", "files", "dml"]),
-    ("jdbc", &["connectors"]),
-    ("topics", &["connectors"]),
-    ("nosql", &["connectors"]),
-    ("catalog", &["connectors"]),
-    ("names", &["aggregates"]),
-    ("strings", &["planner", "names"]),
-    ("coercion", &["functions"]),
-    ("rewrites", &["planner"]),
-    ("routines", &["catalog", "rewrites"]),
-    ("expressions", &["routines", "strings", "coercion", "names"]),
-    ("resolver", &["expressions"]),
-    ("ml", &["function-def", "store"]),
-    ("stateful", &["planner", "state", "streaming"]),
-    ("engine", &["resolver", "delta", "iceberg", "jdbc", "topics", "nosql", "stateful", "distributed", "ml", "jobs"]),
-    ("connect-client", &["codecs", "client", "jobs"]),
-    ("connect", &["engine", "connect-client"]),
-    ("job-runner", &["connect"]),
+    ("tools", &["inspect", "coordinator", "storage"]),
+    ("console", &["inspect", "metadata", "jobs"]),
+    ("job-runner", &[SPARK_HALF, "client", "jobs"]),
     ("server", &["network", "job-runner", "console"]),
     ("cli", &["server", "tools"]),
-    ("simulator", &["broker", "client", "plan", "streaming"]),
-    ("fuzz", &["simulator"]),
+    ("simulator", &["broker", "client"]),
+    ("fuzz", &["simulator", "plan"]),
     ("xtask", &[]),
 ];
 
-/// Restricted dependencies: (names or prefixes, the crates that may use them, the reason).
-const RESTRICTED: [(&[&str], &[&str], &str); 2] = [
-    (
-        &["tokio", "tonic", "axum", "hyper", "reqwest"],
-        &[
+/// Dependencies that only some crates may have.
+struct Restriction {
+    /// Names, each also as a prefix before a hyphen.
+    dependencies: &'static [&'static str],
+    users: &'static [&'static str],
+    /// The crates of the Spark half that are no users, although `users` has that half.
+    except: &'static [&'static str],
+    reason: &'static str,
+}
+
+const RESTRICTIONS: [Restriction; 3] = [
+    Restriction {
+        dependencies: &["tokio", "tonic", "axum", "hyper", "reqwest"],
+        users: &[
+            SPARK_HALF,
             "security",
             "http",
             "registry-client",
             "client",
-            "dead-letters",
+            "inspect",
             "tools",
             "console",
-            "codecs",
-            "python",
-            "functions",
-            "aggregates",
-            "operators",
-            "planner",
-            "distributed",
-            "store",
-            "state",
-            "stateful",
-            "connectors",
-            "files",
-            "delta-log",
-            "delta",
-            "iceberg-metadata",
-            "iceberg-catalog",
-            "iceberg",
-            "jdbc",
-            "topics",
-            "nosql",
-            "resolver",
-            "engine",
             "network",
-            "connect-client",
-            "connect",
             "job-runner",
             "server",
             "cli",
         ],
-        "protocol logic is sans-I/O; only the client, the console, the engine and the server may use an async runtime",
-    ),
-    (
-        &["datafusion", "buoyant_kernel", "arrow", "parquet", "ballista"],
-        &[
-            "values",
-            "coercion",
-            "strings",
-            "catalog",
-            "routines",
-            "rewrites",
-            "sketches",
-            "xml",
-            "variant",
-            "function-def",
-            "codecs",
-            "python",
-            "functions",
-            "aggregates",
-            "traversal",
-            "plan-codec",
-            "operators",
-            "planner",
-            "distributed",
-            "store",
-            "state",
-            "stateful",
-            "connectors",
-            "dml",
-            "files",
-            "delta-log",
-            "delta",
-            "iceberg",
-            "jdbc",
-            "topics",
-            "nosql",
-            "ml",
-            "expressions",
-            "resolver",
-            "engine",
-        ],
-        "DataFusion and Arrow are known to the engine's layers only, so that the broker half builds without them",
-    ),
+        except: &["plan", "values", "streaming"],
+        reason: "protocol logic is sans-I/O; only the client, the console, the engine and the server may use an async runtime",
+    },
+    Restriction {
+        dependencies: &["datafusion", "buoyant_kernel", "arrow", "parquet"],
+        users: &[SPARK_HALF],
+        except: &["plan", "streaming", "iceberg-metadata", "connect-client", "connect"],
+        reason: "DataFusion and Arrow are known to the engine's layers only, so that the broker half builds without them",
+    },
+    Restriction {
+        dependencies: &["andiron-delta", "andiron-kafka-connector", "andiron-jdbc", "andiron-nosql", "andiron-iceberg"],
+        users: &["engine", "iceberg", "server"],
+        except: &[],
+        reason: "other crates reach a connector through the trait Connector",
+    },
 ];
+
+impl Member {
+    fn short_name(&self) -> &str {
+        // The binary's package bears the name that `cargo install` is given.
+        if self.name == "andiron" { "cli" } else { self.name.strip_prefix("andiron-").unwrap_or(&self.name) }
+    }
+
+    /// The index of its folder in [`LAYERS`].
+    fn layer(&self) -> Option<usize> {
+        let (folder, _) = self.folder.strip_prefix("crates/spark/")?.split_once('/')?;
+        LAYERS.iter().position(|layer| *layer == folder)
+    }
+}
+
+impl Restriction {
+    fn forbids(&self, member: &Member, used: &str) -> bool {
+        let is_restricted = self.dependencies.iter().any(|name| used == *name || used.starts_with(&format!("{name}-")));
+        let is_of_half = member.layer().is_some() && !self.except.contains(&member.short_name());
+        let is_user = self.users.contains(&member.short_name()) || (is_of_half && self.users.contains(&SPARK_HALF));
+        is_restricted && !is_user
+    }
+}
 
 /// Returns a message for every forbidden dependency.
 pub fn check(members: &[Member]) -> Vec<String> {
     let table: BTreeMap<&str, &[&str]> = ALLOWED.iter().copied().collect();
     let mut refusals = Vec::new();
     for member in members {
-        let short_name = short_name(&member.name);
-        let Some(direct) = table.get(short_name) else {
+        let name = member.short_name();
+        let direct = if member.layer().is_some() { Some(FOR_SPARK_HALF) } else { table.get(name).copied() };
+        let Some(direct) = direct else {
             refusals.push(format!(
-                "crate {short_name} is not in the table of dependencies (xtask/src/tidy/dependencies.rs); say what it may use"
+                "crate {name} is in no layer of crates/spark, and not in the table of dependencies (xtask/src/tidy/dependencies.rs)"
             ));
             continue;
         };
+
         let allowed = reach(&table, direct);
         for used in &member.uses {
-            if let Some(other) = used.strip_prefix("andiron-")
-                && !allowed.contains(other)
-            {
-                refusals.push(format!("{short_name} uses {other}, which the table of dependencies does not allow"));
-            }
-            for (names, crates, why) in RESTRICTED {
-                if names.iter().any(|n| used == n || used.starts_with(&format!("{n}-")))
-                    && !crates.contains(&short_name)
-                {
-                    refusals.push(format!("{short_name} depends on {used}: {why}"));
-                }
+            let ours = members.iter().find(|other| other.name == *used);
+            refusals.extend(ours.and_then(|other| refusal(member, other, &allowed)));
+            for restriction in RESTRICTIONS.iter().filter(|restriction| restriction.forbids(member, used)) {
+                refusals.push(format!("{name} depends on {used}: {}", restriction.reason));
             }
         }
     }
     refusals
 }
 
-fn short_name(package: &str) -> &str {
-    // The binary's package bears the name that `cargo install` is given.
-    if package == "andiron" { "cli" } else { package.strip_prefix("andiron-").unwrap_or(package) }
+/// Why one of our crates may not use another. `allowed` is what the table gives it.
+fn refusal(member: &Member, used: &Member, allowed: &BTreeSet<&str>) -> Option<String> {
+    let name = member.short_name();
+    let other = used.short_name();
+    match (member.layer(), used.layer()) {
+        (Some(own), Some(layer)) if layer > own => {
+            Some(format!("{name} in {} uses {other} in the higher layer {}", LAYERS[own], LAYERS[layer]))
+        }
+        (Some(_), Some(_)) => None,
+        (None, Some(_)) if allowed.contains(SPARK_HALF) => None,
+        _ if allowed.contains(other) => None,
+        _ => Some(format!("{name} uses {other}, which the table of dependencies does not allow")),
+    }
 }
 
 fn reach<'a>(table: &BTreeMap<&'a str, &'a [&'a str]>, from: &[&'a str]) -> BTreeSet<&'a str> {

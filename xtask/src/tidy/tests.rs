@@ -5,8 +5,24 @@ use super::dependencies::{self, Member};
 use super::files::{self, Source};
 use super::licences::{self, Package};
 
+const WORKSPACE: &str = "kafka/protocol kafka/storage kafka/replication kafka/coordinator kafka/client kafka/broker server \
+    simulator spark/data/plan spark/execution/planner spark/connectors/connector-api spark/connectors/delta \
+    spark/sql/analyzer spark/service/engine";
+
+/// The refusals if one crate has these dependencies.
 fn uses(name: &str, used: &[&str]) -> Vec<String> {
-    dependencies::check(&[Member { name: name.into(), uses: used.iter().map(|d| (*d).to_owned()).collect() }])
+    let member = |path: &str| Member {
+        name: format!("andiron-{}", path.rsplit('/').next().unwrap()),
+        folder: format!("crates/{path}"),
+        uses: Vec::new(),
+    };
+    let mut members = Vec::from_iter(WORKSPACE.split(' ').map(member));
+    if members.iter().all(|member| member.name != name) {
+        members.push(Member { name: name.into(), ..member("spark/other") });
+    }
+    let user = members.iter_mut().find(|member| member.name == name).unwrap();
+    user.uses = used.iter().map(|name| (*name).to_owned()).collect();
+    dependencies::check(&members)
 }
 
 #[test]
@@ -17,8 +33,22 @@ fn a_dependency_on_a_higher_layer_is_refused() {
     );
     assert_eq!(uses("andiron-engine", &["andiron-broker"]).len(), 1);
     assert_eq!(uses("andiron-simulator", &["andiron-engine"]).len(), 1);
-    assert_eq!(uses("andiron-connectors", &["andiron-resolver"]).len(), 1);
-    assert_eq!(uses("andiron-resolver", &["andiron-delta", "andiron-engine"]).len(), 2);
+}
+
+#[test]
+fn the_folders_of_the_spark_half_are_its_layers() {
+    assert_eq!(
+        uses("andiron-connector-api", &["andiron-analyzer"]),
+        ["connector-api in connectors uses analyzer in the higher layer sql"]
+    );
+    assert!(uses("andiron-delta", &["andiron-connector-api", "andiron-planner", "andiron-client"]).is_empty());
+    assert!(uses("andiron-server", &["andiron-engine", "andiron-plan"]).is_empty());
+}
+
+#[test]
+fn the_analyzer_may_not_use_a_connector() {
+    assert!(uses("andiron-analyzer", &["andiron-delta"])[0].contains("through the trait Connector"));
+    assert!(uses("andiron-engine", &["andiron-delta"]).is_empty());
 }
 
 #[test]

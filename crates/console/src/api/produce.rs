@@ -2,8 +2,8 @@
 
 use andiron_client::schema_registry::RegistryClient;
 use andiron_client::{Header, ProducerRecord};
+use andiron_inspect::serdes::{Part, RecordEncoder};
 use andiron_metadata::acl::Operation;
-use andiron_serdes::{Part, RecordEncoder};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::Deserialize;
 
@@ -81,8 +81,8 @@ pub(super) async fn send(call: &Call<'_>, record: NewRecord) -> Outcome {
 }
 
 fn encoder(registry: &RegistryClient, subject: &str) -> Result<RecordEncoder, String> {
-    let latest = andiron_serdes::latest(registry, subject, |_| None).map_err(|error| error.to_string())?;
+    let latest = andiron_inspect::serdes::latest(registry, subject, |_| None).map_err(|error| error.to_string())?;
     let (id, schema) = latest.ok_or_else(|| format!("the subject {subject} has no schema"))?;
-    let codec = andiron_serdes::codec(registry, subject, &schema).map_err(|error| error.to_string())?;
+    let codec = andiron_inspect::serdes::codec(registry, subject, &schema).map_err(|error| error.to_string())?;
     Ok(RecordEncoder { id, codec, message: None })
 }

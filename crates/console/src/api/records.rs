@@ -1,7 +1,7 @@
 //! Pages, searches and exports of records.
 
+use andiron_inspect::serdes::RecordDecoder;
 use andiron_metadata::acl::Operation;
-use andiron_serdes::RecordDecoder;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

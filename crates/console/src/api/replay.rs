@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use andiron_client::dead_letter::{DeadLetter, Reason};
 use andiron_client::{AdminError, Client, ClientConfig, MetadataError, Transport};
-use andiron_dead_letters::{Budget, Caller, Obstacle, Remedy, Replay, Report, Selection, group, transactional_id};
+use andiron_inspect::dead_letters::{
+    Budget, Caller, Obstacle, Remedy, Replay, Report, Selection, group, transactional_id,
+};
 use andiron_metadata::acl::{Operation, Resource};
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -95,7 +95,7 @@ pub(super) async fn diff(call: &Call<'_>, Diff { subject, from, to }: Diff) -> O
     let client = client_for(call, &subject).await?;
     let text = |number| {
         let schema = client.version(&subject, number)?.schema;
-        andiron_serdes::comparable_text(&client, &subject, &schema).map_err(ApiError::invalid)
+        andiron_inspect::serdes::comparable_text(&client, &subject, &schema).map_err(ApiError::invalid)
     };
     let (old, new) = (text(from)?, text(to)?);
 

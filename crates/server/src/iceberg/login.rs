@@ -19,7 +19,7 @@ use serde_json::json;
 use andiron_client::Secret;
 use andiron_console::host::Credentials;
 use andiron_console::{ApiError, Code, Console};
-use andiron_iceberg_catalog::service::Reply;
+use andiron_iceberg_metadata::catalogs::service::Reply;
 
 use crate::limits::ICEBERG_TOKEN_TIME_MAX;
 

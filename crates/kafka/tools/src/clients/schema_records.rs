@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use andiron_client::schema_registry::{Reference, RegistryClient, RegistryError, Schema, SchemaId};
-pub(crate) use andiron_serdes::{Part, RecordDecoder, RecordEncoder};
-use andiron_serdes::{codec, latest, writable};
+pub(crate) use andiron_inspect::serdes::{Part, RecordDecoder, RecordEncoder};
+use andiron_inspect::serdes::{codec, latest, writable};
 use anyhow::{Context as _, anyhow, bail};
 
 use crate::failure::JavaException;

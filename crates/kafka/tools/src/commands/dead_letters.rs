@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use andiron_client::dead_letter::{DeadLetter, Reason};
 use andiron_client::{Admin, Client, ConsumerRecord, MetadataError, TopicPartition};
-use andiron_dead_letters::Pending;
+use andiron_inspect::dead_letters::Pending;
 use anyhow::bail;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::builder::PossibleValuesParser;
@@ -66,9 +66,13 @@ impl Command {
 }
 
 impl Selection {
-    async fn resolve(&self, admin: &Admin) -> anyhow::Result<andiron_dead_letters::Selection> {
+    async fn resolve(&self, admin: &Admin) -> anyhow::Result<andiron_inspect::dead_letters::Selection> {
         let partitions = partitions(admin.client(), &self.topic).await?;
-        Ok(andiron_dead_letters::Selection { topic: self.topic.clone(), partitions, reason: self.reason.clone() })
+        Ok(andiron_inspect::dead_letters::Selection {
+            topic: self.topic.clone(),
+            partitions,
+            reason: self.reason.clone(),
+        })
     }
 }
 

@@ -4,10 +4,10 @@ use std::io::Read;
 use std::path::Path;
 
 use andiron_client::schema_registry::{Reference, Schema};
+pub(crate) use andiron_inspect::serdes::language;
 use andiron_metadata::config::text;
 use andiron_registry::SchemaType;
 use andiron_registry::limits::BODY_BYTES_MAX;
-pub(crate) use andiron_serdes::language;
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use serde_json::Value;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use andiron_connectors::connector::{ConnectorSession, RowCounts};
-use andiron_dml::assignments::{self, Action, SetItem};
+use andiron_connector_api::connector::{ConnectorSession, RowCounts};
 use andiron_functions::scalar::conversion::Conversion;
 use andiron_operators::codec::{Blob, Decoder, Encoder};
+use andiron_tables::assignments::{self, Action, SetItem};
 use andiron_values::nulls::field_of;
 use andiron_values::{Exception, SparkError};
 use arrow::array::{ArrayRef, AsArray, RecordBatch, StructArray, UInt32Array, new_null_array};

@@ -4,9 +4,9 @@ mod auto;
 
 use std::sync::Arc;
 
-use andiron_connectors::connector::{ConnectorSession, WriteInput};
-use andiron_dml::rewrite::{in_one_task, in_z_order, packed};
+use andiron_connector_api::connector::{ConnectorSession, WriteInput};
 use andiron_plan::spec::NameParts;
+use andiron_tables::rewrite::{in_one_task, in_z_order, packed};
 use andiron_values::{Options, SparkError};
 use futures::{StreamExt, TryStreamExt};
 use serde_json::json;

@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
-use andiron_connectors::connector::ConnectorSession;
-use andiron_connectors::folders::unescaped;
+use andiron_connector_api::connector::ConnectorSession;
+use andiron_connector_api::folders::unescaped;
 use andiron_values::{Exception, SparkError};
 use serde_json::Value;
 

@@ -1,9 +1,9 @@
 //! Delta's rules and errors in the analysis of UPDATE and MERGE.
 
-use andiron_dml::Dialect;
-use andiron_dml::assignments::SetItem;
-use andiron_dml::merge::Forbidden;
 use andiron_planner::Resolved;
+use andiron_tables::Dialect;
+use andiron_tables::assignments::SetItem;
+use andiron_tables::merge::Forbidden;
 use andiron_values::SparkError;
 use andiron_values::error::quote_name;
 

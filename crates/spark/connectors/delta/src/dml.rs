@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use andiron_connectors::connector::{ConnectorSession, RowCounts, TargetTable, WriteInput};
-use andiron_dml::relations::{extended, filtered};
-use andiron_dml::rewrite::in_one_task;
+use andiron_connector_api::connector::{ConnectorSession, RowCounts, TargetTable, WriteInput};
 use andiron_plan::spec::{Expr, Literal};
 use andiron_planner::Resolved;
+use andiron_tables::relations::{extended, filtered};
+use andiron_tables::rewrite::in_one_task;
 use andiron_values::{Options, SparkError};
 use serde_json::json;
 

@@ -4,7 +4,7 @@ mod commit;
 
 use std::sync::Arc;
 
-use andiron_connectors::connector::ConnectorSession;
+use andiron_connector_api::connector::ConnectorSession;
 use andiron_files::IgnoredFiles;
 use andiron_plan::spec::StructField;
 use andiron_plan::types::to_ddl;

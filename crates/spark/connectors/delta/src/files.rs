@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use andiron_connectors::connector::{DataWriter, Pending, RepeatableWriter, RowCounts, WriteInput, WriteTask};
-use andiron_connectors::folders::{NULL_PARTITION, escaped};
+use andiron_connector_api::connector::{DataWriter, Pending, RepeatableWriter, RowCounts, WriteInput, WriteTask};
+use andiron_connector_api::folders::{NULL_PARTITION, escaped};
 use andiron_files::parquet::write::{parquet_compression, parquet_properties};
 use andiron_files::table_files::{
     Encoded, Layout, NewFiles, PartitionedWriter, TableWriter, WorkerWriter, writer_options,

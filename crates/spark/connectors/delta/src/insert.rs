@@ -1,6 +1,6 @@
 //! Casts the rows of an INSERT to the types of a Delta table.
 
-use andiron_connectors::connector::ConnectorSession;
+use andiron_connector_api::connector::ConnectorSession;
 use andiron_functions::scalar::cast::CastRules;
 use andiron_functions::scalar::conversion::Conversion;
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};

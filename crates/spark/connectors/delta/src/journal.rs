@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use andiron_connectors::checkpoint::unreadable;
-use andiron_connectors::connector::Pending;
+use andiron_connector_api::checkpoint::unreadable;
+use andiron_connector_api::connector::Pending;
 use andiron_store::Store;
 use andiron_values::SparkError;
 use parking_lot::Mutex;

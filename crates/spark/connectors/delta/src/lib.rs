@@ -1,30 +1,44 @@
 //! The connector `delta`: reads and writes in batches and streams, DELETE, UPDATE, MERGE and Delta's own statements.
 //!
 //! This crate writes the data files, directly from the plan's partitions, and the log entries, after checking the
-//! protocol's requirements for writers. It also reads the data files. The log and the definition of a table are in
-//! `delta-log`.
+//! protocol's requirements for writers. It also reads the data files. Delta's kernel replays the log and writes
+//! checkpoints.
 
+mod assign;
+mod cached;
 mod change_feed;
+mod checkpoint;
 mod clause;
 mod clustering;
+mod commit;
 mod compaction;
 mod conflicts;
 mod conversion;
+mod data_file;
 mod dialect;
 mod dml;
+mod evolution;
+mod features;
 mod feed_reader;
 mod files;
+mod history;
 mod insert;
 mod journal;
 mod limits;
+mod log;
+mod mapping;
 mod merge;
 mod operations;
 mod options;
+mod partition_values;
 mod plan;
+mod properties;
 mod reads;
 mod replace;
 pub mod rewind;
+mod rules;
 mod scan;
+mod schema;
 mod sink;
 mod source;
 mod stats;
@@ -37,13 +51,9 @@ mod write;
 
 use std::sync::Arc;
 
-use andiron_connectors::connector::{
+use andiron_connector_api::connector::{
     Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, MicroBatchSource, Pending, Replaced,
     SinkWrite, SourceRead, StreamWrite, StreamingSource, TableFormat, TableWrite, WriteCodec, WriteInput, path_missing,
-};
-use andiron_delta_log::{
-    assign, cached, checkpoint, commit, data_file, evolution, features, history, log, mapping, not_a_table,
-    partition_values, properties, rules, schema,
 };
 use andiron_operators::codec::Codec;
 use andiron_plan::spec::{SaveMode, StructType};
@@ -66,6 +76,11 @@ pub const NAME: &str = "delta";
 
 /// Scans need none: for workers they are planned as scans of Parquet files.
 pub const CODECS: &[Codec] = &[Codec::of::<WriteCodec<files::DeltaWriter>>()];
+
+fn not_a_table(path: &str) -> SparkError {
+    SparkError::analysis("DELTA_MISSING_DELTA_TABLE", "42P01", format!("`{path}` is not a Delta table."))
+        .with("tableName", format!("`{path}`"))
+}
 
 /// Reads and writes Delta tables.
 #[derive(Debug)]

@@ -4,14 +4,14 @@ mod evolution;
 
 use std::sync::Arc;
 
-use andiron_connectors::connector::{ConnectorSession, RowCounts, TargetTable, WriteInput};
-use andiron_dml::assignments::Action;
-use andiron_dml::merge::{
-    Analyzer, Queries, When, WhenClause, check_clauses, first_clause, store_source, without_rows,
-};
-use andiron_dml::relations::{number, projected};
+use andiron_connector_api::connector::{ConnectorSession, RowCounts, TargetTable, WriteInput};
 use andiron_plan::spec::{Expr, Literal, MergeIntoTable};
 use andiron_planner::Resolved;
+use andiron_tables::assignments::Action;
+use andiron_tables::merge::{
+    Analyzer, Queries, When, WhenClause, check_clauses, first_clause, store_source, without_rows,
+};
+use andiron_tables::relations::{number, projected};
 use andiron_values::{Exception, Options, SparkError};
 
 use super::clause::{Clause, Clauses};

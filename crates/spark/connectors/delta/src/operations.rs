@@ -8,10 +8,10 @@ mod optimize;
 pub(crate) mod restore;
 mod vacuum;
 
-use andiron_connectors::connector::{ConnectorSession, TargetTable};
-use andiron_dml::results::relation;
+use andiron_connector_api::connector::{ConnectorSession, TargetTable};
 use andiron_plan::spec::{Relation, TableOperation};
 use andiron_store::Location;
+use andiron_tables::results::relation;
 use andiron_values::SparkError;
 use tokio::sync::RwLock;
 

@@ -1,6 +1,6 @@
 //! Delta's options and how far each is supported, and the settings of writes.
 
-use andiron_connectors::connector::{ConnectorSession, Replaced, SinkWrite};
+use andiron_connector_api::connector::{ConnectorSession, Replaced, SinkWrite};
 use andiron_plan::spec::SaveMode;
 use andiron_plan::spec::clustering;
 use andiron_values::limits::DELTA_FILE_BYTES_TARGET;

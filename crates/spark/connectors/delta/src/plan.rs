@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use andiron_connectors::connector::ConnectorSession;
+use andiron_connector_api::connector::ConnectorSession;
 use andiron_files::parquet::write::parquet_compression;
 use andiron_files::table_files::NewFiles;
 use andiron_plan::spec::{self, DataType as SparkType, NameParts, SaveMode, StructField, StructType};

@@ -4,10 +4,10 @@ use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use andiron_connectors::connector::ConnectorSession;
-use andiron_dml::relations::projected;
+use andiron_connector_api::connector::ConnectorSession;
 use andiron_functions::scalar::cast::{CastRules, cast_array};
 use andiron_plan::spec;
+use andiron_tables::relations::projected;
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
 use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringViewArray};

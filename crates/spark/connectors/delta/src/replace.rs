@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use andiron_connectors::connector::{ConnectorSession, TargetTable, WriteInput, count_rows};
-use andiron_connectors::folders::unescaped;
-use andiron_dml::relations::{fails, filtered, holds};
-use andiron_dml::target;
+use andiron_connector_api::connector::{ConnectorSession, TargetTable, WriteInput, count_rows};
+use andiron_connector_api::folders::unescaped;
 use andiron_plan::spec::Expr;
 use andiron_planner::Resolved;
+use andiron_tables::relations::{fails, filtered, holds};
+use andiron_tables::target;
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use andiron_connectors::connector::{ConnectorSession, Pending};
+use andiron_connector_api::connector::{ConnectorSession, Pending};
 use andiron_store::Location;
 use andiron_values::limits::TABLE_REQUESTS_CONCURRENT_MAX;
 use andiron_values::{Exception, SparkError};

@@ -8,12 +8,12 @@ use std::any::Any;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use andiron_connectors::connector::{ConnectorSession, FileProperty};
-use andiron_dml::target::FILE_COLUMN;
+use andiron_connector_api::connector::{ConnectorSession, FileProperty};
 use andiron_files::IgnoredFiles;
 use andiron_files::parquet::listed::Planning;
 use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_plan::spec::{StructField, StructType};
+use andiron_tables::target::FILE_COLUMN;
 use andiron_values::datetime::Zone;
 use andiron_values::settings::IGNORE_MISSING_FILES;
 use andiron_values::{Options, SparkError, types};

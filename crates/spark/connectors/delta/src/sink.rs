@@ -4,12 +4,12 @@
 mod upsert;
 mod widen;
 
-use andiron_connectors::connector::{
+use andiron_connector_api::connector::{
     Batch, ConnectorSession, MicroBatchSink, OutputMode, Pending, StreamWrite, TableWrite, WriteInput, path_missing,
 };
-use andiron_dml::upserts::{self, Changes};
 use andiron_plan::spec::{DataType, SaveMode, StructField, StructType};
 use andiron_planner::Resolved;
+use andiron_tables::upserts::{self, Changes};
 use andiron_values::{Exception, Options, SparkError};
 
 use self::upsert::DeletedTable;

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use andiron_connectors::checkpoint::CheckpointStore;
-use andiron_connectors::connector::{
+use andiron_connector_api::checkpoint::CheckpointStore;
+use andiron_connector_api::connector::{
     BoundedRows, ConnectorSession, FileProperty, MicroBatchSource, Pending, SourceRead, StreamingSource, path_missing,
 };
 use andiron_files::IgnoredFiles;

@@ -2,7 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use andiron_connectors::connector::{
+use andiron_connector_api::connector::{
     Connector, ConnectorSession, Pending, RowCounts, SinkWrite, SourceRead, TableDetails, TableFormat, TargetTable,
     path_missing,
 };

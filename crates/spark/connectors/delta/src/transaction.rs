@@ -10,7 +10,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use andiron_backoff::{Backoff, random_u32};
-use andiron_connectors::connector::ConnectorSession;
+use andiron_connector_api::connector::ConnectorSession;
 use andiron_files::parquet::forget_footer;
 use andiron_files::table_files::NewFiles;
 use andiron_store::durable::{self, StagedFile};

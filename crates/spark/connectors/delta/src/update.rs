@@ -1,9 +1,9 @@
 //! UPDATE.
 
-use andiron_connectors::connector::{ConnectorSession, RowCounts, TargetTable, WriteInput};
-use andiron_dml::assignments::{Action, update_items, updated};
-use andiron_dml::relations::{always, filtered};
+use andiron_connector_api::connector::{ConnectorSession, RowCounts, TargetTable, WriteInput};
 use andiron_plan::spec::Expr;
+use andiron_tables::assignments::{Action, update_items, updated};
+use andiron_tables::relations::{always, filtered};
 use andiron_values::SparkError;
 
 use super::clause::{Clause, Clauses};

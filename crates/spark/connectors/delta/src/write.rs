@@ -3,10 +3,10 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use andiron_connectors::connector::{ConnectorSession, WriteInput};
-use andiron_dml::rewrite::in_one_task;
+use andiron_connector_api::connector::{ConnectorSession, WriteInput};
 use andiron_plan::spec::{Expr, SaveMode, StructType};
 use andiron_planner::Resolved;
+use andiron_tables::rewrite::in_one_task;
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
 use datafusion::logical_expr::{LogicalPlanBuilder, col};

@@ -26,7 +26,7 @@ use super::listing::{Listing, no_schema};
 use super::options::{AVRO_READ, AVRO_WRITE, FILE_SELECTION, check};
 use super::paths::{Content, FoundFile};
 use super::scan::{FileSplit, RowReader};
-use andiron_connectors::connector::{ConnectorSession, Pending};
+use andiron_connector_api::connector::{ConnectorSession, Pending};
 
 /// Avro's object container files.
 #[derive(Debug)]

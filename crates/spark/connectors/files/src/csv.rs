@@ -28,7 +28,7 @@ use super::options::{FILE_SELECTION, corrupt_column, only_corrupt_records};
 use super::output::{RowFormatter, WithIntervalTexts, text_encoder};
 use super::paths::FoundFile;
 use super::scan::{FileSplit, RowReader};
-use andiron_connectors::connector::{ConnectorSession, Pending};
+use andiron_connector_api::connector::{ConnectorSession, Pending};
 
 /// Delimited values.
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use datafusion::catalog::TableProvider;
 
 use super::listing::Listing;
 use super::scan::RowReader;
-use andiron_connectors::connector::{ConnectorSession, Pending};
+use andiron_connector_api::connector::{ConnectorSession, Pending};
 
 /// Reads and writes the files of one format.
 pub trait FileFormat: Debug + Send + Sync {

@@ -20,7 +20,7 @@ use super::options::{FILE_SELECTION, JSON_READ, JSON_WRITE, check, corrupt_colum
 use super::output::{RowFormatter, WithIntervalTexts, line_separator, text_encoder};
 use super::paths::FoundFile;
 use super::scan::{FileSplit, RowReader};
-use andiron_connectors::connector::{ConnectorSession, Pending};
+use andiron_connector_api::connector::{ConnectorSession, Pending};
 
 /// JSON lines, or one document in each file.
 #[derive(Debug)]

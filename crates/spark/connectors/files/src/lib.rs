@@ -51,7 +51,7 @@ use andiron_plan::spec::{DataType, StructType};
 use andiron_planner::Resolved;
 use andiron_values::{Options, SparkError};
 
-use andiron_connectors::connector::{
+use andiron_connector_api::connector::{
     Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, MicroBatchSource, OutputMode, Pending,
     SinkWrite, SourceRead, StreamWrite, StreamingSource, WriteCodec,
 };

@@ -17,8 +17,8 @@ use super::partitions;
 use super::paths::{self, FoundFile};
 use super::scan::{FileTable, TableFile};
 use super::spec::FormatSpec;
-use andiron_connectors::connector::{ConnectorSession, SourceRead};
-use andiron_connectors::folders::{Folder, OPTIONAL_PATH, PARTITION_LOCATIONS};
+use andiron_connector_api::connector::{ConnectorSession, SourceRead};
+use andiron_connector_api::folders::{Folder, OPTIONAL_PATH, PARTITION_LOCATIONS};
 
 /// The result of listing the paths of a read.
 pub struct Listing {

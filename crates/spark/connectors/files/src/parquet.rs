@@ -43,7 +43,7 @@ use super::listing::{InferenceFiles, Listing, no_schema};
 use super::options::{FILE_SELECTION, PARQUET_READ, check};
 use super::paths::FoundFile;
 use super::scan::{TableFile, may_pass};
-use andiron_connectors::connector::{ConnectorSession, FileProperty, Pending};
+use andiron_connector_api::connector::{ConnectorSession, FileProperty, Pending};
 
 /// Footers that are read at the same time.
 const FOOTERS_AT_ONCE: usize = 32;

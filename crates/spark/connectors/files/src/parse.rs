@@ -10,7 +10,7 @@ use andiron_values::SparkError;
 
 use super::input::RECORD_SEPARATOR;
 use super::{Text, write};
-use andiron_connectors::connector::{ConnectorSession, SinkWrite, TableWrite};
+use andiron_connector_api::connector::{ConnectorSession, SinkWrite, TableWrite};
 
 /// Runs `strings`, and returns a relation that holds their records.
 pub(crate) async fn parse(

@@ -10,7 +10,7 @@ use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 
 use super::paths::FoundFile;
-use andiron_connectors::connector::ConnectorSession;
+use andiron_connector_api::connector::ConnectorSession;
 
 /// The partition columns of some files, with their inferred types.
 pub fn columns(files: &[FoundFile], session: &dyn ConnectorSession) -> Result<StructType, SparkError> {

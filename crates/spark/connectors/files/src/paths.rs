@@ -4,7 +4,7 @@ use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use andiron_connectors::folders::{Folder, OPTIONAL_PATH};
+use andiron_connector_api::folders::{Folder, OPTIONAL_PATH};
 use andiron_store::{Listing, Location, Remote, Store, StoredFile, catalog, local, unaliased};
 use andiron_values::conf::Conf;
 use andiron_values::datetime::{Zone, parse_timestamp};

@@ -25,7 +25,7 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Pla
 use super::ignored::IgnoredFiles;
 use super::paths::FoundFile;
 use super::spec::FormatSpec;
-use andiron_connectors::connector::FileProperty;
+use andiron_connector_api::connector::FileProperty;
 
 /// Below this size two tasks are slower than one.
 const SPLIT_BYTES_MIN: u64 = 4 << 20;

@@ -16,8 +16,8 @@ use super::FileFormat;
 use super::compact_log::{self, decode, entries_to_read};
 use super::paths::FoundFile;
 use super::write::{FolderWriter, WrittenFile};
-use andiron_connectors::connector::{Batch, ConnectorSession, MicroBatchSink, Pending, StreamWrite, path_missing};
-use andiron_connectors::folders::unescaped;
+use andiron_connector_api::connector::{Batch, ConnectorSession, MicroBatchSink, Pending, StreamWrite, path_missing};
+use andiron_connector_api::folders::unescaped;
 
 /// The folder of the log, in the output folder.
 pub const METADATA_FOLDER: &str = "_spark_metadata";

@@ -24,11 +24,11 @@ use super::Files;
 use super::compact_log::{self, COMPACT_INTERVAL, decode, entry, is_compacted};
 use super::listing::Listing;
 use super::paths::{FoundFile, files_of, is_pattern, refreshed};
-use andiron_connectors::checkpoint::{CheckpointStore, checksum, concurrent, unreadable};
-use andiron_connectors::connector::{
+use andiron_connector_api::checkpoint::{CheckpointStore, checksum, concurrent, unreadable};
+use andiron_connector_api::connector::{
     BoundedRows, Connector as _, ConnectorSession, MicroBatchSource, SourceRead, StreamingSource, path_missing,
 };
-use andiron_connectors::folders::unescaped;
+use andiron_connector_api::folders::unescaped;
 
 const OPTIONS: &OptionTable = &[
     ("maxFilesPerTrigger", Honoured),

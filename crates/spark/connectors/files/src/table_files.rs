@@ -8,7 +8,7 @@ use std::collections::hash_map::Entry;
 use std::hash::Hash;
 use std::sync::Arc;
 
-use andiron_connectors::connector::WriteTask;
+use andiron_connector_api::connector::WriteTask;
 use andiron_operators::compact;
 use andiron_values::limits::{DELTA_FILE_BYTES_TARGET, TABLE_ENCODED_TOGETHER_BYTES, TABLE_PARTITIONS_OPEN_MAX};
 use andiron_values::{Exception, SparkError};

@@ -18,7 +18,7 @@ use super::options::{FILE_SELECTION, TEXT_READ, TEXT_WRITE, check};
 use super::output::{RowFormatter, line_separator, text_encoder};
 use super::paths::FoundFile;
 use super::scan::{FileSplit, RowReader};
-use andiron_connectors::connector::{ConnectorSession, Pending};
+use andiron_connector_api::connector::{ConnectorSession, Pending};
 
 /// One column of strings.
 #[derive(Debug)]

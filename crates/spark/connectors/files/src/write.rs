@@ -29,10 +29,10 @@ use super::listing::check_names;
 use super::objects::{self, REQUESTS_AT_ONCE};
 use super::spec::FormatSpec;
 use super::upload::{Upload, Uploads};
-use andiron_connectors::connector::{
+use andiron_connector_api::connector::{
     ConnectorSession, DataWriter, Pending, SinkWrite, WriteInput, WriteTask, path_missing,
 };
-use andiron_connectors::folders::{NULL_PARTITION, escaped};
+use andiron_connector_api::folders::{NULL_PARTITION, escaped};
 
 /// Writes rows of one schema into a folder, for batch writes and for the streaming sink.
 #[derive(Clone)]

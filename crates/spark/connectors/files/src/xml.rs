@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use andiron_codecs::kernel::BoundKernel as _;
 use andiron_codecs::parse_mode::{sampled, sampling_ratio};
+use andiron_functions::xml::{Inference, Records, XmlOptions, XmlReader, XmlWriter};
 use andiron_plan::spec::StructType;
 use andiron_store::blocking;
 use andiron_values::conf::Conf;
 use andiron_values::limits::{BATCH_BYTES, BATCH_ROWS};
 use andiron_values::{Options, SparkError, types};
-use andiron_xml::{Inference, Records, XmlOptions, XmlReader, XmlWriter};
 use arrow::array::{ArrayRef, AsArray as _, RecordBatch, RecordBatchOptions, StringViewArray, StructArray};
 use arrow::compute::{filter, is_not_null};
 use arrow::datatypes::{DataType, Schema, SchemaRef};
@@ -23,7 +23,7 @@ use super::options::{FILE_SELECTION, XML_WRITE, only_corrupt_records};
 use super::output::{RowFormatter, text_encoder};
 use super::paths::FoundFile;
 use super::scan::{FileSplit, RowReader};
-use andiron_connectors::connector::{ConnectorSession, Pending};
+use andiron_connector_api::connector::{ConnectorSession, Pending};
 
 /// A row that crosses the end of the buffer takes the slower parser.
 const BUFFER_BYTES: usize = 128 << 10;

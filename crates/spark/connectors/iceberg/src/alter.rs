@@ -2,7 +2,7 @@
 
 mod columns;
 
-use andiron_connectors::connector::ConnectorSession;
+use andiron_connector_api::connector::ConnectorSession;
 use andiron_iceberg_metadata::Properties;
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::commit;

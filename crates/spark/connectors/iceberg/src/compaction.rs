@@ -5,8 +5,7 @@ mod procedure;
 
 use std::sync::Arc;
 
-use andiron_connectors::connector::{ConnectorSession, WriteInput};
-use andiron_dml::rewrite::{in_one_task, in_z_order};
+use andiron_connector_api::connector::{ConnectorSession, WriteInput};
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::commit::{Change, ReadSet, Removal};
 use andiron_iceberg_metadata::manifest::DataFile;
@@ -15,6 +14,7 @@ use andiron_iceberg_metadata::predicate::Predicate;
 use andiron_iceberg_metadata::scan::ScanFile;
 use andiron_iceberg_metadata::snapshot::Operation;
 use andiron_plan::spec::NameParts;
+use andiron_tables::rewrite::{in_one_task, in_z_order};
 use andiron_values::{Options, SparkError};
 use futures::StreamExt as _;
 

@@ -1,6 +1,6 @@
 //! CREATE TABLE and REPLACE TABLE. A table appears with its rows in one commit.
 
-use andiron_connectors::connector::{ConnectorSession, SinkWrite, WriteInput};
+use andiron_connector_api::connector::{ConnectorSession, SinkWrite, WriteInput};
 use andiron_files::check_names;
 use andiron_iceberg_metadata::Properties;
 use andiron_iceberg_metadata::catalog::Table;
@@ -28,7 +28,7 @@ pub(crate) async fn create(
     request: &SinkWrite,
 ) -> Result<(), SparkError> {
     let conf = session.conf();
-    let name = request.options.get("path").ok_or_else(andiron_connectors::connector::path_missing)?;
+    let name = request.options.get("path").ok_or_else(andiron_connector_api::connector::path_missing)?;
     let (catalog, identifier) = reference::locate(conf, name)?;
     let existing = catalog.clone().load(&identifier).await?;
     match (&existing, create.mode) {

@@ -1,6 +1,6 @@
 //! What DESCRIBE, SHOW TBLPROPERTIES and SHOW CREATE TABLE say of a table.
 
-use andiron_connectors::connector::TableDetails;
+use andiron_connector_api::connector::TableDetails;
 use andiron_iceberg_metadata::evolution::FORMAT_VERSION;
 use andiron_iceberg_metadata::metadata::TableMetadata;
 use andiron_iceberg_metadata::partition::{Direction, NullOrder, PartitionField, SortField};

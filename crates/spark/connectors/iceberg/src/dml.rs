@@ -6,14 +6,14 @@ mod merge;
 mod new_rows;
 mod rewrite;
 
-use andiron_connectors::connector::{ConnectorSession, TargetTable};
-use andiron_dml::assignments::{Action, update_items, updated};
-use andiron_dml::relations::{always, fails, filtered, is_volatile};
+use andiron_connector_api::connector::{ConnectorSession, TargetTable};
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::commit::{Change, Removal};
 use andiron_iceberg_metadata::predicate::Predicate;
 use andiron_iceberg_metadata::snapshot::Operation;
 use andiron_plan::spec::Expr;
+use andiron_tables::assignments::{Action, update_items, updated};
+use andiron_tables::relations::{always, fails, filtered, is_volatile};
 use andiron_values::SparkError;
 
 use self::dialect::V2Dialect;

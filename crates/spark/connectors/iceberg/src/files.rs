@@ -9,7 +9,9 @@ pub(crate) mod settings;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use andiron_connectors::connector::{ConnectorSession, DataWriter, Pending, RepeatableWriter, WriteInput, WriteTask};
+use andiron_connector_api::connector::{
+    ConnectorSession, DataWriter, Pending, RepeatableWriter, WriteInput, WriteTask,
+};
 use andiron_files::parquet::forget_footer;
 use andiron_files::table_files::{
     Encoded, Layout, NewFiles, PartitionedWriter, TableWriter, WorkerWriter, encoding_error, writer_options,

@@ -19,7 +19,7 @@ mod write;
 
 use std::sync::Arc;
 
-use andiron_connectors::connector::{
+use andiron_connector_api::connector::{
     Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, MicroBatchSource, Pending, SinkWrite,
     SourceRead, StreamWrite, StreamingSource, TableFormat, WriteCodec, path_missing,
 };

@@ -8,7 +8,7 @@ mod manifests;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use andiron_connectors::connector::ConnectorSession;
+use andiron_connector_api::connector::ConnectorSession;
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::limits::REQUESTS_CONCURRENT_MAX;
 use andiron_iceberg_metadata::manifest::{Entry, Manifest, read_entries, read_list};

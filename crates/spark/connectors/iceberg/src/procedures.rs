@@ -2,8 +2,7 @@
 
 mod arguments;
 
-use andiron_connectors::connector::{ConnectorSession, catalog_plugin};
-use andiron_dml::results::{relation, row};
+use andiron_connector_api::connector::{ConnectorSession, catalog_plugin};
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::errors::validation;
 use andiron_iceberg_metadata::maintenance::{self, DAY_MS, Expiry};
@@ -11,6 +10,7 @@ use andiron_iceberg_metadata::snapshot::MAIN;
 use andiron_iceberg_metadata::{Properties, commit};
 use andiron_plan::spec::{Expr, Relation};
 use andiron_plan::sql::name_parts;
+use andiron_tables::results::{relation, row};
 use andiron_values::conf::Conf;
 use andiron_values::datetime::now_ms;
 use andiron_values::{Exception, SparkError};
@@ -106,7 +106,8 @@ async fn open(conf: &Conf, catalog: &str, text: &str) -> Result<Table, SparkErro
     if text.trim().is_empty() {
         return Err(SparkError::illegal_argument("Cannot handle an empty identifier for parameter 'table'"));
     }
-    let (current, is_plugged) = (catalog_plugin::current_namespace(conf)?, andiron_iceberg_catalog::names(conf));
+    let (current, is_plugged) =
+        (catalog_plugin::current_namespace(conf)?, andiron_iceberg_metadata::catalogs::names(conf));
     let name = catalog_plugin::table_name(&current, &name_parts(text)?, &|name| is_plugged.iter().any(|it| it == name));
     let (other, rest) = (&name[0], name[1..].join("."));
     if other != catalog {

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use andiron_connectors::connector::catalog_plugin::{self, SESSION_CATALOG};
-use andiron_iceberg_catalog::{at_path, is_implicit, named};
+use andiron_connector_api::connector::catalog_plugin::{self, SESSION_CATALOG};
 use andiron_iceberg_metadata::catalog::{Catalog, Identifier, Table};
+use andiron_iceberg_metadata::catalogs::{at_path, is_implicit, named};
 use andiron_plan::sql::name_parts;
 use andiron_values::conf::Conf;
 use andiron_values::{Options, SparkError, settings};

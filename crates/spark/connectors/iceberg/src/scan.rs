@@ -9,7 +9,7 @@ mod reader;
 use std::any::Any;
 use std::sync::Arc;
 
-use andiron_connectors::connector::{ConnectorSession, FileProperty, Pending};
+use andiron_connector_api::connector::{ConnectorSession, FileProperty, Pending};
 use andiron_files::parquet::listed::{self, Planning};
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::limits::REQUESTS_CONCURRENT_MAX;

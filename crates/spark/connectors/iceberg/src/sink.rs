@@ -3,7 +3,7 @@
 
 mod mirror;
 
-use andiron_connectors::connector::{
+use andiron_connector_api::connector::{
     Batch, ConnectorSession, MicroBatchSink, OutputMode, Pending, StreamWrite, WriteInput,
 };
 use andiron_iceberg_metadata::catalog::Table;

@@ -9,8 +9,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use andiron_connectors::checkpoint::{CheckpointStore, concurrent, unreadable};
-use andiron_connectors::connector::{BoundedRows, ConnectorSession, MicroBatchSource, Pending, StreamingSource};
+use andiron_connector_api::checkpoint::{CheckpointStore, concurrent, unreadable};
+use andiron_connector_api::connector::{BoundedRows, ConnectorSession, MicroBatchSource, Pending, StreamingSource};
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::metadata::TableMetadata;
 use andiron_iceberg_metadata::predicate::Predicate;

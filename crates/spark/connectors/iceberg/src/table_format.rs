@@ -1,7 +1,7 @@
 //! The statements on Iceberg's tables and catalogs, as the engine calls them.
 
-use andiron_connectors::connector::catalog_plugin::{self, SESSION_CATALOG};
-use andiron_connectors::connector::{
+use andiron_connector_api::connector::catalog_plugin::{self, SESSION_CATALOG};
+use andiron_connector_api::connector::{
     CatalogPlugin, ConnectorSession, Pending, RowCounts, SinkWrite, SourceRead, TableDetails, TableFormat, TargetTable,
 };
 use andiron_iceberg_metadata::Properties;
@@ -139,7 +139,7 @@ impl TableFormat for Iceberg {
 
 impl CatalogPlugin for Iceberg {
     fn has_class(&self, class: &str) -> bool {
-        andiron_iceberg_catalog::CLASSES.contains(&class.trim())
+        andiron_iceberg_metadata::catalogs::CLASSES.contains(&class.trim())
     }
 
     fn namespaces<'a>(&'a self, conf: &'a Conf, parent: &'a [String]) -> Pending<'a, Vec<String>> {
@@ -207,7 +207,7 @@ impl CatalogPlugin for Iceberg {
         Box::pin(async move {
             // Programs often define a session catalog of Hive that they do not use. The warehouse still serves them.
             if name.first().is_some_and(|first| first == SESSION_CATALOG)
-                && andiron_iceberg_catalog::named(conf, SESSION_CATALOG).is_err()
+                && andiron_iceberg_metadata::catalogs::named(conf, SESSION_CATALOG).is_err()
             {
                 return Ok(false);
             }

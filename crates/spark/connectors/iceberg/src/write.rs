@@ -3,7 +3,7 @@
 pub(crate) mod assignment;
 mod compatibility;
 
-use andiron_connectors::connector::{ConnectorSession, SinkWrite, WriteInput};
+use andiron_connector_api::connector::{ConnectorSession, SinkWrite, WriteInput};
 use andiron_iceberg_metadata::Properties;
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::commit::{self, Change, ReadSet, Removal};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use andiron_connectors::connector::Pending;
+use andiron_connector_api::connector::Pending;
 use andiron_plan::spec::DataType as SparkType;
 use andiron_plan::types::catalog_string;
 use andiron_security::tls::TlsSettings;

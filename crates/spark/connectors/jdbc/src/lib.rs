@@ -17,7 +17,7 @@ mod write;
 
 use std::sync::Arc;
 
-use andiron_connectors::connector::{Capability, Connector, ConnectorSession, Pending, SinkWrite, SourceRead};
+use andiron_connector_api::connector::{Capability, Connector, ConnectorSession, Pending, SinkWrite, SourceRead};
 use andiron_operators::codec::Codec;
 use andiron_planner::Resolved;
 use andiron_planner::exact_filters::ExactFilters;

@@ -12,7 +12,7 @@ mod tls;
 use std::error::Error as StdError;
 use std::time::Duration;
 
-use andiron_connectors::connector::Pending;
+use andiron_connector_api::connector::Pending;
 use andiron_plan::spec::DataType as SparkType;
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;

@@ -7,7 +7,7 @@ mod scan;
 use std::fmt;
 use std::sync::Arc;
 
-use andiron_connectors::connector::SourceRead;
+use andiron_connector_api::connector::SourceRead;
 use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_values::conf::Conf;

@@ -3,7 +3,7 @@
 use std::future::ready;
 use std::sync::Arc;
 
-use andiron_connectors::connector::{ConnectorSession, DataWriter, Pending, SinkWrite, WriteInput, WriteTask};
+use andiron_connector_api::connector::{ConnectorSession, DataWriter, Pending, SinkWrite, WriteInput, WriteTask};
 use andiron_plan::spec::{DataType as SparkType, RelationNode, SaveMode, StructType};
 use andiron_plan::types::catalog_string;
 use andiron_planner::Resolved;

@@ -12,7 +12,7 @@ mod write;
 
 use std::sync::Arc;
 
-use andiron_connectors::connector::{
+use andiron_connector_api::connector::{
     Capability, Connector, ConnectorSession, MicroBatchSink, Pending, SinkWrite, SourceRead, StreamWrite,
 };
 use andiron_planner::Resolved;

@@ -4,7 +4,7 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use andiron_connectors::connector::{
+use andiron_connector_api::connector::{
     Batch, ConnectorSession, DataWriter, MicroBatchSink, OutputMode, Pending, SinkWrite, StreamWrite, WriteInput,
 };
 use andiron_plan::spec::{SaveMode, StreamTarget};

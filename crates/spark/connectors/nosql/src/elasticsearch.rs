@@ -8,7 +8,7 @@ mod failures;
 mod options;
 mod write;
 
-use andiron_connectors::connector::{
+use andiron_connector_api::connector::{
     Capability, Connector, ConnectorSession, MicroBatchSink, OutputMode, Pending, SinkWrite, StreamWrite,
 };
 use andiron_plan::spec::StreamTarget;

@@ -9,7 +9,7 @@ mod retry;
 mod uri;
 mod write;
 
-use andiron_connectors::connector::{
+use andiron_connector_api::connector::{
     Capability, Connector, ConnectorSession, MicroBatchSink, Pending, SinkWrite, StreamWrite,
 };
 use andiron_planner::Resolved;

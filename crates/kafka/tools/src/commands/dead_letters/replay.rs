@@ -2,7 +2,7 @@
 
 use andiron_client::dead_letter::DeadLetter;
 use andiron_client::{Admin, Client, ClientConfig};
-use andiron_dead_letters::{Caller, Obstacle, Remedy, Report};
+use andiron_inspect::dead_letters::{Caller, Obstacle, Remedy, Report};
 use anyhow::bail;
 use clap::Args;
 
@@ -43,7 +43,7 @@ impl Replay {
         if let Some(topic) = &self.to {
             partitions(admin.client(), topic).await?;
         }
-        let replay = andiron_dead_letters::Replay {
+        let replay = andiron_inspect::dead_letters::Replay {
             selection: self.selection.resolve(admin).await?,
             to: self.to.clone(),
             is_dry_run: self.dry_run,

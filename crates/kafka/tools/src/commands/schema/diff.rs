@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use andiron_client::schema_registry::optional;
+use andiron_inspect::serdes::comparable_text;
 use andiron_registry::lines::edits;
-use andiron_serdes::comparable_text;
 use anyhow::Context as _;
 use clap::Args;
 use serde_json::json;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use andiron_connectors::connector::{ConnectorSession, Pending};
+use andiron_connector_api::connector::{ConnectorSession, Pending};
 use andiron_plan::types::simple_string;
 use andiron_values::datetime::Zone;
 use andiron_values::{SparkError, settings};

@@ -1,8 +1,8 @@
 //! The columns that the stars of a MERGE assign, and those that schema evolution adds.
 
-use andiron_dml::assignments::Action;
-use andiron_dml::merge::{When, WhenClause};
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
+use andiron_tables::assignments::Action;
+use andiron_tables::merge::{When, WhenClause};
 use andiron_values::SparkError;
 
 use crate::assign::Assignment;

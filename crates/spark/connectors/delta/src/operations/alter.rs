@@ -2,10 +2,10 @@
 
 mod columns;
 
-use andiron_connectors::connector::{ConnectorSession, TargetTable, count_rows};
-use andiron_dml::relations::{fails, filtered, projected};
+use andiron_connector_api::connector::{ConnectorSession, TargetTable, count_rows};
 use andiron_plan::spec::{DataType, StructType, TableChange};
 use andiron_plan::sql;
+use andiron_tables::relations::{fails, filtered, projected};
 use andiron_values::SparkError;
 use serde_json::{Map, Value, json};
 

@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use andiron_connectors::connector::{ConnectorSession, SinkWrite, TableWrite, TargetTable};
-use andiron_connectors::folders::{NULL_PARTITION, unescaped};
+use andiron_connector_api::connector::{ConnectorSession, SinkWrite, TableWrite, TargetTable};
+use andiron_connector_api::folders::{NULL_PARTITION, unescaped};
 use andiron_functions::scalar::cast::{CastRules, cast_array};
 use andiron_plan::spec::{DataType, ReadSource, RelationNode, SaveMode, StructType};
 use andiron_plan::types::simple_string;

@@ -1,6 +1,6 @@
 //! DESCRIBE HISTORY and DESCRIBE DETAIL.
 
-use andiron_connectors::connector::{ConnectorSession, TargetTable};
+use andiron_connector_api::connector::{ConnectorSession, TargetTable};
 use andiron_values::SparkError;
 use serde_json::{Value, json};
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use andiron_connectors::connector::{ConnectorSession, TargetTable};
-use andiron_connectors::folders::{NULL_PARTITION, escaped};
+use andiron_connector_api::connector::{ConnectorSession, TargetTable};
+use andiron_connector_api::folders::{NULL_PARTITION, escaped};
 use andiron_store::{Listing, Store, catalog};
 use andiron_values::{Exception, SparkError};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use andiron_connectors::connector::{ConnectorSession, TargetTable};
+use andiron_connector_api::connector::{ConnectorSession, TargetTable};
 use andiron_plan::spec::walk::map_children;
 use andiron_plan::spec::{Expr, NameParts};
 use andiron_plan::sql;

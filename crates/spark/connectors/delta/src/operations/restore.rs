@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use andiron_connectors::connector::{ConnectorSession, TargetTable};
+use andiron_connector_api::connector::{ConnectorSession, TargetTable};
 use andiron_plan::spec::RestorePoint;
 use andiron_store::{Location, catalog};
 use andiron_values::{SparkError, settings};

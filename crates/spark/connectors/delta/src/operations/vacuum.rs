@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::path::Path;
 
-use andiron_connectors::connector::{ConnectorSession, TargetTable};
-use andiron_connectors::folders::escaped;
+use andiron_connector_api::connector::{ConnectorSession, TargetTable};
+use andiron_connector_api::folders::escaped;
 use andiron_files::table_files;
 use andiron_store::{Listing, Store, StoredFile, local, unaliased};
 use andiron_values::datetime::now_ms;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use andiron_connectors::connector::Pending;
+use andiron_connector_api::connector::Pending;
 use andiron_files::IgnoredFiles;
 use andiron_files::parquet::listed::{self, ListedFiles, OpenedFile, Planning, without};
 use andiron_files::parquet::scan::ParquetScan;

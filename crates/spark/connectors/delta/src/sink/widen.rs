@@ -1,10 +1,10 @@
 //! Widens the columns of a table for the sink's option `schemaEvolution`. All files are rewritten, because most readers
 //! of Delta take only files that have the table's types.
 
-use andiron_connectors::connector::{ConnectorSession, WriteInput};
-use andiron_connectors::widening::{Growth, grown_fields};
-use andiron_dml::rewrite::with_rescued;
+use andiron_connector_api::connector::{ConnectorSession, WriteInput};
+use andiron_connector_api::widening::{Growth, grown_fields};
 use andiron_plan::spec::StructType;
+use andiron_tables::rewrite::with_rescued;
 use andiron_values::{Options, SparkError};
 
 use crate::commit::Operation;

@@ -1,6 +1,6 @@
 //! The table as a stream knows it, and the changes that end the stream.
 
-use andiron_connectors::connector::ConnectorSession;
+use andiron_connector_api::connector::ConnectorSession;
 use andiron_plan::spec::StructType;
 use andiron_plan::types::to_ddl;
 use andiron_values::settings::DELTA_STREAM_UNSAFE_MAPPING_CHANGES;

@@ -1,6 +1,6 @@
 //! The position of a stream in a table, in the JSON of Delta's `DeltaSourceOffset`.
 
-use andiron_connectors::checkpoint::unreadable;
+use andiron_connector_api::checkpoint::unreadable;
 use andiron_values::{Exception, SparkError};
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! A stream that the rewind of a job moves back: what it must read again, and the commits that it must pass over.
 
-use andiron_connectors::checkpoint::{CheckpointStore, unreadable};
-use andiron_connectors::connector::{ConnectorSession, Pending};
+use andiron_connector_api::checkpoint::{CheckpointStore, unreadable};
+use andiron_connector_api::connector::{ConnectorSession, Pending};
 use andiron_values::{Options, SparkError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

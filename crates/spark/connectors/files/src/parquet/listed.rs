@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use andiron_connectors::connector::Pending;
+use andiron_connector_api::connector::Pending;
 use andiron_operators::codec::Plan;
 use andiron_operators::table_scan::Planned;
 use andiron_planner::cluster::is_for_workers;

@@ -25,9 +25,10 @@ use super::conversion::Matching;
 use super::field_ids::FieldIds;
 use super::skipping::Skipping;
 use super::stores::{ReaderFactory, object, store_of};
+use andiron_connector_api::connector::spec::{decode_values, encode_values, shared};
+
 use crate::IgnoredFiles;
 use crate::scan::TableFile;
-use andiron_connectors::connector::spec::{decode_values, encode_values, shared};
 
 /// Collects the files of a scan, in the order of their rows.
 pub struct ParquetScan {

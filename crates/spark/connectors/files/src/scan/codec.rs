@@ -11,7 +11,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use serde::{Deserialize, Serialize};
 
 use super::{FileScan, FileSplit, FormatSpec, FoundFile, IgnoredFiles, TableFile};
-use andiron_connectors::connector::spec::{decode_values, encode_values, shared};
+use andiron_connector_api::connector::spec::{decode_values, encode_values, shared};
 
 #[derive(Serialize, Deserialize)]
 pub struct ScanSpec {

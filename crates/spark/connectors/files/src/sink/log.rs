@@ -9,8 +9,9 @@ use andiron_values::{Options, SparkError, settings};
 use object_store::ObjectStoreExt;
 
 use super::{METADATA_FOLDER, SinkFile};
+use andiron_connector_api::checkpoint::checksum;
+
 use crate::compact_log::{self, decode, encode, extended, key};
-use andiron_connectors::checkpoint::checksum;
 
 /// A compaction deletes at most so many entries more than were written since the last one.
 const BACKLOG_DELETIONS_MAX: usize = 100;

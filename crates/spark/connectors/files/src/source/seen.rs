@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use andiron_connectors::folders::unescaped;
+use andiron_connector_api::folders::unescaped;
 
 pub(super) struct SeenFiles {
     age_ms_max: i64,

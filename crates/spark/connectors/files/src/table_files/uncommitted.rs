@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once};
 
-use andiron_connectors::connector::spec::shared;
-use andiron_connectors::connector::{DataWriter, Pending, WriteTask};
+use andiron_connector_api::connector::spec::shared;
+use andiron_connector_api::connector::{DataWriter, Pending, WriteTask};
 use andiron_operators::codec::Encoder;
 use andiron_planner::resolved::BatchStream;
 use andiron_store::durable::{self, io_error};

@@ -14,8 +14,8 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 use super::{Destination, FolderWriter, FormatSpec, Job, REQUESTS_AT_ONCE, Uploads, WrittenFile, staging_name};
-use andiron_connectors::connector::RepeatableWriter;
-use andiron_connectors::connector::spec::shared;
+use andiron_connector_api::connector::RepeatableWriter;
+use andiron_connector_api::connector::spec::shared;
 
 /// A worker begins another file beyond this size. One request must copy it, and S3 copies at most 5 GiB.
 pub(super) const STAGED_OBJECT_BYTES_MAX: usize = 1 << 30;

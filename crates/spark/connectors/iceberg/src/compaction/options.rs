@@ -4,11 +4,11 @@ use std::cmp::Reverse;
 use std::fmt::Display;
 use std::str::FromStr;
 
-use andiron_dml::rewrite::packed;
 use andiron_iceberg_metadata::Properties;
 use andiron_iceberg_metadata::manifest::Content;
 use andiron_iceberg_metadata::metadata::TableMetadata;
 use andiron_iceberg_metadata::scan::{ScanFile, referenced_path};
+use andiron_tables::rewrite::packed;
 use andiron_values::SparkError;
 
 use super::file_size;

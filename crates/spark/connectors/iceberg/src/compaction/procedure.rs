@@ -3,10 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use andiron_connectors::connector::ConnectorSession;
-use andiron_dml::relations::projected;
-use andiron_dml::results;
-use andiron_dml::same_name;
+use andiron_connector_api::connector::ConnectorSession;
 use andiron_iceberg_metadata::Properties;
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::commit::{Change, Removal};
@@ -17,6 +14,9 @@ use andiron_iceberg_metadata::snapshot::Operation;
 use andiron_iceberg_metadata::transform::Transform;
 use andiron_plan::spec::{Expr, LayoutChange, NameParts, Parameters, Relation, Statement, TableChange, TableOperation};
 use andiron_plan::sql;
+use andiron_tables::relations::projected;
+use andiron_tables::results;
+use andiron_tables::same_name;
 use andiron_values::{Options, SparkError};
 use serde_json::json;
 

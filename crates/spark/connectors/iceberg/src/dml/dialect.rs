@@ -2,14 +2,14 @@
 
 use std::collections::HashSet;
 
-use andiron_connectors::connector::ConnectorSession;
-use andiron_dml::assignments::SetItem;
-use andiron_dml::merge::Forbidden;
-use andiron_dml::relations::null;
-use andiron_dml::{Dialect, same_name};
+use andiron_connector_api::connector::ConnectorSession;
 use andiron_iceberg_metadata::schema::{Field, Schema};
 use andiron_plan::spec::{Expr, walk};
 use andiron_planner::Resolved;
+use andiron_tables::assignments::SetItem;
+use andiron_tables::merge::Forbidden;
+use andiron_tables::relations::null;
+use andiron_tables::{Dialect, same_name};
 use andiron_values::SparkError;
 
 pub(super) struct V2Dialect<'a>(&'a Schema);

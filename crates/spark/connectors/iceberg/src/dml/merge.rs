@@ -1,16 +1,16 @@
 //! MERGE INTO.
 
-use andiron_connectors::connector::{ConnectorSession, TargetTable};
-use andiron_dml::assignments::Action;
-use andiron_dml::merge::{Analyzer, Queries, When, WhenClause, check_clauses, store_source, without_rows};
-use andiron_dml::relations::number;
-use andiron_dml::same_name;
+use andiron_connector_api::connector::{ConnectorSession, TargetTable};
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::commit::{Change, Epoch};
 use andiron_iceberg_metadata::predicate::Predicate;
 use andiron_iceberg_metadata::scan::ScanFile;
 use andiron_plan::spec::{Expr, MergeActionKind, MergeIntoTable, RelationNode, SetOperationKind, walk};
 use andiron_planner::Resolved;
+use andiron_tables::assignments::Action;
+use andiron_tables::merge::{Analyzer, Queries, When, WhenClause, check_clauses, store_source, without_rows};
+use andiron_tables::relations::number;
+use andiron_tables::same_name;
 use andiron_values::{Exception, SparkError};
 
 use super::dialect::V2Dialect;

@@ -1,14 +1,14 @@
-//! Builds the table's rows from the [query](andiron_dml::assignments) of an UPDATE or MERGE. They are expressions of
+//! Builds the table's rows from the [query](andiron_tables::assignments) of an UPDATE or MERGE. They are expressions of
 //! the plan, so the rows can be sorted and divided like those of any write.
 
-use andiron_connectors::connector::ConnectorSession;
-use andiron_dml::assignments::{Action, COPY, Origin, SetItem, origins};
-use andiron_dml::relations::{filtered, null, number, projected};
+use andiron_connector_api::connector::ConnectorSession;
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_plan::spec::{Expr, Literal};
 use andiron_planner::Resolved;
 use andiron_planner::column_ids::ColumnIds;
 use andiron_planner::resolved::OutputColumn;
+use andiron_tables::assignments::{Action, COPY, Origin, SetItem, origins};
+use andiron_tables::relations::{filtered, null, number, projected};
 use andiron_values::SparkError;
 use arrow::datatypes::DataType;
 use datafusion::common::Column;
@@ -71,7 +71,8 @@ pub(super) async fn new_rows(
 
     let numbers = [COPY].into_iter().chain(writing.iter().map(|clause| clause.number)).map(number);
     let is_written = Expr::function("in", [column(0)].into_iter().chain(numbers).collect());
-    let query = cast_values(&Assignment::by_name(session, &table.name()), query, &targets)?;
+    let query =
+        cast_values(&Assignment::by_name(session, &table.name()), session.without_collations(query)?, &targets)?;
     session.resolved_over(query, |rows| projected(filtered(rows, is_written), values)).await
 }
 
@@ -102,7 +103,7 @@ fn cast_values(
     targets: &[Option<(DataType, String)>],
 ) -> Result<Resolved, SparkError> {
     let ids = ColumnIds::default();
-    let query = ids.import(assignment.session.without_collations(query)?)?;
+    let query = ids.import(query)?;
     let (mut expressions, mut columns) = (Vec::new(), Vec::new());
     for (position, (given, field)) in query.columns.iter().zip(query.plan.schema().fields()).enumerate() {
         let mut value = PlanExpr::Column(Column::new_unqualified(&given.internal));

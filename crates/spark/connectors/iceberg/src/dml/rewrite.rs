@@ -3,9 +3,7 @@
 use std::collections::HashSet;
 
 use andiron_backoff::Backoff;
-use andiron_connectors::connector::{ConnectorSession, Pending, TargetTable, WriteInput};
-use andiron_dml::same_name;
-use andiron_dml::target::{self, FILE_COLUMN};
+use andiron_connector_api::connector::{ConnectorSession, Pending, TargetTable, WriteInput};
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::commit::{Change, ReadSet, Removal};
 use andiron_iceberg_metadata::errors::is_validation;
@@ -16,6 +14,8 @@ use andiron_iceberg_metadata::scan::{ScanFile, plan};
 use andiron_iceberg_metadata::snapshot::Operation;
 use andiron_plan::spec::Expr;
 use andiron_planner::Resolved;
+use andiron_tables::same_name;
+use andiron_tables::target::{self, FILE_COLUMN};
 use andiron_values::{Options, SparkError};
 
 use crate::{files, reference, scan, write};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use andiron_connectors::connector::WriteInput;
+use andiron_connector_api::connector::WriteInput;
 use andiron_iceberg_metadata::partition::{Direction, NullOrder};
 use andiron_iceberg_metadata::schema::Schema;
 use andiron_iceberg_metadata::transform::Transform;

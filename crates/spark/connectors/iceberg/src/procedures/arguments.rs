@@ -1,10 +1,10 @@
 //! Matches the arguments of a CALL with a procedure's parameters, and computes their values.
 
-use andiron_connectors::connector::ConnectorSession;
-use andiron_dml::relations::projected;
+use andiron_connector_api::connector::ConnectorSession;
 use andiron_functions::scalar::cast_rules::is_up_cast;
 use andiron_plan::spec::{CastMode, DataType, Expr, Literal, RelationNode, StructField};
 use andiron_plan::types::{schema_from_ddl, simple_string};
+use andiron_tables::relations::projected;
 use andiron_values::{Exception, SparkError, types};
 use arrow::array::AsArray as _;
 use futures::TryStreamExt as _;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use andiron_connectors::connector::Pending;
+use andiron_connector_api::connector::Pending;
 use andiron_files::parquet::conversion::Matching;
 use andiron_files::parquet::field_ids::{FieldIds, NumberedField};
 use andiron_files::parquet::listed::{ListedFiles, OpenedFile, without};

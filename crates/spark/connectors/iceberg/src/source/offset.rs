@@ -1,6 +1,6 @@
 //! The position of a stream in a table, in the JSON of Iceberg's `StreamingOffset`.
 
-use andiron_connectors::checkpoint::unreadable;
+use andiron_connector_api::checkpoint::unreadable;
 use andiron_values::SparkError;
 use serde::{Deserialize, Serialize};
 

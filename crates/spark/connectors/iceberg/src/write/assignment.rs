@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use andiron_connectors::connector::ConnectorSession;
+use andiron_connector_api::connector::ConnectorSession;
 use andiron_functions::scalar::cast::CastRules;
 use andiron_functions::scalar::cast_rules::is_store_assignment;
 use andiron_functions::scalar::conversion::Conversion;

@@ -2,7 +2,7 @@
 
 use std::error::Error as StdError;
 
-use andiron_connectors::connector::Pending;
+use andiron_connector_api::connector::Pending;
 use andiron_values::SparkError;
 use arrow::array::RecordBatch;
 use futures::TryStreamExt as _;

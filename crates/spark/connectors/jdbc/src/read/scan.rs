@@ -3,7 +3,7 @@
 use std::slice::Chunks;
 use std::sync::Arc;
 
-use andiron_connectors::connector::spec::{decode_values, encode_values};
+use andiron_connector_api::connector::spec::{decode_values, encode_values};
 use andiron_operators::codec::{Blob, Decoder, Encoder, NodeCodec, Plan};
 use andiron_operators::operator::{Exec, Operator, properties};
 use andiron_values::{Options, SparkError};

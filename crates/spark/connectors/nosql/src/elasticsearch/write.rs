@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use andiron_connectors::connector::{DataWriter, Pending, WriteTask};
+use andiron_connector_api::connector::{DataWriter, Pending, WriteTask};
 use andiron_plan::spec::SaveMode;
 use andiron_planner::resolved::BatchStream;
 use andiron_values::{Options, SparkError};

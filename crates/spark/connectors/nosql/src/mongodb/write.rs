@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use andiron_connectors::connector::{DataWriter, Pending, WriteTask};
+use andiron_connector_api::connector::{DataWriter, Pending, WriteTask};
 use andiron_plan::spec::SaveMode;
 use andiron_planner::resolved::BatchStream;
 use andiron_values::{Exception, SparkError};

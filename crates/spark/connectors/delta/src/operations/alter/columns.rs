@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use andiron_dml::relations::projected;
 use andiron_functions::scalar::cast_rules::is_up_cast;
 use andiron_plan::spec::{ColumnChange, ColumnPosition, DataType, NameParts, NewColumn, StructField, StructType};
 use andiron_plan::sql;
 use andiron_plan::types::{catalog_string, to_json};
+use andiron_tables::relations::projected;
 use andiron_values::{SparkError, types};
 use datafusion::datasource::empty::EmptyTable;
 use serde_json::{Value, json};

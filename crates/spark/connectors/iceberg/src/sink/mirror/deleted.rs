@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use andiron_connectors::connector::{ConnectorSession, Pending, WriteInput};
-use andiron_dml::upserts::{DELETED_KEYS, DeletedKeys};
+use andiron_connector_api::connector::{ConnectorSession, Pending, WriteInput};
 use andiron_iceberg_metadata::catalog::{Catalog, Identifier, Table};
 use andiron_iceberg_metadata::commit::Change;
 use andiron_iceberg_metadata::evolution::Definition;
 use andiron_planner::Resolved;
+use andiron_tables::upserts::{DELETED_KEYS, DeletedKeys};
 use andiron_values::types::nullable_schema;
 use andiron_values::{Options, SparkError};
 use parking_lot::Mutex;
@@ -26,7 +26,7 @@ impl DeletedTable {
     /// It is opened with the credentials of the mirror's table.
     pub(super) fn of(table: &Table) -> Result<Self, SparkError> {
         let path = format!("{}/{DELETED_KEYS}", table.metadata.location.trim_end_matches('/'));
-        let (catalog, identifier) = andiron_iceberg_catalog::at_path(table.io.conf(), &path)?;
+        let (catalog, identifier) = andiron_iceberg_metadata::catalogs::at_path(table.io.conf(), &path)?;
         Ok(Self { catalog, identifier, changed: Mutex::default() })
     }
 

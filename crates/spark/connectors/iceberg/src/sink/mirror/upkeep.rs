@@ -5,14 +5,14 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use andiron_connectors::connector::{ConnectorSession, Pending};
-use andiron_dml::rewrite::packed;
+use andiron_connector_api::connector::{ConnectorSession, Pending};
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::maintenance::{self, Expiry, file_name};
 use andiron_iceberg_metadata::metadata::TableMetadata;
 use andiron_iceberg_metadata::predicate::Predicate;
 use andiron_iceberg_metadata::scan::{ScanFile, plan};
 use andiron_store::Store;
+use andiron_tables::rewrite::packed;
 use andiron_values::datetime::now_ms;
 use andiron_values::{Options, SparkError};
 

@@ -1,0 +1,111 @@
+//! The catalogs that a session's settings `spark.sql.catalog.*` define.
+
+use std::sync::Arc;
+
+use andiron_values::SparkError;
+use andiron_values::conf::Conf;
+use andiron_values::settings::CATALOG_PREFIX;
+
+use crate::Properties;
+use crate::catalog::{Catalog, Identifier};
+use crate::catalogs::hadoop::Hadoop;
+use crate::catalogs::rest::Rest;
+
+/// The catalog over the server's warehouse, unless a session defines one of this name.
+pub const DEFAULT_CATALOG: &str = "iceberg";
+/// The setting by which a server gives its sessions that warehouse.
+pub const DEFAULT_WAREHOUSE: &str = "spark.andiron.iceberg.warehouse";
+
+const SESSION_CATALOG: &str = "spark_catalog";
+/// The values of `spark.sql.catalog.NAME` for an Iceberg catalog.
+pub const CLASSES: [&str; 2] =
+    ["org.apache.iceberg.spark.SparkCatalog", "org.apache.iceberg.spark.SparkSessionCatalog"];
+
+/// The values of `type`, each with its class and its name in messages.
+const TYPES: [(&str, &str, &str); 7] = [
+    ("hadoop", "org.apache.iceberg.hadoop.HadoopCatalog", ""),
+    ("rest", "org.apache.iceberg.rest.RESTCatalog", ""),
+    ("hive", "org.apache.iceberg.hive.HiveCatalog", "Hive"),
+    ("glue", "org.apache.iceberg.aws.glue.GlueCatalog", "Glue"),
+    ("jdbc", "org.apache.iceberg.jdbc.JdbcCatalog", "JDBC"),
+    ("nessie", "org.apache.iceberg.nessie.NessieCatalog", "Nessie"),
+    ("bigquery", "org.apache.iceberg.gcp.bigquery.BigQueryMetastoreCatalog", "BigQuery"),
+];
+
+/// The sorted names of the Iceberg catalogs that a session defines. `spark_catalog` is among them if it is a
+/// `SparkSessionCatalog`.
+pub fn names(conf: &Conf) -> Vec<String> {
+    let defined = conf.all().into_iter().filter(|(_, class)| CLASSES.contains(&class.trim()));
+    defined
+        .filter_map(|(key, _)| key.strip_prefix(CATALOG_PREFIX).filter(|name| !name.contains('.')).map(str::to_owned))
+        .collect()
+}
+
+/// Whether this is the name of the server's catalog. It must not hide a database of that name.
+pub fn is_implicit(conf: &Conf, name: &str) -> bool {
+    name == DEFAULT_CATALOG
+        && conf.get(&format!("{CATALOG_PREFIX}{name}")).is_none()
+        && conf.get(DEFAULT_WAREHOUSE).is_some()
+}
+
+/// None if the name is not that of an Iceberg catalog, and an error if its kind is not supported. Does no I/O.
+pub fn named(conf: &Conf, name: &str) -> Result<Option<Arc<dyn Catalog>>, SparkError> {
+    let mut properties = properties(conf, name);
+    match conf.get(&format!("{CATALOG_PREFIX}{name}")) {
+        _ if name.contains('.') => return Ok(None),
+        Some(class) if CLASSES.contains(&class.trim()) => {}
+        Some(_) if name == SESSION_CATALOG => return Ok(None),
+        Some(class) => return Err(SparkError::unsupported(format!("the class {class} of the catalog {name}"))),
+        // Properties without a class must not leave the tables of a program in another warehouse.
+        None if is_implicit(conf, name)
+            && ["type", "catalog-impl", "warehouse", "uri"].iter().any(|key| properties.contains_key(*key)) =>
+        {
+            return Err(SparkError::illegal_argument(format!(
+                "The catalog {name} needs `{CATALOG_PREFIX}{name}`={}.",
+                CLASSES[0]
+            )));
+        }
+        None if is_implicit(conf, name) => {
+            properties.insert("type".to_owned(), "hadoop".to_owned());
+            properties.extend(conf.get(DEFAULT_WAREHOUSE).map(|warehouse| ("warehouse".to_owned(), warehouse)));
+        }
+        None => return Ok(None),
+    }
+
+    Ok(Some(match kind(name, &properties)? {
+        "rest" => Arc::new(Rest::new(name, conf, properties)?),
+        _ => Arc::new(Hadoop::new(name, conf, properties)?),
+    }))
+}
+
+/// A catalog with an empty name, and in it the table in a folder or of a `.metadata.json` file.
+pub fn at_path(conf: &Conf, path: &str) -> Result<(Arc<dyn Catalog>, Identifier), SparkError> {
+    Ok((Arc::new(Hadoop::of_paths(conf)), Identifier { namespace: Vec::new(), name: path.to_owned() }))
+}
+
+fn properties(conf: &Conf, name: &str) -> Properties {
+    let prefix = format!("{CATALOG_PREFIX}{name}.");
+    conf.all().into_iter().filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?.to_owned(), value))).collect()
+}
+
+/// `hadoop` or `rest`.
+fn kind(name: &str, properties: &Properties) -> Result<&'static str, SparkError> {
+    let (given, found) = match (properties.get("type"), properties.get("catalog-impl")) {
+        (Some(kind), Some(class)) => {
+            return Err(SparkError::illegal_argument(format!(
+                "Cannot create catalog {name}, both type and catalog-impl are set: type={kind}, catalog-impl={class}"
+            )));
+        }
+        (None, Some(class)) => (format!("the class {class}"), TYPES.iter().find(|known| known.1 == class.trim())),
+        (kind, None) => {
+            let kind = kind.map_or("hive", |kind| kind.trim());
+            (format!("the type {kind}"), TYPES.iter().find(|known| known.0.eq_ignore_ascii_case(kind)))
+        }
+    };
+    let remedy = format!("set `{CATALOG_PREFIX}{name}.type` to hadoop or rest");
+    match found {
+        Some((kind, _, "")) => Ok(kind),
+        Some((.., product)) => Err(SparkError::unsupported(format!("Iceberg's {product} catalog ({remedy})"))),
+        None => Err(SparkError::unsupported(format!("{given} of an Iceberg catalog ({remedy})"))),
+    }
+}

@@ -1,0 +1,329 @@
+//! The client of a REST catalog.
+
+mod auth;
+mod client;
+mod http;
+
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::Arc;
+
+use andiron_values::SparkError;
+use andiron_values::conf::Conf;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use reqwest::header::{AUTHORIZATION, HeaderValue, IF_NONE_MATCH};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use self::client::{Call, Client};
+use self::http::{Failure, Response};
+use crate::Properties;
+use crate::catalog::{Catalog, CommitError, Identifier, Pending, Table};
+use crate::catalogs::limits::TABLE_CONFIG_AGE_MAX;
+use crate::catalogs::properties::{self, is_true};
+use crate::catalogs::{routes, storage};
+use crate::draft::Draft;
+use crate::io::FileIo;
+use crate::maintenance::reachable_files;
+use crate::metadata::TableMetadata;
+
+pub(crate) struct Rest {
+    name: String,
+    conf: Conf,
+    /// Those of the session.
+    properties: Properties,
+    grants: Mutex<HashMap<Identifier, Grant>>,
+}
+
+/// When a table's configuration and credentials were fetched, and the token for its commits if it has one.
+struct Grant {
+    time: Instant,
+    authorization: Option<HeaderValue>,
+}
+
+/// The response to loading, staging or changing a table.
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+struct TableResponse {
+    metadata_location: Option<String>,
+    metadata: Value,
+    config: Option<Properties>,
+    storage_credentials: Option<Vec<StorageCredential>>,
+}
+
+#[derive(Deserialize)]
+struct StorageCredential {
+    prefix: String,
+    config: Properties,
+}
+
+impl fmt::Debug for Rest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Rest").field(&self.name).finish()
+    }
+}
+
+fn of_table<'a>(route: &'static str, identifier: &'a Identifier) -> Call<'a> {
+    Call::new(route, &identifier.namespace, &identifier.name)
+}
+
+fn identifier_json(identifier: &Identifier) -> Value {
+    json!({"namespace": identifier.namespace, "name": identifier.name})
+}
+
+/// Errors name the file, or else the table.
+fn metadata_of(json: Value, file: Option<&String>, identifier: &Identifier) -> Result<Arc<TableMetadata>, SparkError> {
+    TableMetadata::from_json(json, &file.cloned().unwrap_or_else(|| identifier.to_string())).map(Arc::new)
+}
+
+impl Rest {
+    pub(crate) fn new(name: &str, conf: &Conf, properties: Properties) -> Result<Self, SparkError> {
+        client::catalog_uri(&properties)?;
+        Ok(Self { name: name.to_owned(), conf: conf.clone(), properties, grants: Mutex::default() })
+    }
+
+    fn client(&self) -> Pending<'_, Arc<Client>> {
+        Box::pin(Client::shared(&self.properties))
+    }
+
+    /// Sends a request. None if the catalog responds with the status `expected`.
+    async fn unless(&self, expected: u16, call: Call<'_>) -> Result<Option<(Arc<Client>, Response)>, SparkError> {
+        let client = self.client().await?;
+        let response = client.send(&call).await?;
+        match response.status {
+            status if status == expected && response.is_of_catalog() => Ok(None),
+            status if response.is_success() || status == 304 && call.headers.contains_key(IF_NONE_MATCH) => {
+                Ok(Some((client, response)))
+            }
+            _ => Err(client.refused(&call, &response)),
+        }
+    }
+
+    /// The table in a response. Its metadata is not parsed if it is that of `known`.
+    fn table(
+        &self,
+        (catalog, identifier): (Arc<dyn Catalog>, &Identifier),
+        (client, response): (Arc<Client>, Response),
+        known: Option<&Table>,
+    ) -> Result<Table, SparkError> {
+        let TableResponse { metadata_location, metadata, config, storage_credentials } = client.parse(&response)?;
+        let is_same = |known: &&Table| {
+            known.metadata_file.is_some()
+                && known.metadata_file == metadata_location
+                && metadata["table-uuid"] == *known.metadata.table_uuid
+        };
+        let metadata = match known.filter(is_same) {
+            Some(known) => Arc::clone(&known.metadata),
+            None => metadata_of(metadata, metadata_location.as_ref(), identifier)?,
+        };
+
+        let config = config.unwrap_or_default();
+        let authorization = config.get(auth::TOKEN).map(|token| auth::bearer(token)).transpose()?;
+        let (mut properties, mut credentials) = (client.properties.clone(), storage_credentials.unwrap_or_default());
+        // The longest prefix of the table's location prevails.
+        let folder = format!("{}/", metadata.location);
+        credentials.sort_by_key(|it| (folder.starts_with(&it.prefix), it.prefix.len()));
+        storage::overlay(&mut properties, config);
+        credentials.into_iter().for_each(|it| storage::overlay(&mut properties, it.config));
+        if properties.get("scan-planning-mode").is_some_and(|mode| mode.eq_ignore_ascii_case("server")) {
+            return Err(SparkError::unsupported("the planning of scans by an Iceberg catalog (`scan-planning-mode`)"));
+        }
+
+        let io = FileIo::new(storage::settings(&self.conf, &properties)?);
+        self.grants.lock().insert(identifier.clone(), Grant { time: Instant::now(), authorization });
+        let (identifier, version_tag) = (identifier.clone(), response.tag);
+        Ok(Table { catalog, identifier, metadata, metadata_file: metadata_location, version_tag, io })
+    }
+
+    async fn fetch(
+        &self,
+        catalog: Arc<dyn Catalog>,
+        identifier: &Identifier,
+        known: Option<&Table>,
+    ) -> Result<Option<Table>, SparkError> {
+        if identifier.namespace.is_empty() {
+            return Ok(None);
+        }
+        let mut call = of_table(routes::LOAD_TABLE, identifier);
+        // Only a full response renews the credentials.
+        if self.grants.lock().get(identifier).is_some_and(|grant| grant.time.elapsed() < TABLE_CONFIG_AGE_MAX) {
+            call.headers
+                .extend(known.and_then(|known| Some((IF_NONE_MATCH, known.version_tag.as_ref()?.parse().ok()?))));
+        }
+        match self.unless(404, call).await? {
+            None => Ok(None),
+            Some((_, response)) if response.status == 304 => Ok(known.cloned()),
+            Some(found) => {
+                let table = self.table((catalog, identifier), found, known)?;
+                // Without a file it would be taken for a staged table.
+                table.metadata_file.is_some().then_some(Some(table)).ok_or_else(|| without_file(identifier))
+            }
+        }
+    }
+
+    async fn send_commit(&self, base: &Table, draft: &Draft) -> Result<Table, CommitError> {
+        let client = self.client().await.map_err(CommitError::Failed)?;
+        let mut body = draft.request();
+        body["identifier"] = identifier_json(&base.identifier);
+        let mut call = of_table(routes::COMMIT, &base.identifier).with_body(&body);
+        let authorization = self.grants.lock().get(&base.identifier).and_then(|grant| grant.authorization.clone());
+        call.headers.extend(authorization.map(|value| (AUTHORIZATION, value)));
+
+        let response = client.send(&call).await.map_err(|Failure { error, was_sent }| match was_sent {
+            true => CommitError::Unknown(error),
+            false => CommitError::Failed(error),
+        })?;
+        match response.status {
+            200..300 => {}
+            409 => return Err(CommitError::Conflict(client.refused(&call, &response))),
+            // Proxies give these two when they stop waiting.
+            400..500 if !matches!(response.status, 408 | 499) => {
+                return Err(CommitError::Failed(client.refused(&call, &response)));
+            }
+            _ => return Err(CommitError::Unknown(client.refused(&call, &response))),
+        }
+
+        let TableResponse { metadata_location, metadata, .. } =
+            client.parse(&response).map_err(CommitError::Unknown)?;
+        let file = metadata_location.ok_or_else(|| CommitError::Unknown(without_file(&base.identifier)))?;
+        let metadata = metadata_of(metadata, Some(&file), &base.identifier).map_err(CommitError::Unknown)?;
+        Ok(Table { metadata, metadata_file: Some(file), version_tag: response.tag, ..base.clone() })
+    }
+}
+
+fn without_file(identifier: &Identifier) -> SparkError {
+    http::failure(format!("The Iceberg catalog has sent the table {identifier} without its `metadata-location`."))
+}
+
+impl Catalog for Rest {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn namespaces<'a>(&'a self, parent: &'a [String]) -> Pending<'a, Option<Vec<String>>> {
+        Box::pin(async move {
+            let (client, mut call) = (self.client().await?, Call::new(routes::LIST_NAMESPACES, &[], ""));
+            call.query.extend((!parent.is_empty()).then(|| ("parent", client.joined(parent))));
+            let last_level = |levels: &Value| Some(levels.as_array()?.last()?.as_str()?.to_owned());
+            Ok(client.list(call, "namespaces").await?.map(|found| found.iter().filter_map(last_level).collect()))
+        })
+    }
+
+    fn namespace<'a>(&'a self, namespace: &'a [String]) -> Pending<'a, Option<Properties>> {
+        #[derive(Deserialize)]
+        struct Namespace {
+            properties: Option<Properties>,
+        }
+        Box::pin(async move {
+            if namespace.is_empty() {
+                return Ok(None);
+            }
+            let found = self.unless(404, Call::new(routes::LOAD_NAMESPACE, namespace, "")).await?;
+            found
+                .map(|(client, response)| Ok(client.parse::<Namespace>(&response)?.properties.unwrap_or_default()))
+                .transpose()
+        })
+    }
+
+    fn create_namespace<'a>(&'a self, namespace: &'a [String], properties: &'a Properties) -> Pending<'a, bool> {
+        let body = json!({"namespace": namespace, "properties": properties});
+        Box::pin(async move {
+            Ok(self.unless(409, Call::new(routes::CREATE_NAMESPACE, &[], "").with_body(&body)).await?.is_some())
+        })
+    }
+
+    fn alter_namespace<'a>(
+        &'a self,
+        namespace: &'a [String],
+        set: &'a Properties,
+        unset: &'a [String],
+    ) -> Pending<'a, ()> {
+        let call =
+            Call::new(routes::ALTER_NAMESPACE, namespace, "").with_body(&json!({"updates": set, "removals": unset}));
+        Box::pin(async move { self.client().await?.succeed(&call).await.map(drop) })
+    }
+
+    fn drop_namespace<'a>(&'a self, namespace: &'a [String]) -> Pending<'a, bool> {
+        Box::pin(async move { Ok(self.unless(404, Call::new(routes::DROP_NAMESPACE, namespace, "")).await?.is_some()) })
+    }
+
+    fn tables<'a>(&'a self, namespace: &'a [String]) -> Pending<'a, Option<Vec<String>>> {
+        Box::pin(async move {
+            if namespace.is_empty() {
+                return Ok(None);
+            }
+            let found = self.client().await?.list(Call::new(routes::LIST_TABLES, namespace, ""), "identifiers").await?;
+            Ok(found.map(|found| found.iter().filter_map(|it| it["name"].as_str().map(str::to_owned)).collect()))
+        })
+    }
+
+    fn table_properties(&self, given: Properties) -> Pending<'_, Properties> {
+        Box::pin(async move { Ok(properties::of_new_table(&self.client().await?.properties, given)) })
+    }
+
+    fn load(self: Arc<Self>, identifier: &Identifier) -> Pending<'_, Option<Table>> {
+        Box::pin(async move { self.fetch(Arc::clone(&self) as _, identifier, None).await })
+    }
+
+    fn refresh<'a>(&'a self, table: &'a Table) -> Pending<'a, Option<Table>> {
+        Box::pin(self.fetch(Arc::clone(&table.catalog), &table.identifier, Some(table)))
+    }
+
+    fn stage(self: Arc<Self>, identifier: &Identifier, metadata: TableMetadata) -> Pending<'_, Table> {
+        Box::pin(async move {
+            let mut body = json!({
+                "name": identifier.name,
+                "schema": metadata.schema(),
+                "partition-spec": metadata.spec(),
+                "write-order": metadata.sort_order(),
+                "properties": metadata.properties,
+                "stage-create": true,
+            });
+            body["properties"]["format-version"] = metadata.format_version.to_string().into();
+            if !metadata.location.is_empty() {
+                body["location"] = metadata.location.into();
+            }
+
+            let client = self.client().await?;
+            let response = client.succeed(&of_table(routes::CREATE_TABLE, identifier).with_body(&body)).await?;
+            let staged = self.table((Arc::clone(&self) as _, identifier), (client, response), None)?;
+            Ok(Table { metadata_file: None, version_tag: None, ..staged })
+        })
+    }
+
+    fn commit<'a>(&'a self, base: &'a Table, draft: &'a Draft) -> BoxFuture<'a, Result<Table, CommitError>> {
+        Box::pin(self.send_commit(base, draft))
+    }
+
+    fn drop_table<'a>(&'a self, identifier: &'a Identifier, purges: bool) -> Pending<'a, bool> {
+        Box::pin(async move {
+            let (mut call, mut own_purge) = (of_table(routes::DROP_TABLE, identifier), None);
+            if purges {
+                let catalog = Arc::new(Self::new(&self.name, &self.conf, self.properties.clone())?);
+                let Some(table) = catalog.load(identifier).await? else { return Ok(false) };
+                properties::check_purgeable(&table.metadata)?;
+                // As in Spark, the client deletes the files unless it is told otherwise.
+                match is_true(&self.properties, "rest-catalog-purge") {
+                    true => call.query.push(("purgeRequested", "true".to_owned())),
+                    false => own_purge = Some((reachable_files(&table).await?, table.io)),
+                }
+            }
+            if identifier.namespace.is_empty() || self.unless(404, call).await?.is_none() {
+                return Ok(false);
+            }
+            if let Some((files, io)) = own_purge {
+                io.discard(&files).await;
+            }
+            Ok(true)
+        })
+    }
+
+    fn rename_table<'a>(&'a self, from: &'a Identifier, to: &'a Identifier) -> Pending<'a, ()> {
+        let body = json!({"source": identifier_json(from), "destination": identifier_json(to)});
+        Box::pin(async move {
+            self.client().await?.succeed(&Call::new(routes::RENAME_TABLE, &[], "").with_body(&body)).await.map(drop)
+        })
+    }
+}

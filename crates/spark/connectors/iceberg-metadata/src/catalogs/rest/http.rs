@@ -1,0 +1,221 @@
+//! Sends requests to a REST catalog or its OAuth server. A request that may have changed something is never sent again.
+
+use std::error::Error;
+use std::time::Duration;
+
+use andiron_security::secret::{HIDDEN, Secret};
+use andiron_security::tls::{Tls, TlsSettings};
+use andiron_values::{Exception, SparkError};
+use reqwest::header::{ETAG, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
+use reqwest::redirect::Policy;
+use reqwest::{Client, Method, Request, Url};
+use serde_json::Value;
+
+use crate::Properties;
+use crate::catalogs::limits::{
+    BACKOFF, CONNECT_TIMEOUT, IDLE_MAX, MESSAGE_CHARS_MAX, METADATA_BYTES_MAX, RETRIES_MAX, RETRY_AFTER_MAX,
+    SILENCE_MAX,
+};
+
+/// Properties that change where requests go or whom they trust.
+const REFUSED: [&str; 2] = ["rest.client.proxy.hostname", "rest.client.tls.configurer-impl"];
+
+/// Shorter values could be a part of any message.
+const SECRET_BYTES_MIN: usize = 4;
+
+pub(super) struct Http {
+    reads: Client,
+    /// Reuses no connection: if the server had closed it, the outcome of the request would be unknown.
+    changes: Client,
+    retries_max: u32,
+}
+
+pub(super) struct Response {
+    pub(super) status: u16,
+    pub(super) tag: Option<String>,
+    pub(super) body: Vec<u8>,
+    /// Those of the request, which no message repeats.
+    pub(super) secrets: Vec<Secret>,
+    retry_after: Option<Duration>,
+}
+
+/// Why a request has no response.
+pub(super) struct Failure {
+    pub(super) error: SparkError,
+    /// Whether the server may have received it.
+    pub(super) was_sent: bool,
+}
+
+impl From<SparkError> for Failure {
+    fn from(error: SparkError) -> Self {
+        Self { error, was_sent: false }
+    }
+}
+
+impl From<Failure> for SparkError {
+    fn from(failure: Failure) -> Self {
+        failure.error
+    }
+}
+
+pub(super) fn failure(message: String) -> SparkError {
+    SparkError::plain(Exception::Spark, message)
+}
+
+pub(super) fn number(properties: &Properties, key: &str) -> Result<Option<u32>, SparkError> {
+    let invalid =
+        |_| SparkError::illegal_argument(format!("The property `{key}` of an Iceberg catalog must be a number."));
+    properties.get(key).map(|text| text.trim().parse().map_err(invalid)).transpose()
+}
+
+/// The message does not repeat the text, which may hold a password.
+pub(super) fn parse_url(text: &str, key: &str) -> Result<Url, SparkError> {
+    let is_plain =
+        |url: &Url| ["http", "https"].contains(&url.scheme()) && url.username().is_empty() && url.password().is_none();
+    Url::parse(text.trim()).ok().filter(is_plain).ok_or_else(|| {
+        let form = "http[s]://host[:port][/path]";
+        SparkError::illegal_argument(format!("The property `{key}` of an Iceberg catalog must have the form {form}."))
+    })
+}
+
+/// A value that is not printed. `key` names its property.
+pub(super) fn header_value(text: &str, key: &str) -> Result<HeaderValue, SparkError> {
+    let mut value = HeaderValue::try_from(text.trim()).map_err(|_| invalid_header(key))?;
+    value.set_sensitive(true);
+    Ok(value)
+}
+
+fn invalid_header(key: &str) -> SparkError {
+    SparkError::illegal_argument(format!(
+        "The property `{key}` of an Iceberg catalog does not fit into a header of HTTP."
+    ))
+}
+
+/// Those of the properties `header.*`.
+pub(super) fn headers(properties: &Properties) -> Result<HeaderMap, SparkError> {
+    let given = properties.iter().filter_map(|(key, value)| Some((key, key.strip_prefix("header.")?, value)));
+    given
+        .map(|(key, name, value)| {
+            Ok((HeaderName::try_from(name).map_err(|_| invalid_header(key))?, header_value(value, key)?))
+        })
+        .collect()
+}
+
+impl Http {
+    pub(super) fn new(properties: &Properties) -> Result<Self, SparkError> {
+        if let Some(key) = REFUSED.iter().find(|key| properties.contains_key(**key)) {
+            return Err(SparkError::unsupported(format!("the property `{key}` of an Iceberg catalog")));
+        }
+        let time = |key, default| -> Result<Duration, SparkError> {
+            Ok(number(properties, key)?.filter(|ms| *ms > 0).map_or(default, |ms| Duration::from_millis(ms.into())))
+        };
+        let connect_timeout = time("rest.client.connection-timeout-ms", CONNECT_TIMEOUT)?;
+        let silence_max = time("rest.client.socket-timeout-ms", SILENCE_MAX)?;
+
+        // A system without certificates can still use HTTP.
+        let tls = TlsSettings::read(|_| None).and_then(|settings| Tls::new(&settings)).ok();
+        let client = |idle_max| {
+            let builder = Client::builder()
+                .user_agent(concat!("andiron/", env!("CARGO_PKG_VERSION")))
+                .http1_only()
+                // Another host must not get the headers.
+                .redirect(Policy::none())
+                .connect_timeout(connect_timeout)
+                .read_timeout(silence_max)
+                .pool_idle_timeout(IDLE_MAX)
+                .pool_max_idle_per_host(idle_max);
+            let builder = match &tls {
+                Some(tls) => builder.use_preconfigured_tls(rustls::ClientConfig::clone(&tls.client_config())),
+                None => builder.tls_built_in_root_certs(false),
+            };
+            builder.build().map_err(SparkError::unexpected)
+        };
+        let retries_max = number(properties, "rest.client.max-retries")?.unwrap_or(RETRIES_MAX);
+        Ok(Self { reads: client(1)?, changes: client(0)?, retries_max })
+    }
+
+    /// Retries a request that was not sent or was throttled, and after other passing faults one that `is_repeatable`.
+    pub(super) async fn send(
+        &self,
+        (method, url): (&Method, &Url),
+        headers: &HeaderMap,
+        body: Option<&str>,
+        is_repeatable: bool,
+    ) -> Result<Response, Failure> {
+        let mut retries = 0;
+        loop {
+            let mut request = Request::new(method.clone(), url.clone());
+            *request.headers_mut() = headers.clone();
+            *request.body_mut() = body.map(|body| body.to_owned().into());
+
+            let outcome = exchange(if is_repeatable { &self.reads } else { &self.changes }, request).await;
+            let is_retried = match &outcome {
+                Ok(response) => {
+                    response.status == 429 || is_repeatable && matches!(response.status, 408 | 500 | 502..=504)
+                }
+                Err(failure) => is_repeatable || !failure.was_sent,
+            };
+            if !is_retried || retries >= self.retries_max {
+                return outcome;
+            }
+            retries += 1;
+            let demanded = outcome.ok().and_then(|response| response.retry_after).unwrap_or_default();
+            tokio::time::sleep(BACKOFF.jittered(retries).max(demanded.min(RETRY_AFTER_MAX))).await;
+        }
+    }
+}
+
+async fn exchange(client: &Client, request: Request) -> Result<Response, Failure> {
+    let origin = request.url().origin().ascii_serialization();
+    let broken = |error: reqwest::Error| {
+        let (was_sent, error) = (!error.is_connect(), error.without_url());
+        let cause = std::iter::successors(Some(&error as &dyn Error), |&error| error.source()).last();
+        let (start, cause) = (if was_sent { "No answer from" } else { "Cannot reach" }, cause.unwrap_or(&error));
+        Failure { error: failure(format!("{start} the Iceberg catalog at {origin} ({cause}).")), was_sent }
+    };
+
+    let mut response = client.execute(request).await.map_err(broken)?;
+    let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
+    let retry_after = header(RETRY_AFTER).and_then(|seconds| seconds.trim().parse().ok()).map(Duration::from_secs);
+    let (status, tag, mut body) = (response.status().as_u16(), header(ETAG).map(str::to_owned), Vec::new());
+    while let Some(chunk) = response.chunk().await.map_err(broken)? {
+        body.extend_from_slice(&chunk);
+        if body.len() > METADATA_BYTES_MAX {
+            let error =
+                failure(format!("A response of the Iceberg catalog at {origin} exceeds {METADATA_BYTES_MAX} bytes."));
+            return Err(Failure { error, was_sent: true });
+        }
+    }
+    Ok(Response { status, tag, body, secrets: Vec::new(), retry_after })
+}
+
+impl Response {
+    pub(super) fn is_success(&self) -> bool {
+        (200..300).contains(&self.status)
+    }
+
+    /// False for the error page of a proxy or of another service.
+    pub(super) fn is_of_catalog(&self) -> bool {
+        !self.error_type().is_empty()
+    }
+
+    /// Such as `NoSuchTableException`.
+    pub(super) fn error_type(&self) -> String {
+        let body: Value = serde_json::from_slice(&self.body).unwrap_or_default();
+        body["error"]["type"].as_str().or(body["error"].as_str()).unwrap_or_default().to_owned()
+    }
+
+    /// The status, and what a catalog or an OAuth server says about it. Other bodies are not repeated.
+    pub(super) fn reason(&self) -> String {
+        let body: Value = serde_json::from_slice(&self.body).unwrap_or_default();
+        let message = [&body["error"]["message"], &body["error_description"], &body["message"]]
+            .into_iter()
+            .find_map(Value::as_str);
+        let parts = [format!("status {}", self.status), self.error_type(), message.unwrap_or_default().to_owned()];
+        let text = parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
+
+        let secrets = self.secrets.iter().map(Secret::expose).filter(|secret| secret.len() >= SECRET_BYTES_MIN);
+        let text = secrets.fold(text, |text, secret| text.replace(secret, HIDDEN));
+        text.chars().take(MESSAGE_CHARS_MAX).collect()
+    }
+}

@@ -1,0 +1,195 @@
+//! Whether a source that the rewind of a job moves back can read its records again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use andiron_client::{Client, Isolation, MetadataError, ReadRange, TopicPartition};
+use andiron_connector_api::checkpoint::{CheckpointStore, unreadable};
+use andiron_connector_api::connector::{ConnectorSession, Pending};
+use andiron_protocol::KafkaUuid as _;
+use andiron_streaming::kafka::Position;
+use andiron_values::{Exception, Options, SparkError};
+use indexmap::IndexMap;
+use serde::{Deserialize, Serialize};
+
+use crate::errors::{fetch_failed, offsets_failed, reach, topics_failed};
+use crate::table::client_properties;
+
+/// The properties of a connection that are no secrets.
+const PUBLIC: [&str; 9] = [
+    "bootstrap.servers",
+    "security.protocol",
+    "sasl.mechanism",
+    "sasl.login.callback.handler.class",
+    "ssl.endpoint.identification.algorithm",
+    "ssl.keystore.location",
+    "ssl.keystore.type",
+    "ssl.truststore.location",
+    "ssl.truststore.type",
+];
+
+/// How a source reaches its cluster, without its secrets. It is stored as JSON, and empty for the cluster of the tables
+/// of topics.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Connection {
+    properties: BTreeMap<String, String>,
+    /// For each other property, a setting of the job that has its value, if there is one.
+    settings: BTreeMap<String, Option<String>>,
+}
+
+fn of_connection(properties: impl IntoIterator<Item = (String, String)>) -> BTreeMap<String, String> {
+    let is_needed = |name: &str| PUBLIC.contains(&name) || name.starts_with("sasl.") || name.starts_with("ssl.");
+    properties.into_iter().filter(|(name, _)| is_needed(name)).collect()
+}
+
+/// The offsets of a source (`None` for its initial ones), with the ids of their topics as far as they are known.
+pub fn position<'a>(checkpoint: &'a CheckpointStore, source: usize, offset: Option<&'a str>) -> Pending<'a, Position> {
+    Box::pin(async move {
+        let parse = |text: Option<&str>| text.map(Position::parse).transpose().map_err(|error| unreadable(&error));
+        let initial = checkpoint.initial_offset(source).await?;
+        let position = parse(offset.or(initial.as_deref()))?.unwrap_or_default();
+        let identified = parse(checkpoint.identified_offset(source).await?.as_deref())?;
+        Ok(identified.filter(|it| position.topic_ids.is_empty() && it.offsets == position.offsets).unwrap_or(position))
+    })
+}
+
+/// The id of a topic in Kafka's text form.
+pub fn topic_id(position: &Position, topic: &str) -> Option<String> {
+    position.topic_ids.get(topic).map(|id| id.to_kafka())
+}
+
+impl Connection {
+    /// `of_server` are the default options of the tables of topics.
+    pub fn new(
+        session: &dyn ConnectorSession,
+        of_server: &Options,
+        of_source: &Options,
+        job_settings: &BTreeMap<String, String>,
+    ) -> Self {
+        let property = |(key, value): (&str, &str)| Some((key.strip_prefix("kafka.")?.to_owned(), value.to_owned()));
+        let given = of_connection(of_source.iter().filter_map(property));
+        let of_tables = of_connection(client_properties(session, of_server, &Options::default()));
+        // The script itself may have set the options of the tables.
+        let is_of_job =
+            |value: &String| of_server.iter().any(|(_, it)| it == value) || job_settings.values().any(|it| it == value);
+        if given == of_tables && given.values().all(is_of_job) {
+            return Self::default();
+        }
+        let (properties, secrets): (BTreeMap<_, _>, _) =
+            given.into_iter().partition(|(name, _)| PUBLIC.contains(&&**name));
+        let setting = |value: &String| job_settings.iter().find(|(_, it)| *it == value).map(|(key, _)| key.clone());
+        Self { properties, settings: secrets.iter().map(|(name, value)| (name.clone(), setting(value))).collect() }
+    }
+
+    /// Fails unless the records between two positions exist. With `allows_compaction` some may have been compacted away.
+    pub fn check<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        of_server: &'a Options,
+        [from, until]: [&'a Position; 2],
+        allows_compaction: bool,
+    ) -> Pending<'a, ()> {
+        Box::pin(async move {
+            let mut properties: IndexMap<_, _> = self.properties.clone().into_iter().collect();
+            let mut unknown = None;
+            for (name, setting) in &self.settings {
+                match setting.as_ref().and_then(|key| session.conf().get(key)) {
+                    Some(value) => drop(properties.insert(name.clone(), value)),
+                    None => unknown = Some(name),
+                }
+            }
+            // The ids of the topics show whether that is the same cluster.
+            if properties.is_empty() || unknown.is_some() {
+                properties = client_properties(session, of_server, &Options::default());
+            }
+            // Reports invalid properties.
+            session.kafka().access(&properties)?;
+            let network = session.kafka().network_client(&properties);
+            let client = network.ok_or_else(|| SparkError::unsupported("a rewind without a network client"))?.client;
+            check_records(&client, from, until, allows_compaction).await.map_err(|error| match unknown {
+                Some(name) => error.with_note(&format!(
+                    "The option kafka.{name} of the source is no setting of the job, so the topic was looked for with the \
+                     job's own login. Give the job a setting with that value, and let it run once."
+                )),
+                None => error,
+            })
+        })
+    }
+}
+
+fn obstacle(message: String) -> SparkError {
+    SparkError::plain(Exception::Spark, message)
+}
+
+async fn check_records(
+    client: &Client,
+    from: &Position,
+    until: &Position,
+    allows_compaction: bool,
+) -> Result<(), SparkError> {
+    if let Some(topic) = from.recreated(&until.topic_ids).first() {
+        return Err(obstacle(format!("the topic {topic} was deleted and created again")));
+    }
+    // A partition that was added later is read from its beginning.
+    let range = |(at, end): (&andiron_streaming::kafka::TopicPartition, &i64)| {
+        let partition = TopicPartition::new(at.topic.clone(), at.partition);
+        ReadRange { partition, start: from.offsets.get(at).copied().unwrap_or(0), end: *end }
+    };
+    let ranges = Vec::from_iter(until.offsets.iter().map(range).filter(|range| range.start < range.end));
+    if !ranges.is_empty() {
+        reach(client).await?;
+    }
+    for topic in BTreeSet::from_iter(ranges.iter().map(|range| &*range.partition.topic)) {
+        let found = match client.topics(&andiron_client::Topics::Names(vec![topic.to_owned()])).await {
+            Err(MetadataError::UnknownTopic { .. }) => return Err(obstacle(format!("the topic {topic} was deleted"))),
+            found => found.map_err(|error| topics_failed(client, &error))?,
+        };
+        if until.topic_ids.get(topic).is_some_and(|id| found.iter().any(|found| found.id != *id)) {
+            return Err(obstacle(format!("the topic {topic} was deleted and created again")));
+        }
+        let own = Vec::from_iter(ranges.iter().filter(|range| &*range.partition.topic == topic).cloned());
+        check_offsets(client, &own).await?;
+        if !allows_compaction && may_be_compacted(client, topic).await {
+            for range in own {
+                check_complete(client, range).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn check_offsets(client: &Client, ranges: &[ReadRange]) -> Result<(), SparkError> {
+    let partitions = Vec::from_iter(ranges.iter().map(|range| range.partition.clone()));
+    let stored = client.offset_ranges(&partitions, Isolation::ReadUncommitted).await;
+    for (needed, Range { start, end }) in ranges.iter().zip(stored.map_err(|error| offsets_failed(client, &error))?) {
+        if needed.start < start || needed.end > end {
+            return Err(obstacle(format!(
+                "records of {} are gone: it needs the offsets from {} to {}, and the partition has those from {start} to {end}",
+                needed.partition, needed.start, needed.end
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// True also if the job's user may not read the topic's settings.
+async fn may_be_compacted(client: &Client, topic: &str) -> bool {
+    let Ok(configs) = client.admin().describe_topic_configs(topic).await else { return true };
+    configs
+        .iter()
+        .any(|it| it.name == "cleanup.policy" && it.value.as_ref().is_some_and(|policy| policy.contains("compact")))
+}
+
+/// Reads a range, and fails at the first offset without a record.
+async fn check_complete(client: &Client, range: ReadRange) -> Result<(), SparkError> {
+    let (mut records, mut next) = (client.read_records(vec![range.clone()], Isolation::ReadUncommitted), range.start);
+    while records.next().await.map_err(|error| fetch_failed(client, &error))?.is_some_and(|it| it.offset == next) {
+        next += 1;
+    }
+    if next >= range.end {
+        return Ok(());
+    }
+    let partition = range.partition;
+    Err(obstacle(format!("{partition} may have been compacted since it was read: it has no record at offset {next}")))
+}

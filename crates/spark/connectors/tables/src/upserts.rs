@@ -1,0 +1,137 @@
+//! A sink's option `latestPerKey`: the rows of a topic's table are merged by key, and a tombstone deletes its key.
+
+mod deleted;
+
+use andiron_connector_api::connector::{Batch, ConnectorSession, RowCounts, TargetTable};
+use andiron_connector_api::{changes, latest_per_key};
+use andiron_plan::spec::{
+    ChangedTable, DataType, Expr, Literal, MergeAction, MergeActionKind, MergeIntoTable, Relation, RelationNode,
+    StructField, StructType,
+};
+use andiron_plan::sql::expression;
+use andiron_planner::Resolved;
+use andiron_values::{SparkError, types};
+
+pub use self::deleted::{DIRECTORY as DELETED_KEYS, DeletedKeys};
+use crate::merge::{StoredSource, store_source};
+use crate::relations::filtered;
+
+pub const OPTION: &str = "latestPerKey";
+
+/// Null for a tombstone. It is not stored.
+const RAW_VALUE: &str = "raw_value";
+
+pub fn check(rows: &Resolved, is_append: bool) -> Result<(), SparkError> {
+    if !is_append {
+        return Err(SparkError::unsupported(format!("the option `{OPTION}` in complete mode")));
+    }
+    let columns = rows.schema()?;
+    let needed: &[&str] = match is_captured(rows) {
+        true => &[changes::OP, "_key", "_unavailable"],
+        false => &["raw_key", RAW_VALUE, "partition", "offset", "timestamp"],
+    };
+    match needed.iter().find(|name| columns.field(name).is_none()) {
+        None => Ok(()),
+        Some(name) => Err(SparkError::illegal_argument(format!(
+            "the option `{OPTION}` needs the column {name}; read the table of a topic with `includeRaw` or `debezium`"
+        ))),
+    }
+}
+
+/// Whether the rows are the changes of a database table.
+pub fn is_captured(rows: &Resolved) -> bool {
+    rows.schema().is_ok_and(|columns| changes::has_source(&columns))
+}
+
+fn stored_names(rows: &Resolved) -> impl Iterator<Item = &String> {
+    let omitted = if is_captured(rows) { changes::OP } else { RAW_VALUE };
+    rows.columns.iter().map(|column| &column.name).filter(move |name| *name != omitted)
+}
+
+/// The target of the MERGE of a batch.
+pub fn target(path: &str) -> TargetTable {
+    TargetTable { path: path.to_owned(), alias: "t".to_owned(), ..TargetTable::default() }
+}
+
+/// What a sink reports for that MERGE.
+pub fn changed_rows(counts: RowCounts) -> Option<i64> {
+    i64::try_from(counts.inserted + counts.updated + counts.deleted).ok()
+}
+
+fn with_stored_columns(input: Relation, rows: &Resolved, others: Option<Expr>) -> Relation {
+    let expressions = stored_names(rows).map(|name| Expr::attribute([name])).chain(others).collect();
+    RelationNode::Project { input: Box::new(input), expressions }.into()
+}
+
+/// The columns that the table needs for such rows.
+pub fn stored_columns(rows: &Resolved) -> Result<StructType, SparkError> {
+    let names = Vec::from_iter(stored_names(rows));
+    Ok(StructType::new(rows.schema()?.fields.into_iter().filter(|column| names.contains(&&column.name))))
+}
+
+/// No rows, with the columns that the table needs for a batch.
+pub async fn columns(batch: &Batch<'_>) -> Result<Resolved, SparkError> {
+    let none = |rows| filtered(with_stored_columns(rows, batch.rows, None), Expr::Literal(Literal::Boolean(false)));
+    batch.session.resolved_over(batch.rows.clone(), none).await
+}
+
+/// The last record of each key in a batch, and all records without a key.
+pub struct Changes {
+    rows: Resolved,
+    /// The name of the column that tells a tombstone.
+    is_tombstone: String,
+    /// The name of the column that tells a record for which no row is inserted.
+    is_absent: String,
+    _stored: StoredSource,
+}
+
+impl Changes {
+    /// Reads the batch, and stores its tombstones.
+    pub async fn of(batch: &Batch<'_>, deleted: &dyn DeletedKeys) -> Result<Self, SparkError> {
+        // Records and tables can have columns of any fixed name.
+        let (session, unique) = (batch.session, uuid::Uuid::new_v4().simple());
+        let [is_tombstone, is_absent, age] =
+            ["is_tombstone", "is_absent", "age"].map(|name| format!("{name}_{unique}"));
+        let (flag, latest) =
+            (expression("raw_value IS NULL")?.alias(&is_tombstone), latest_per_key::by_column("raw_key", &age)?);
+        let latest = |rows| latest(with_stored_columns(rows, batch.rows, Some(flag)));
+        let stored = store_source(session, &session.resolved_over(batch.rows.clone(), latest).await?).await?;
+        let rows = deleted::apply(session, deleted, &stored.rows, [&is_tombstone, &is_absent]).await?;
+        Ok(Self { rows, is_tombstone, is_absent, _stored: stored })
+    }
+
+    /// The statement and the source that merge them into a table that has their columns.
+    pub async fn merge(
+        &self,
+        session: &dyn ConnectorSession,
+        table: &StructType,
+    ) -> Result<(MergeIntoTable, Resolved), SparkError> {
+        // A record replaces its whole row, also the columns that its schema lacks. MERGE's own cast would turn a null
+        // struct into a struct of nulls.
+        let Self { is_tombstone, is_absent, .. } = self;
+        let flags = [is_tombstone, is_absent].map(|name| StructField::new(name, DataType::Boolean, true));
+        let schema = DataType::structure(types::nullable_schema(table).fields.into_iter().chain(flags));
+        let conformed = |rows| RelationNode::ToSchema { input: Box::new(rows), schema }.into();
+        let mut rows = session.resolved_over(self.rows.clone(), conformed).await?;
+        rows.columns.iter_mut().for_each(|column| column.qualifiers = vec!["s".to_owned()]);
+        let assignment = |field: &StructField| ["t", "s"].map(|side| Expr::attribute([side, &field.name])).into();
+        let assignments: Vec<_> = table.fields.iter().map(assignment).collect();
+
+        let when = |condition: &str, kind| expression(condition).map(|it| MergeAction { condition: Some(it), kind });
+        let is_newer = "(s.`partition` = t.`partition` OR s.`timestamp` > t.`timestamp` \
+                        OR s.`timestamp` = t.`timestamp` AND s.`partition` > t.`partition`)";
+        let statement = MergeIntoTable {
+            target: ChangedTable::default(),
+            source: RelationNode::CachedRemoteRelation { relation_id: String::new() }.into(),
+            condition: expression("t.raw_key = s.raw_key")?,
+            matched: vec![
+                when(&format!("{is_newer} AND s.{is_tombstone}"), MergeActionKind::Delete)?,
+                when(is_newer, MergeActionKind::Update(assignments.clone()))?,
+            ],
+            not_matched: vec![when(&format!("NOT s.{is_absent}"), MergeActionKind::Insert(assignments))?],
+            not_matched_by_source: Vec::new(),
+            with_schema_evolution: false,
+        };
+        Ok((statement, rows))
+    }
+}

@@ -1,0 +1,1 @@
+../../../../../../python/andiron_run/pickled.py

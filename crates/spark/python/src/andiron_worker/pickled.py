@@ -1,1 +1,0 @@
-../../../../../python/andiron_run/pickled.py

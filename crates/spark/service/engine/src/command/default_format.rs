@@ -1,0 +1,96 @@
+//! The format of a table that is written without one. It is that of `spark.sql.sources.default` if the session has set
+//! that. Otherwise it is Delta, except that what only Spark's default, parquet, can store is written as parquet.
+
+use andiron_analyzer::ResolverSession;
+use andiron_catalog::tables::TableEntry;
+use andiron_plan::spec::{CreateTable, DataType, SaveMode, StructField, StructType, Write};
+use andiron_plan::types::catalog_string;
+use andiron_planner::Resolved;
+use andiron_store::Location;
+use andiron_values::lengths::as_strings;
+use andiron_values::{Options, SparkError, settings};
+
+use super::table_command::{columns, details};
+
+const PARQUET: &str = "parquet";
+
+/// `provider`, unless it has a transaction log and the table needs plain files.
+fn or_parquet(session: &ResolverSession, provider: &str, columns: &StructType, needs_files: bool) -> String {
+    let format = session.connectors().table_format(provider);
+    let fits = format.is_none_or(|format| !needs_files && format.has_types_of(columns));
+    if fits { provider } else { PARQUET }.to_owned()
+}
+
+/// For CREATE TABLE. `rows` are those of AS SELECT.
+pub(super) fn of_statement(
+    session: &ResolverSession,
+    create: &CreateTable,
+    rows: Option<&Resolved>,
+) -> Result<String, SparkError> {
+    let (given, default) = (session.conf().given(settings::DEFAULT_FORMAT), session.shared().default_provider);
+    // A table of files cannot be replaced.
+    if create.mode == SaveMode::Overwrite {
+        return Ok(default.to_owned());
+    }
+    let columns = match rows {
+        Some(rows) => rows.schema()?.without_collations(),
+        None => create.schema.clone().unwrap_or_default(),
+    };
+    let needs_files = create.bucket_by.is_some() || create.collation.is_some();
+    Ok(given.unwrap_or_else(|| or_parquet(session, default, &columns, needs_files)))
+}
+
+/// For `saveAsTable` and `writeTo`. `existing` is the table that is overwritten.
+pub(super) fn of_write(
+    session: &ResolverSession,
+    write: &Write,
+    rows: &StructType,
+    existing: Option<&TableEntry>,
+) -> String {
+    session.conf().given(settings::DEFAULT_FORMAT).unwrap_or_else(|| {
+        let provider = existing.map_or(session.shared().default_provider, |table| &table.provider);
+        or_parquet(session, provider, &rows.without_collations(), write.bucket_by.is_some())
+    })
+}
+
+/// For `catalog.createTable` over files, which are parquet as for `load`, unless they are a table with a log.
+pub(super) async fn of_path(session: &ResolverSession, path: &str) -> Result<String, SparkError> {
+    if let Some(given) = session.conf().given(settings::DEFAULT_FORMAT) {
+        return Ok(given);
+    }
+    let found = andiron_catalog::tables::provider_at(session, &Location::parse_catalog(path, session.conf())?).await?;
+    Ok(found.unwrap_or(PARQUET).to_owned())
+}
+
+/// Whether an overwrite without a format gives a table with a log other columns, comments or partition columns. Spark
+/// creates the table again, whereas Delta would keep its own.
+pub(super) async fn replaces_schema(
+    session: &ResolverSession,
+    write: &Write,
+    rows: &StructType,
+    table: &TableEntry,
+) -> Result<bool, SparkError> {
+    let (conf, options) = (session.conf(), Options::new(write.options.iter().cloned()));
+    let of_delta = ["overwriteSchema", "mergeSchema", "replaceWhere", "partitionOverwriteMode"];
+    if table.format(session).is_none()
+        || conf.given(settings::DEFAULT_FORMAT).is_some()
+        || conf.value(settings::DELTA_AUTO_MERGE)
+        || of_delta.iter().any(|key| options.get(key).is_some())
+    {
+        return Ok(false);
+    }
+
+    let (old, partition_by) = (columns(session, table).await?, details(session, table).await?.partition_by);
+    let is_generated = |field: &StructField| field.metadata.keys().any(|key| key.starts_with("delta."));
+    if old.fields.iter().any(is_generated) || conf.overwrites_dynamically() && !partition_by.is_empty() {
+        return Ok(false);
+    }
+    let text = |schema: &StructType| catalog_string(&as_strings(&DataType::Struct(schema.clone()))).to_lowercase();
+    let requested = write.partitioning_columns.join(",");
+    let has_new_comment = |(new, old): (&StructField, &StructField)| {
+        new.metadata.get("comment").is_some_and(|comment| old.metadata.get("comment") != Some(comment))
+    };
+    Ok(text(&old) != text(&rows.without_collations())
+        || rows.fields.iter().zip(&old.fields).any(has_new_comment)
+        || !requested.is_empty() && !requested.eq_ignore_ascii_case(&partition_by.join(",")))
+}

@@ -1,0 +1,67 @@
+//! The list of connectors. Everything else finds them by name and calls them through
+//! [`andiron_connector_api::connector::Connector`].
+
+mod console;
+pub(crate) mod memory;
+mod state;
+
+use andiron_connector_api::connector::Connectors;
+use andiron_connector_api::connector::{Capability, Connector};
+use andiron_connector_api::formats::{noop, rate, socket};
+use andiron_delta as delta;
+use andiron_files::{self as files, Files};
+use andiron_nosql as nosql;
+use andiron_operators::codec::Codec;
+use andiron_planner::Resolved;
+use andiron_values::SparkError;
+
+pub(crate) const ALL: Connectors = Connectors::new(&[
+    &console::Console,
+    &delta::Delta,
+    &Files(&files::Avro),
+    &Files(&files::Xml),
+    &Files(&files::Csv),
+    &Files(&files::Json),
+    &Files(&files::Parquet),
+    &Files(&files::Text),
+    &andiron_iceberg::Iceberg,
+    &andiron_jdbc::Jdbc,
+    &andiron_kafka_connector::Kafka,
+    &memory::Memory,
+    &noop::Noop,
+    &nosql::Cassandra,
+    &nosql::Elasticsearch,
+    &nosql::MongoDb::V3,
+    &nosql::MongoDb::V10,
+    &rate::Rate,
+    &rate::RateMicroBatch,
+    &socket::Socket,
+    &state::StateMetadata,
+    &state::StateRows,
+]);
+
+/// The provider of a table that is created without one.
+pub(crate) const DEFAULT_PROVIDER: &str = delta::NAME;
+
+/// The operators of connectors and of streams that can run on workers.
+pub(crate) const CODECS: &[&[Codec]] = &[
+    andiron_connector_api::connector::CODECS,
+    andiron_jdbc::CODECS,
+    delta::CODECS,
+    files::CODECS,
+    andiron_iceberg::CODECS,
+    andiron_kafka_connector::CODECS,
+    rate::CODECS,
+    andiron_stateful::CODECS,
+];
+
+/// The rows as a sink takes them: with the text of collated strings, unless it knows collations.
+pub(crate) fn writable(sink: &dyn Connector, rows: Resolved) -> Result<Resolved, SparkError> {
+    if sink.has(Capability::Collations) {
+        Ok(rows)
+    } else if sink.has(Capability::ListsFiles) {
+        andiron_analyzer::strings::tables::for_files(rows)
+    } else {
+        andiron_analyzer::strings::tables::without_collations(rows)
+    }
+}

@@ -1,0 +1,29 @@
+//! The top layer of the engine: sessions, commands and streaming queries. It puts the resolver and the connectors
+//! together, and is the only layer that the server sees.
+
+mod command;
+mod connectors;
+mod explain;
+pub mod ipc;
+pub mod job;
+pub mod observed;
+mod panics;
+pub mod pipeline;
+pub mod query;
+mod query_manager;
+pub mod rewind;
+mod session;
+
+pub use andiron_analyzer::names::pretty;
+pub use andiron_analyzer::resolve::{runs_input, seeded_functions};
+pub use andiron_catalog::restriction;
+pub use andiron_catalog::tables::make_entries_private;
+pub use andiron_distributed as distributed;
+pub use andiron_planner::observe::Observations;
+pub use andiron_planner::resolved::{BatchStream, OutputColumn, Resolved, StreamingSource};
+pub use andiron_values::limits::QUERY_STACK_BYTES;
+pub use andiron_values::{Exception, Options, SparkError, conf, options, settings};
+pub use command::CommandOutcome;
+pub use explain::ExplainMode;
+pub use panics::without_panic;
+pub use session::{Engine, EngineOptions, Execution, Session};

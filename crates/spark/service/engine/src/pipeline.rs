@@ -1,0 +1,116 @@
+//! The SQL of Spark's pipelines, run continuously: each flow is a streaming query into a Delta table or a topic.
+
+mod analysis;
+mod graph;
+mod history;
+mod statements;
+mod table;
+mod topic;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use andiron_connector_api::connector::Pending;
+use andiron_values::SparkError;
+use andiron_values::conf::{Conf, SparkVersion};
+use andiron_values::limits::{EMPTY_TOPIC_POLL_MS_MAX, EMPTY_TOPIC_POLL_MS_MIN};
+
+use self::analysis::{Analyser, Prepared};
+use self::graph::Graph;
+use crate::Session;
+use crate::query::StreamingQuery;
+
+/// Checks what the text alone shows. `file` names it in errors.
+pub fn check(file: &str, text: &str, conf: &Conf) -> Result<(), SparkError> {
+    Graph::new(file, text, conf).map(drop)
+}
+
+/// Creates the tables and starts the flows as queries of the session. The caller stops them, also after an error.
+pub fn start<'a>(session: &'a Arc<Session>, job: &'a str, file: &'a str, text: &'a str) -> Pending<'a, Pipeline> {
+    Box::pin(async move {
+        session.conf().set_version(SparkVersion::V4_1);
+        let (graph, analyser) = (Graph::new(file, text, session.conf())?, Analyser::new(session, job));
+        let mut pipeline =
+            Pipeline { session: Arc::clone(session), graph, analyser, ready: VecDeque::new(), last: None };
+        pipeline.prepare().await?;
+        pipeline.start_ready().await?;
+        Ok(pipeline)
+    })
+}
+
+/// A pipeline that may have flows left to start.
+pub struct Pipeline {
+    session: Arc<Session>,
+    graph: Graph,
+    analyser: Analyser,
+    ready: VecDeque<Prepared>,
+    /// The query that was started last.
+    last: Option<Arc<StreamingQuery>>,
+}
+
+impl Pipeline {
+    /// Starts the flows of empty topics once these have a record. With `availableNow`, it starts each flow when the one
+    /// before it has ended, and returns early if that has failed.
+    pub fn start_rest(mut self) -> Pending<'static, ()> {
+        Box::pin(async move {
+            loop {
+                if let Some(query) = self.last.take().filter(|_| self.graph.is_finite) {
+                    query.wait_ended().await;
+                    if query.exception().is_some() {
+                        return Ok(());
+                    }
+                }
+                if self.ready.is_empty() {
+                    if !self.analyser.has_postponed && !self.wait_for_record().await? {
+                        return Ok(());
+                    }
+                    self.prepare().await?;
+                }
+                self.start_ready().await?;
+            }
+        })
+    }
+
+    async fn prepare(&mut self) -> Result<(), SparkError> {
+        let flows: Pending<'_, _> = Box::pin(self.analyser.prepare(&self.session, &self.graph));
+        self.ready = flows.await?.into();
+        for topic in BTreeSet::from_iter(self.analyser.awaited.iter().filter_map(|(_, read)| read.name.last())) {
+            let line = format!("{topic} has no records yet; the flows that read it wait for its columns");
+            if let Some(job) = self.session.conf().job() {
+                job.print(&line);
+            }
+        }
+        Ok(())
+    }
+
+    async fn start_ready(&mut self) -> Result<(), SparkError> {
+        while let Some(Prepared { context, start }) = self.ready.pop_front() {
+            self.analyser.enter(&self.session, &context);
+            let started = crate::query::start(&self.session, &start).await;
+            self.last = Some(started.map_err(|error| context.locate(error))?.query);
+            if self.graph.is_finite {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether an awaited topic has got a record. A pipeline that ends looks only once.
+    async fn wait_for_record(&mut self) -> Result<bool, SparkError> {
+        let (awaited, since) = (self.analyser.awaited.clone(), Instant::now());
+        loop {
+            for (context, read) in &awaited {
+                let has_types = self.analyser.sample(&self.session, &self.graph, context, read).await;
+                if has_types.map_err(|error| context.locate(error))? {
+                    return Ok(true);
+                }
+            }
+            if awaited.is_empty() || self.graph.is_finite {
+                return Ok(false);
+            }
+            let [shortest, longest] = [EMPTY_TOPIC_POLL_MS_MIN, EMPTY_TOPIC_POLL_MS_MAX].map(Duration::from_millis);
+            tokio::time::sleep((since.elapsed() / 10).clamp(shortest, longest)).await;
+        }
+    }
+}

@@ -1,0 +1,327 @@
+//! Analyses the flows whose inputs are known, and only then stores their tables and views.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use andiron_analyzer::resolve;
+use andiron_catalog::{PlannedTable, namespaces, tables};
+use andiron_connector_api::connector::NamedRead;
+use andiron_connector_api::widening::{Growth, grown_fields};
+use andiron_kafka_connector::table::sampled;
+use andiron_plan::spec::{CreateView, Statement, StreamTarget, StructType, TableRead, WriteStreamStart};
+use andiron_values::conf::Settings;
+use andiron_values::{Options, SparkError};
+
+use super::graph::{Edge, Graph, Node};
+use super::history::{self, Admitted, FlowRecord, History};
+use super::statements::{Context, Kind, Name, TOPICS};
+use super::table::{Change, Table, run};
+use super::topic;
+use crate::Session;
+
+/// A flow that is ready to start.
+pub(super) struct Prepared {
+    pub context: Context,
+    pub start: WriteStreamStart,
+}
+
+/// What lasts from one analysis of a run to the next.
+pub(super) struct Analyser {
+    job: String,
+    job_settings: Settings,
+    /// The types of topics, from the records of flows and from this run's samples.
+    recorded: BTreeMap<String, StructType>,
+    sampled: BTreeMap<String, StructType>,
+    /// The flows that were prepared, with the columns of their queries.
+    prepared: BTreeMap<Name, StructType>,
+    /// The reads of topics whose columns are unknown until they have a record.
+    pub awaited: Vec<(Context, TableRead)>,
+    /// Whether flows of a pipeline that ends are left for an analysis after the prepared ones have run.
+    pub has_postponed: bool,
+}
+
+/// A table or topic.
+struct Target<'a> {
+    table: Option<Table<'a>>,
+    history: History,
+}
+
+/// What is to be stored for a node.
+enum Step<'a> {
+    View(&'a CreateView),
+    Target(&'a Target<'a>, Option<Change>, Vec<(Admitted, Prepared)>),
+}
+
+impl Analyser {
+    pub fn new(session: &Session, job: &str) -> Self {
+        let (job, job_settings, awaited) = (job.to_owned(), session.conf().all(), Vec::new());
+        Self {
+            job,
+            job_settings,
+            recorded: BTreeMap::new(),
+            sampled: BTreeMap::new(),
+            prepared: BTreeMap::new(),
+            awaited,
+            has_postponed: false,
+        }
+    }
+
+    /// Gives the session the settings and the database of a statement.
+    pub fn enter(&self, session: &Session, context: &Context) {
+        let conf = session.conf();
+        conf.all().keys().for_each(|key| conf.unset(key));
+        self.job_settings.iter().chain(&context.settings).for_each(|(key, value)| conf.insert(key, value));
+        self.sampled.iter().for_each(|(topic, types)| sampled::keep(conf, topic, types));
+        session.catalog().set_database(context.database.clone());
+    }
+
+    /// Returns the flows that no earlier call has returned, each after those whose targets it reads.
+    pub async fn prepare(&mut self, session: &Session, graph: &Graph) -> Result<Vec<Prepared>, SparkError> {
+        let mut targets = Vec::new();
+        for node in &graph.nodes {
+            targets.push(self.target(session, node).await.map_err(|error| node.dataset.context.locate(error))?);
+        }
+
+        self.awaited.clear();
+        self.has_postponed = false;
+        // `growing` has the nodes that may get rows from the flows that this call returns.
+        let (mut unknown, mut growing, mut steps) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        for (node, target) in graph.nodes.iter().zip(&targets) {
+            let mut edges = Vec::new();
+            for edge in
+                node.edges.iter().filter(|edge| !self.prepared.contains_key(&edge.flow.name)).collect::<Vec<_>>()
+            {
+                let has_inputs = self.has_inputs(session, graph, edge, &unknown).await;
+                let has_inputs = has_inputs.map_err(|error| edge.flow.context.locate(error))?;
+                let follows = edge.inputs.iter().any(|(name, _)| growing.contains(name));
+                if follows || has_inputs && !node.is_view() {
+                    growing.insert(&node.dataset.name);
+                }
+                // A flow that ends runs only once, so the readers of this node must not start before this flow.
+                if graph.is_finite && follows && !has_inputs {
+                    unknown.insert(&node.dataset.name);
+                    self.has_postponed = true;
+                }
+                edges.extend(has_inputs.then_some(edge));
+            }
+            let step = match (&node.dataset.kind, target) {
+                (Kind::View(create), _) if !edges.is_empty() => {
+                    self.enter(session, &node.dataset.context);
+                    Some(plan_view(session, create).await.map_err(|error| node.dataset.context.locate(error))?)
+                }
+                (_, Some(target)) => self.plan_target(session, node, target, edges).await?,
+                (_, None) => None,
+            };
+            match step {
+                Some(step) => steps.push((&node.dataset.context, step)),
+                None => drop(unknown.insert(&node.dataset.name)),
+            }
+        }
+
+        session.catalog().planned.write().clear();
+        let mut flows = Vec::new();
+        for (context, step) in steps {
+            self.enter(session, context);
+            session.conf().check_lease().await?;
+            flows.extend(store(session, step).await.map_err(|error| context.locate(error))?);
+        }
+        Ok(flows)
+    }
+
+    /// None for a view.
+    async fn target<'a>(&mut self, session: &Session, node: &'a Node) -> Result<Option<Target<'a>>, SparkError> {
+        self.enter(session, &node.dataset.context);
+        let table = match &node.dataset.kind {
+            Kind::View(_) => return Ok(None),
+            Kind::Table(create) => Some(Table::find(session, create).await?),
+            Kind::Topic if has_topics(session).await? => None,
+            Kind::Topic => {
+                return Err(SparkError::unsupported(format!("a flow into a topic while a database is named {TOPICS}")));
+            }
+        };
+        let history = History::read(session, &self.job, node, table.as_ref()).await?;
+        for (topic, types) in
+            node.edges.iter().filter_map(|edge| history.record_of(&edge.flow)).flat_map(|it| &it.topics)
+        {
+            add_fields(&mut self.recorded, topic, types);
+        }
+        Ok(Some(Target { table, history }))
+    }
+
+    /// Whether the columns of all inputs are known.
+    async fn has_inputs(
+        &mut self,
+        session: &Session,
+        graph: &Graph,
+        edge: &Edge,
+        unknown: &BTreeSet<&Name>,
+    ) -> Result<bool, SparkError> {
+        let mut has_all = true;
+        for (name, read) in &edge.inputs {
+            if unknown.contains(name) {
+                has_all = false;
+            } else if name.is_topic() && !self.sample(session, graph, &edge.flow.context, read).await? {
+                self.awaited.push((edge.flow.context.clone(), read.clone()));
+                has_all = false;
+            }
+        }
+        Ok(has_all)
+    }
+
+    /// Notes the types of a topic. Returns false if they are unknown until it has a record.
+    pub async fn sample(
+        &mut self,
+        session: &Session,
+        graph: &Graph,
+        context: &Context,
+        read: &TableRead,
+    ) -> Result<bool, SparkError> {
+        self.enter(session, context);
+        let Some(table) = read.name.last() else { return Ok(true) };
+        if !has_topics(session).await? {
+            return Ok(true);
+        }
+        let earlier = self.recorded.get(table).cloned().unwrap_or_default();
+        let named =
+            NamedRead { table, options: Options::new(read.options.iter().cloned()), is_streaming: read.is_streaming };
+        let types = match sampled::types(session.for_connectors(), &session.shared().table_options, named, &earlier)
+            .await
+        {
+            // The broker may create the topic with the first record that one of the flows writes.
+            Err(error)
+                if error.class() == Some("TABLE_OR_VIEW_NOT_FOUND") && graph.defines(&context.qualify(&read.name)?) =>
+            {
+                None
+            }
+            types => types?,
+        };
+        Ok(types.map(|types| add_fields(&mut self.sampled, table, &types)).is_some())
+    }
+
+    /// None if the columns of a table are still unknown.
+    async fn plan_target<'a>(
+        &mut self,
+        session: &Session,
+        node: &Node,
+        target: &'a Target<'a>,
+        edges: Vec<&Edge>,
+    ) -> Result<Option<Step<'a>>, SparkError> {
+        let mut flows = Vec::new();
+        for edge in &edges {
+            self.enter(session, &edge.flow.context);
+            flows.push(
+                self.plan_flow(session, node, target, edge).await.map_err(|error| edge.flow.context.locate(error))?,
+            );
+        }
+        let Some(table) = &target.table else { return Ok(Some(Step::Target(target, None, flows))) };
+
+        let mut needed = None;
+        for Edge { flow, .. } in &node.edges {
+            if let Some(columns) = self.prepared.get(&flow.name) {
+                needed = Some(table.with_flow(needed, columns).map_err(|error| flow.context.locate(error))?);
+            }
+        }
+        if needed.is_none() && !table.has_columns() {
+            return Ok(None);
+        }
+        self.enter(session, &node.dataset.context);
+        let change = table.plan(session, needed).await.map_err(|error| node.dataset.context.locate(error))?;
+        for (Edge { flow, .. }, (_, prepared)) in edges.iter().zip(&mut flows) {
+            prepared.start.input = table.with_partitions(flow.query.clone(), &self.prepared[&flow.name], &change);
+        }
+        let name = tables::parts(session, &node.dataset.name.parts())?;
+        session.catalog().planned.write().insert(name, table.planned(&change));
+        Ok(Some(Step::Target(target, Some(change), flows)))
+    }
+
+    async fn plan_flow(
+        &mut self,
+        session: &Session,
+        node: &Node,
+        Target { table, history }: &Target<'_>,
+        Edge { flow, topics, trigger, .. }: &Edge,
+    ) -> Result<(Admitted, Prepared), SparkError> {
+        let rows = resolve::stored(session, &flow.query).await?;
+        let columns = rows.schema()?;
+        andiron_files::check_names(columns.fields.iter().map(|field| field.name.as_str()), false)?;
+        let topics =
+            topics.iter().filter_map(|topic| Some((topic.clone(), self.sampled.get(topic)?.clone()))).collect();
+        let record = FlowRecord { sources: history::sources(&rows), topics };
+        crate::query::check_appended(session, rows)?;
+
+        let (input, format, target, mut options) = match table {
+            Some(_) => (flow.query.clone(), andiron_delta::NAME, StreamTarget::Table(flow.target.parts()), Vec::new()),
+            None => {
+                let records = topic::records(session, flow, &columns)?;
+                resolve::stored(session, &records).await?;
+                (records, TOPICS, StreamTarget::None, topic::sink_options(session, &self.job, flow))
+            }
+        };
+        let admitted = history.admit(session, (&self.job, node, table.as_ref()), flow, record).await?;
+        options.push(("checkpointLocation".to_owned(), admitted.checkpoint.root().plain()));
+        self.prepared.insert(flow.name.clone(), columns);
+        let start = WriteStreamStart {
+            input,
+            format: format.to_owned(),
+            options,
+            partitioning_columns: Vec::new(),
+            trigger: trigger.clone(),
+            output_mode: String::new(),
+            query_name: flow.name.to_string(),
+            target,
+            foreach_writer: None,
+            foreach_batch: None,
+            clustering_columns: Vec::new(),
+        };
+        Ok((admitted, Prepared { context: flow.context.clone(), start }))
+    }
+}
+
+/// A database of the user can hide the tables of topics.
+async fn has_topics(session: &Session) -> Result<bool, SparkError> {
+    Ok(namespaces::find(session, &[TOPICS.to_owned()]).await?.is_some())
+}
+
+fn add_fields(topics: &mut BTreeMap<String, StructType>, topic: &str, types: &StructType) {
+    let held = topics.entry(topic.to_owned()).or_default();
+    *held = grown_fields(held, types, Growth::Fields);
+}
+
+/// A temporary view is created at once. It is resolved again for each query that reads it.
+async fn plan_view<'a>(session: &Session, create: &'a CreateView) -> Result<Step<'a>, SparkError> {
+    if create.name.len() == 1 {
+        run(session, Statement::CreateView(Box::new(create.clone()))).await?;
+        return Ok(Step::View(create));
+    }
+    if tables::find(session, &create.name).await?.is_some() {
+        return Err(tables::exists(&create.name).with_note("It is a table."));
+    }
+    let mut columns = resolve::stored(session, &create.view.query).await?.schema()?;
+    for (field, (alias, _)) in columns.fields.iter_mut().zip(&create.view.aliases) {
+        field.name.clone_from(alias);
+    }
+    let planned = PlannedTable { provider: andiron_delta::NAME, location: String::new(), columns };
+    session.catalog().planned.write().insert(tables::parts(session, &create.name)?, planned);
+    Ok(Step::View(create))
+}
+
+async fn store(session: &Session, step: Step<'_>) -> Result<Vec<Prepared>, SparkError> {
+    match step {
+        Step::View(create) => {
+            if let [database, _] = &create.name[..] {
+                let (name, clauses) = (vec![database.clone()], Vec::new());
+                run(session, Statement::CreateDatabase { name, clauses, if_not_exists: true }).await?;
+                run(session, Statement::CreateView(Box::new(create.clone()))).await?;
+            }
+            Ok(Vec::new())
+        }
+        Step::Target(Target { table, history }, change, flows) => {
+            if let Some((table, change)) = table.as_ref().zip(change) {
+                table.store(session, change).await?;
+            }
+            for (admitted, _) in &flows {
+                history.record(admitted).await?;
+            }
+            Ok(flows.into_iter().map(|(_, prepared)| prepared).collect())
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! The flows that have written to a table or topic. Each has a file `FLOW.json` in the target's folder of checkpoints. These
+//! files show when a start would write rows twice, or leave rows out.
+
+use std::collections::BTreeMap;
+
+use andiron_connector_api::checkpoint::CheckpointStore;
+use andiron_connector_api::folders::escaped;
+use andiron_delta::Txn;
+use andiron_plan::spec::{DataType, StructType};
+use andiron_plan::types::{struct_from_text, to_json};
+use andiron_planner::Resolved;
+use andiron_store::{Location, catalog};
+use andiron_values::{SparkError, settings, units};
+use serde_json::{Value, json};
+
+use super::graph::Node;
+use super::statements::Flow;
+use super::table::Table;
+use super::topic;
+use crate::Session;
+
+/// VACUUM skips names that begin with an underscore.
+const FOLDER: &str = "_checkpoint";
+const SUFFIX: &str = ".json";
+
+/// The setting that lets a flow begin although its target has rows that it may repeat.
+const ALLOWS_ROWS: &str = "pipelines.allowExistingRows";
+
+/// The content of a flow's file.
+#[derive(Default, PartialEq)]
+pub(super) struct FlowRecord {
+    /// Its streams, in the order of their offsets in the checkpoint.
+    pub sources: Vec<String>,
+    /// What samples have shown of the topics that it reads.
+    pub topics: BTreeMap<String, StructType>,
+}
+
+impl FlowRecord {
+    fn encode(&self) -> Vec<u8> {
+        let types = |(topic, types): (&String, &StructType)| (topic.clone(), to_json(&DataType::Struct(types.clone())));
+        json!({"sources": self.sources, "topics": BTreeMap::from_iter(self.topics.iter().map(types))})
+            .to_string()
+            .into()
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let json: Value = serde_json::from_slice(bytes).ok()?;
+        let sources = json["sources"].as_array()?.iter().map(|source| source.as_str().map(str::to_owned));
+        let types = |(topic, types): (&String, &Value)| Some((topic.clone(), struct_from_text(types.as_str()?).ok()?));
+        let topics = json["topics"].as_object()?.iter().map(types).collect::<Option<_>>()?;
+        Some(Self { sources: sources.collect::<Option<_>>()?, topics })
+    }
+}
+
+/// Names the streams of a query. Of a path only the last part counts, so that folders can move.
+pub(super) fn sources(rows: &Resolved) -> Vec<String> {
+    let names = rows.streaming_sources().into_iter().map(|source| {
+        let (read, paths) = (&source.read, source.read.all_paths());
+        let folder = paths.first().and_then(|path| path.trim_end_matches('/').rsplit('/').next());
+        format!("{}.{}", read.format.to_lowercase(), read.options.get("subscribe").or(folder).unwrap_or_default())
+    });
+    names.collect()
+}
+
+fn file_name(name: &str) -> String {
+    escaped(name).replace('.', "%2E")
+}
+
+/// The folder of a job's checkpoints for one target, if the settings name a place for them.
+fn configured_folder(session: &Session, job: &str, node: &Node) -> Result<Option<Location>, SparkError> {
+    let root = session.conf().value(settings::CHECKPOINT_LOCATION);
+    root.map(|root| Ok(below(&Location::parse_streaming(&root, session.conf())?, job, node))).transpose()
+}
+
+fn below(root: &Location, job: &str, node: &Node) -> Location {
+    root.join(file_name(job)).join(escaped(&node.dataset.name.parts().join(".")))
+}
+
+pub(super) struct History {
+    folder: Location,
+    /// By [`file_name`].
+    pub records: BTreeMap<String, FlowRecord>,
+}
+
+/// A flow that may start once [`History::record`] has run.
+pub(super) struct Admitted {
+    name: String,
+    pub checkpoint: CheckpointStore,
+    record: FlowRecord,
+    /// The checkpoint has only the initial offsets of other streams.
+    is_outdated: bool,
+}
+
+impl History {
+    /// The files of a table are always in that table, so that they are dropped with it.
+    pub async fn read(
+        session: &Session,
+        job: &str,
+        node: &Node,
+        table: Option<&Table<'_>>,
+    ) -> Result<Self, SparkError> {
+        let folder = match (table, configured_folder(session, job, node)?) {
+            (Some(table), _) => Location::parse_catalog(&table.location, session.conf())?.absolute().join(FOLDER),
+            (None, Some(folder)) => folder,
+            (None, None) => below(&session.warehouse()?.absolute().join(FOLDER), job, node),
+        };
+        let mut records = BTreeMap::new();
+        for file in catalog::names(&folder).await? {
+            let (Some(flow), file) = (file.strip_suffix(SUFFIX), folder.join(&file)) else { continue };
+            if flow.contains('.') || !catalog::is_file(&file).await? {
+                continue;
+            }
+            let record = catalog::read(&file).await?.and_then(|bytes| FlowRecord::decode(&bytes));
+            let damaged = || SparkError::illegal_argument(format!("the file {} is damaged", file.plain()));
+            records.insert(flow.to_owned(), record.ok_or_else(damaged)?);
+        }
+        Ok(Self { folder, records })
+    }
+
+    pub fn record_of(&self, flow: &Flow) -> Option<&FlowRecord> {
+        self.records.get(&file_name(&flow.name.table))
+    }
+
+    /// Fails unless the flow's checkpoint, or the lack of one, fits its query and its target.
+    pub async fn admit(
+        &self,
+        session: &Session,
+        (job, node, table): (&str, &Node, Option<&Table<'_>>),
+        flow: &Flow,
+        record: FlowRecord,
+    ) -> Result<Admitted, SparkError> {
+        let name = file_name(&flow.name.table);
+        let folder = configured_folder(session, job, node)?.unwrap_or_else(|| self.folder.clone());
+        let checkpoint = CheckpointStore::new(folder.join(&name));
+        let (earlier, path) = (self.records.get(&name), checkpoint.root().plain());
+        let refused = |message: String| Err(SparkError::analysis("PIPELINE_CHECKPOINT_MISMATCH", "55000", message));
+        let is_changed = earlier.is_some_and(|earlier| earlier.sources != record.sources);
+
+        if checkpoint.offset_log().await?.is_some() {
+            if let Some(earlier) = earlier.filter(|_| is_changed) {
+                let (old, new) = (earlier.sources.join(", "), record.sources.join(", "));
+                return refused(format!(
+                    "The checkpoint of the flow {} has the offsets of {old}, but its query reads {new}. Other streams need \
+                     a flow with another name.",
+                    flow.name
+                ));
+            }
+            if let Some(table) = table.filter(|_| earlier.is_none()) {
+                let first = Txn { app_id: checkpoint.metadata().await?.id, version: 0 };
+                if !andiron_delta::has_txn(session.for_connectors(), &table.location, &first).await? {
+                    let target = &flow.target;
+                    return refused(format!(
+                        "The checkpoint {path} is older than the table {target}. Delete it to fill the table again."
+                    ));
+                }
+            }
+        } else if let Some(reason) =
+            self.doubt(session, (job, node, table.is_some()), flow, &checkpoint, &record).await?
+            && session.conf().get(ALLOWS_ROWS).and_then(|text| units::flag(&text)) != Some(true)
+            && match table {
+                Some(table) => table.has_rows(session).await?,
+                None => true,
+            }
+        {
+            return refused(format!(
+                "The flow {} would read from the start and could repeat rows that {} has: {reason}. Use another target, or SET \
+                 {ALLOWS_ROWS} = true.",
+                flow.name, flow.target
+            ));
+        } else {
+            return Ok(Admitted { name, checkpoint, record, is_outdated: is_changed });
+        }
+        Ok(Admitted { name, checkpoint, record, is_outdated: false })
+    }
+
+    /// Why the rows of the target, if it has any, may be those that a flow without a batch is going to write.
+    async fn doubt(
+        &self,
+        session: &Session,
+        (job, node, is_table): (&str, &Node, bool),
+        flow: &Flow,
+        checkpoint: &CheckpointStore,
+        record: &FlowRecord,
+    ) -> Result<Option<String>, SparkError> {
+        if self.record_of(flow).is_some() {
+            let exists = catalog::is_file(&checkpoint.root().join("metadata")).await?;
+            return Ok((!exists).then(|| format!("its checkpoint {} is gone", checkpoint.root().plain())));
+        }
+        if !is_table && topic::may_have_written(session, job, flow).await? {
+            return Ok(Some(format!("it has run before, but not with the checkpoint {}", checkpoint.root().plain())));
+        }
+        if self.records.is_empty() {
+            return Ok(is_table.then(|| "no flow is known to have written them".to_owned()));
+        }
+        let is_current = |other: &str| node.edges.iter().any(|edge| file_name(&edge.flow.name.table) == other);
+        let mut former = self.records.iter().filter(|(other, _)| !is_current(other));
+        Ok(former.find_map(|(other, earlier)| {
+            let source = earlier.sources.iter().find(|source| record.sources.contains(source))?;
+            Some(format!("the flow {other} has already read {source}"))
+        }))
+    }
+
+    /// Creates the checkpoint before the file, so that a file without its checkpoint means a loss.
+    pub async fn record(&self, flow: &Admitted) -> Result<(), SparkError> {
+        let initial_offsets = flow.checkpoint.root().join("sources");
+        if flow.is_outdated && catalog::is_directory(&initial_offsets).await? {
+            catalog::remove_directory(&initial_offsets).await?;
+        }
+        flow.checkpoint.metadata().await?;
+        if self.records.get(&flow.name) == Some(&flow.record) {
+            return Ok(());
+        }
+        if self.folder.local().is_some() {
+            catalog::create_directory(&self.folder).await?;
+        }
+        catalog::replace(&self.folder.join(format!("{}{SUFFIX}", flow.name)), flow.record.encode()).await
+    }
+}

@@ -1,0 +1,253 @@
+//! A streaming table: which columns its flows give it, and how it is created or brought up to its statement.
+
+use andiron_catalog::{PlannedTable, tables, views};
+use andiron_connector_api::connector::TableWrite;
+use andiron_connector_api::widening::{Growth, grown_fields};
+use andiron_delta::{Assignment, DeltaWrite};
+use andiron_plan::spec::{
+    Command, CreateTable, DataType, Expr, Literal, LocalRelation, NamedExpr, ReadSource, Relation, RelationNode,
+    SaveMode, Statement, StructField, StructType, TableChange, TableOperation, Write, WriteTarget, clustering,
+};
+use andiron_plan::types::{simple_string, to_ddl};
+use andiron_store::Location;
+use andiron_values::lengths::as_strings;
+use andiron_values::types::nullable_schema;
+use andiron_values::{Options, SparkError};
+use futures::TryStreamExt as _;
+
+use crate::Session;
+use crate::command::table_command::delta;
+
+pub(super) struct Table<'a> {
+    create: &'a CreateTable,
+    pub location: String,
+    /// None if no table is there.
+    existing: Option<StructType>,
+    has_entry: bool,
+}
+
+/// What [`Table::store`] makes of a table.
+pub(super) struct Change {
+    pub columns: StructType,
+    properties: Vec<(String, String)>,
+}
+
+impl<'a> Table<'a> {
+    /// A table at a LOCATION may exist although this node's catalog lacks it.
+    pub async fn find(session: &Session, create: &'a CreateTable) -> Result<Self, SparkError> {
+        andiron_catalog::plugins::require_warehouse(session, &create.name, "a table of a pipeline")?;
+        let (name, entry) = (&create.name, tables::find(session, &create.name).await?);
+        if views::is_stored(session, name).await? {
+            return Err(tables::exists(name).with_note("It is a view."));
+        }
+        let normal = |path: &str| {
+            let location = Location::parse_catalog(path, session.conf())?;
+            Ok::<_, SparkError>(location.absolute().plain().trim_end_matches('/').to_owned())
+        };
+        let location = match (&entry, &create.location) {
+            (Some(entry), _) if !entry.provider.eq_ignore_ascii_case(andiron_delta::NAME) => {
+                return Err(tables::exists(name).with_note(&format!("It has the format {}.", entry.provider)));
+            }
+            (Some(entry), Some(given)) if normal(&entry.location)? != normal(given)? => {
+                return Err(tables::exists(name).with_note(&format!("It is at {}, not at {given}.", entry.location)));
+            }
+            (Some(entry), _) => entry.location.clone(),
+            (None, Some(given)) => given.clone(),
+            (None, None) => tables::managed_location(session, name).await?.plain(),
+        };
+        let existing = delta().schema(&location, session.conf()).await?;
+        Ok(Self { create, location, existing, has_entry: entry.is_some() })
+    }
+
+    pub fn has_columns(&self) -> bool {
+        self.create.schema.is_some()
+    }
+
+    pub async fn has_rows(&self, session: &Session) -> Result<bool, SparkError> {
+        if self.existing.is_none() {
+            return Ok(false);
+        }
+        let format = Some(andiron_delta::NAME.to_owned());
+        let read = RelationNode::ReadSource(ReadSource {
+            format,
+            paths: vec![self.location.clone()],
+            ..ReadSource::default()
+        });
+        let first = RelationNode::Limit { input: Box::new(read.into()), limit: Expr::Literal(Literal::Integer(1)) };
+        let batches: Vec<_> = session.execute(&first.into()).await?.batches.try_collect().await?;
+        Ok(batches.iter().any(|batch| batch.num_rows() > 0))
+    }
+
+    /// The columns that the table needs so far, with those of one more flow.
+    pub fn with_flow(&self, needed: Option<StructType>, of_flow: &StructType) -> Result<StructType, SparkError> {
+        let mut of_flow = nullable_schema(&of_flow.without_udts());
+        of_flow.fields.iter_mut().for_each(|field| field.metadata.retain(|key, _| key == "comment"));
+        let Some(needed) = needed.or_else(|| self.create.schema.clone()) else { return Ok(of_flow) };
+        let table = self.create.name.join(".");
+        let undeclared =
+            |message| SparkError::analysis("USER_SPECIFIED_AND_INFERRED_SCHEMA_NOT_COMPATIBLE", "42000", message);
+        let all = merged(&needed, &of_flow).map_err(|conflict| {
+            let message = format!("The query does not fit the other columns of {table}: {conflict}. Add a CAST.");
+            match self.has_columns() {
+                true => undeclared(message),
+                false => SparkError::analysis("UNABLE_TO_INFER_PIPELINE_TABLE_SCHEMA", "42KD9", message),
+            }
+        })?;
+        if self.has_columns() && all != needed {
+            let (declared, found) = (to_ddl(&needed), to_ddl(&of_flow));
+            let message =
+                format!("The query has columns that {table} does not declare.\nDeclared: {declared}\nQuery: {found}");
+            return Err(undeclared(message));
+        }
+        Ok(all)
+    }
+
+    /// Checks that the table can get the columns and clauses, without changing it. `needed` is None if no flow has told.
+    pub async fn plan(&self, session: &Session, needed: Option<StructType>) -> Result<Change, SparkError> {
+        let CreateTable { partitioning, properties, comment, schema, .. } = self.create;
+        let needed = needed.or_else(|| schema.clone()).unwrap_or_default();
+        let mut write = DeltaWrite {
+            path: self.location.clone(),
+            mode: SaveMode::Append,
+            txn: None,
+            partition_by: Vec::new(),
+            merge_schema: true,
+            overwrite_schema: false,
+            dynamic_partitions: false,
+            replaced: None,
+            assignment: Assignment::Lossless,
+            streaming: None,
+            user_metadata: None,
+            table: TableWrite { by_name: true, ..TableWrite::default() },
+            options: Options::default(),
+        };
+        let Some(existing) = &self.existing else {
+            tables::check_database(session, &self.create.name).await?;
+            write.partition_by = partitioning.clone();
+            (write.table.declared, write.table.properties) = (Some(needed.clone()), properties.clone());
+            andiron_delta::prepare(session.for_connectors(), &needed, &write).await?;
+            return Ok(Change { columns: needed, properties: Vec::new() });
+        };
+
+        let details = delta().details(&self.location, session.conf()).await?;
+        let layouts = [(partitioning, properties), (&details.partition_by, &details.properties)];
+        let [wanted, found] = layouts.map(|(partitions, properties)| layout(partitions, properties));
+        if !wanted.eq_ignore_ascii_case(&found) {
+            let message =
+                format!("The statement has {wanted}, but the table has {found}. Use another table, or drop this one.");
+            return Err(SparkError::analysis("CANNOT_UPDATE_PARTITION_COLUMNS", "42000", message));
+        }
+        let advice = "A column of a streaming table keeps its type. Add a CAST, or give the column another name.";
+        andiron_delta::prepare(session.for_connectors(), &needed, &write).await.map_err(|error| {
+            if error.class() == Some("DELTA_FAILED_TO_MERGE_FIELDS") { error.with_note(advice) } else { error }
+        })?;
+
+        // Delta stores its own keys in its own spelling.
+        let is_new = |(key, value): &&(String, String)| {
+            let is_same = |held: &str| held == key || held.starts_with("delta.") && held.eq_ignore_ascii_case(key);
+            key != clustering::PROPERTY && !details.properties.iter().any(|held| is_same(&held.0) && held.1 == *value)
+        };
+        let comment = comment.clone().filter(|_| *comment != details.comment).map(|text| ("comment".to_owned(), text));
+        let properties = properties.iter().filter(is_new).cloned().chain(comment).collect();
+        Ok(Change { columns: grown_fields(existing, &nullable_schema(&needed), Growth::Fields), properties })
+    }
+
+    pub fn planned(&self, change: &Change) -> PlannedTable {
+        PlannedTable { provider: andiron_delta::NAME, location: self.location.clone(), columns: change.columns.clone() }
+    }
+
+    /// Gives the rows of a flow the partition columns that they lack, which Delta would not fill with nulls.
+    pub fn with_partitions(&self, query: Relation, of_flow: &StructType, change: &Change) -> Relation {
+        let is_missing = |field: &&StructField| {
+            self.create.partitioning.iter().any(|name| name.eq_ignore_ascii_case(&field.name))
+                && of_flow.fields.iter().all(|own| !own.name.eq_ignore_ascii_case(&field.name))
+                && !field.metadata.contains_key(StructField::GENERATED)
+        };
+        let null = |field: &StructField| {
+            let expr = Expr::Literal(Literal::Null(as_strings(&field.data_type)));
+            NamedExpr { name: field.name.clone(), expr, metadata: None }
+        };
+        let columns = Vec::from_iter(change.columns.fields.iter().filter(is_missing).map(null));
+        if columns.is_empty() { query } else { RelationNode::WithColumns { input: Box::new(query), columns }.into() }
+    }
+
+    /// Each step is atomic, and the next start does those that are missing.
+    pub async fn store(&self, session: &Session, Change { columns, properties }: Change) -> Result<(), SparkError> {
+        let (name, provider) = (&self.create.name, andiron_delta::NAME.to_owned());
+        let Some(existing) = &self.existing else {
+            let location = self.create.location.clone().or_else(|| self.has_entry.then(|| self.location.clone()));
+            if self.has_entry {
+                tables::forget(session, name).await?;
+            }
+            let create = CreateTable { schema: Some(columns), location, mode: SaveMode::Ignore, ..self.create.clone() };
+            return run(session, Statement::CreateTable(Box::new(create))).await;
+        };
+        if !self.has_entry {
+            let entry =
+                tables::TableEntry::new(provider.clone(), self.location.clone(), self.create.location.is_some());
+            tables::remember(session, name, entry).await?;
+        }
+        if columns != *existing {
+            let no_rows = Write {
+                input: RelationNode::LocalRelation(LocalRelation {
+                    data: None,
+                    schema: Some(andiron_values::lengths::stored(&columns)),
+                })
+                .into(),
+                source: Some(provider),
+                target: WriteTarget::Path(self.location.clone()),
+                mode: SaveMode::Append,
+                sort_columns: Vec::new(),
+                partitioning_columns: Vec::new(),
+                bucket_by: None,
+                options: vec![("mergeSchema".to_owned(), "true".to_owned())],
+                clustering_columns: Vec::new(),
+            };
+            session.command(&Command::Write(no_rows)).await?;
+        }
+        if properties.is_empty() {
+            return Ok(());
+        }
+        let operation = TableOperation::Alter(TableChange::SetProperties(properties));
+        run(session, Statement::OnTable { table: name.clone(), operation }).await
+    }
+}
+
+pub(super) async fn run(session: &Session, statement: Statement) -> Result<(), SparkError> {
+    session.command(&Command::Sql(Box::new(statement))).await.map(drop)
+}
+
+fn layout(partitions: &[String], properties: &[(String, String)]) -> String {
+    match clustering::columns(properties) {
+        columns if !columns.is_empty() => format!("CLUSTER BY ({})", columns.join(", ")),
+        _ if !partitions.is_empty() => format!("PARTITIONED BY ({})", partitions.join(", ")),
+        _ => "neither PARTITIONED BY nor CLUSTER BY".to_owned(),
+    }
+}
+
+/// The fields of both. As in Spark, their types must be the same. The error describes two that are not.
+fn merged(held: &StructType, incoming: &StructType) -> Result<StructType, String> {
+    let mut all = held.clone();
+    for new in &incoming.fields {
+        match all.fields[..held.fields.len()].iter_mut().find(|field| field.name.eq_ignore_ascii_case(&new.name)) {
+            Some(field) => field.data_type = merged_type(&field.data_type, &new.data_type, &new.name)?,
+            None => all.fields.push(new.clone()),
+        }
+    }
+    Ok(all)
+}
+
+fn merged_type(held: &DataType, incoming: &DataType, name: &str) -> Result<DataType, String> {
+    Ok(match (held, incoming) {
+        (DataType::Null, only) | (only, DataType::Null) => only.clone(),
+        (DataType::Struct(held), DataType::Struct(incoming)) => DataType::Struct(merged(held, incoming)?),
+        (DataType::Array { element, contains_null }, DataType::Array { element: incoming, .. }) => {
+            DataType::array(merged_type(element, incoming, name)?, *contains_null)
+        }
+        (DataType::Map { key, value, value_contains_null }, DataType::Map { key: new_key, value: new_value, .. }) => {
+            DataType::map(merged_type(key, new_key, name)?, merged_type(value, new_value, name)?, *value_contains_null)
+        }
+        _ if as_strings(held) == as_strings(incoming) => held.clone(),
+        _ => return Err(format!("`{name}` is {} here and {} there", simple_string(incoming), simple_string(held))),
+    })
+}

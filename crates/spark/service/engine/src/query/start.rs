@@ -1,0 +1,291 @@
+//! `writeStream.start()`: validates a query as Spark does, then spawns its task.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use andiron_connector_api::checkpoint::CheckpointStore;
+use andiron_connector_api::connector::{Capability, Connector, MicroBatchSink, Pending};
+use andiron_delta::Journal;
+use andiron_kafka_connector::dead_letters::{self, Check, DeadLetters};
+use andiron_plan::spec::{self, WriteStreamStart};
+use andiron_planner::resolved::Resolved;
+use andiron_stateful::StatefulQuery;
+use andiron_store::Location;
+use andiron_streaming::time::interval_ms;
+use andiron_streaming::trigger::{Trigger, TriggerError};
+use andiron_streaming::{OutputMode, events};
+use andiron_values::conf::Conf;
+use andiron_values::datetime::now_ms;
+use andiron_values::{Exception, SparkError, settings};
+
+use super::driver::{CurrentBatch, Driver, Evolution, PlannedSource, RealTime, terminate};
+use super::progress::ProgressReporter;
+use crate::Session;
+use crate::query::{sink, supported};
+use crate::query_manager::{Endpoints, StreamingQuery};
+use crate::rewind::{self, Recorder};
+
+pub struct Started {
+    pub query: Arc<StreamingQuery>,
+    /// The event for the client's listeners, when there are any.
+    pub event_json: Option<String>,
+}
+
+/// Starts a streaming query. Must be called within the engine's runtime.
+///
+/// If the relation, an option or the checkpoint is invalid for a streaming query.
+pub fn start<'a>(session: &'a Arc<Session>, start: &'a WriteStreamStart) -> Pending<'a, Started> {
+    Box::pin(async move {
+        let rows = andiron_analyzer::resolve::stored(session, &start.input).await?;
+        start_resolved(session, start, rows).await
+    })
+}
+
+/// Like [`start`], with other rows than those of `start.input`.
+pub fn start_resolved<'a>(
+    session: &'a Arc<Session>,
+    start: &'a WriteStreamStart,
+    rows: Resolved,
+) -> Pending<'a, Started> {
+    Box::pin(async move {
+        let driver = prepare(session, start, rows).await?;
+        let query = Arc::clone(&driver.query);
+        let (listeners, event) =
+            (session.queries().listeners(), events::started(query.id(), query.run_id(), query.name(), now_ms()));
+        let event_json = listeners.is_open().then(|| event.json.clone());
+        listeners.post(event);
+
+        let (watched, session) = (Arc::clone(&query), Arc::downgrade(session));
+        tokio::spawn(async move {
+            // Waiters must see the query end even if closing its sources or its sink panics.
+            if let Err(join_error) = tokio::spawn(driver.run()).await {
+                terminate(&watched, &session, Some(SparkError::unexpected(join_error)));
+            }
+        });
+        Ok(Started { query, event_json })
+    })
+}
+
+/// For tests: runs a query, perhaps into another sink, and leaves it without closing anything once `crashes` holds for the
+/// number of actions done. Returns false if the query ended first.
+pub fn run_until_crash<'a>(
+    session: &'a Arc<Session>,
+    start: &'a WriteStreamStart,
+    rows: Resolved,
+    sink: Option<Box<dyn MicroBatchSink>>,
+    crashes: &'a (dyn Fn(u32) -> bool + Sync),
+) -> Pending<'a, bool> {
+    Box::pin(async move {
+        let mut driver = prepare(session, start, rows).await?;
+        if let Some(sink) = sink {
+            driver.sink = sink;
+        }
+        let actions = async {
+            let (mut machine, mut done) = (driver.recover().await?, 0);
+            while !crashes(done) && driver.step(&mut machine).await?.is_continue() {
+                done += 1;
+            }
+            Ok(crashes(done))
+        };
+        let outcome = actions.await;
+
+        // A restarted process would not have the query in its session.
+        driver.query.end(None);
+        session.queries().ended(&driver.query);
+        outcome
+    })
+}
+
+/// The checks of [`start`] that need only the rows of a query in append mode.
+pub(crate) fn check_appended(session: &Session, rows: Resolved) -> Result<(), SparkError> {
+    let (rows, _) = Check::extract(rows)?;
+    let mode = supported::check(&rows, "append", session.conf())?;
+    StatefulQuery::new(&rows.plan, mode, session.conf(), session.runner().context()).map(drop)
+}
+
+/// Validates and registers the query, and returns its driver without running it.
+async fn prepare(session: &Arc<Session>, start: &WriteStreamStart, rows: Resolved) -> Result<Driver, SparkError> {
+    if !rows.is_streaming() {
+        return Err(SparkError::analysis(
+            "WRITE_STREAM_NOT_ALLOWED",
+            "42601",
+            "`writeStream` can be called only on streaming Dataset/DataFrame.",
+        ));
+    }
+
+    if start.option(dead_letters::OPTION).is_some() {
+        let message =
+            "`deadLetterTopic` is an option of readStream, from_json, from_avro and from_protobuf, not of the writer";
+        return Err(SparkError::illegal_argument(message));
+    }
+    let connector = sink::connector(session, start).await?;
+    let (rows, mut checks) = Check::extract(sink::writable(session, start, connector, rows).await?)?;
+    let mode = supported::check(&rows, &start.output_mode, session.conf())?;
+    let state = StatefulQuery::new(&rows.plan, mode, session.conf(), session.runner().context())?;
+    let trigger = trigger(&start.trigger)?;
+    let batch_duration = real_time_duration(&start.trigger, session.conf())?;
+
+    let evolution = Evolution::new(start, connector, &rows)?;
+    let name = (!start.query_name.is_empty()).then(|| start.query_name.clone());
+
+    let configured = checkpoint_location(session, start, name.as_deref())?;
+    let is_temporary = configured.is_none();
+    let store = CheckpointStore::new(configured.map_or_else(|| temporary_checkpoint(connector), Ok)?);
+    if connector.has(Capability::Volatile) && mode != OutputMode::Complete {
+        refuse_recovery(&store).await?;
+    }
+
+    let mut sources = Vec::new();
+    for leaf in rows.streaming_sources() {
+        let reader = session.connector(&leaf.read.format, Capability::Read)?;
+        let source = reader.micro_batch_source(session.for_connectors(), &leaf).await?;
+        sources.push(PlannedSource { leaf, source, dead_letters: None });
+    }
+
+    let metadata = store.metadata().await?;
+    for (index, PlannedSource { leaf, dead_letters, .. }) in sources.iter_mut().enumerate() {
+        *dead_letters =
+            Box::pin(DeadLetters::open(session.for_connectors(), &metadata.id, (index, leaf), &mut checks)).await?;
+    }
+    // As with `spark.sql.streaming.stopActiveRunOnRestart`, the new run replaces the active one.
+    if let Some(running) = session.queries().get(&metadata.id) {
+        running.stop().await;
+    }
+
+    let recorder = if is_temporary {
+        None
+    } else {
+        recorder(session, (start, connector), &store, &metadata.id, &mut sources).await?
+    };
+    let journal = recorder.as_ref().map(|recorder| Arc::clone(&recorder.journal));
+    let mut sink = Journal::during(journal, sink::create(session, start, connector, &rows, &metadata.id)).await?;
+    let endpoints = Endpoints {
+        sources: sources.iter().map(|planned| planned.source.description()).collect(),
+        sink: sink.description(),
+        sink_topic: start.option("topic").filter(|_| start.format.eq_ignore_ascii_case("kafka")).map(str::to_owned),
+    };
+    let recent_max = usize::try_from(session.conf().value(settings::RECENT_PROGRESS_UPDATES)).unwrap_or(0).max(1);
+    let query = StreamingQuery::new(metadata.id, name.clone(), endpoints, recent_max);
+    // Other queries with a real-time trigger run in micro-batches without a pause.
+    let supports_real_time = state.supports_real_time() && sources.iter().all(|it| it.source.supports_real_time());
+    let real_time = match batch_duration.filter(|_| supports_real_time) {
+        Some(batch_duration) => {
+            sink.real_time_writer(session.for_connectors())?.map(|writer| RealTime { batch_duration, writer })
+        }
+        None => None,
+    };
+
+    let job = session.job().filter(|_| !is_temporary).cloned();
+    match (&job, session.conf().job()) {
+        (Some(job), _) => crate::job::register(&**job, &query, store.root(), session.conf()).await?,
+        (None, Some(job)) => job.print("WARNING: a query has no checkpointLocation, so it starts over at each restart"),
+        (None, None) => {}
+    }
+    session.queries().register(&query)?;
+    Ok(Driver {
+        progress: ProgressReporter::new(Arc::clone(&query)),
+        query,
+        session: Arc::downgrade(session),
+        start_session: session.with_settings(&session.conf().settings()),
+        rows,
+        sources,
+        sink,
+        store,
+        state,
+        trigger,
+        real_time,
+        evolution,
+        batch_time_ms: now_ms(),
+        is_temporary,
+        job,
+        recorder,
+        batch: None,
+        current: CurrentBatch::default(),
+        batch_due_ms: None,
+    })
+}
+
+/// None outside a job. Fails during a rewind.
+async fn recorder(
+    session: &Session,
+    (start, sink): (&WriteStreamStart, &dyn Connector),
+    store: &CheckpointStore,
+    id: &str,
+    sources: &mut [PlannedSource],
+) -> Result<Option<Recorder>, SparkError> {
+    rewind::check_complete(session, store).await?;
+    let Some(job) = session.job() else { return Ok(None) };
+    let upserts = start.option("latestPerKey").is_some_and(|text| text.eq_ignore_ascii_case("true"));
+    let mut recorder = Recorder::open(session.conf(), store, id, upserts).await?;
+    recorder.set_sink(sink);
+    for PlannedSource { leaf, source, dead_letters } in &*sources {
+        let topics = dead_letters.iter().flat_map(DeadLetters::topics).map(str::to_owned).collect();
+        recorder.add_source(session, job.settings(), (leaf, source.description()), topics);
+    }
+    Ok(Some(recorder))
+}
+
+async fn refuse_recovery(store: &CheckpointStore) -> Result<(), SparkError> {
+    let Some(offsets) = store.offset_log().await? else { return Ok(()) };
+    let offsets = offsets.plain();
+    let message =
+        format!("This query does not support recovering from checkpoint location. Delete {offsets} to start over.");
+    Err(SparkError::analysis("RECOVER_FROM_CHECKPOINT_UNSUPPORTED", "0A000", message))
+}
+
+fn trigger(trigger: &spec::Trigger) -> Result<Trigger, SparkError> {
+    match trigger {
+        spec::Trigger::Default | spec::Trigger::RealTime(_) => Ok(Trigger::default()),
+        spec::Trigger::AvailableNow => Ok(Trigger::AvailableNow),
+        spec::Trigger::Once => Ok(Trigger::Once),
+        spec::Trigger::ProcessingTime(text) => {
+            Trigger::processing_time(text).map_err(|e| SparkError::illegal_argument(e.to_string()))
+        }
+        spec::Trigger::Continuous(_) => Err(SparkError::unsupported("continuous processing")),
+    }
+}
+
+/// The duration of a batch, if the trigger is `realTime`.
+fn real_time_duration(trigger: &spec::Trigger, conf: &Conf) -> Result<Option<Duration>, SparkError> {
+    let spec::Trigger::RealTime(text) = trigger else { return Ok(None) };
+    let invalid = || SparkError::illegal_argument(TriggerError::NotAnInterval(text.clone()).to_string());
+    let interval = interval_ms(text).ok_or_else(invalid)?;
+
+    let minimum = conf.value(settings::REAL_TIME_BATCH_MS_MIN).max(1);
+    if interval < minimum {
+        let message = format!(
+            "The real-time trigger interval is set to {interval} ms. This is less than the {minimum} ms minimum \
+             specified by {}.",
+            settings::REAL_TIME_BATCH_MS_MIN.key
+        );
+        let class = "INVALID_STREAMING_REAL_TIME_MODE_TRIGGER_INTERVAL";
+        let error = SparkError::new(Exception::IllegalArgument, class, "22023", message);
+        return Err(error.with("interval", interval.to_string()).with("minBatchDuration", minimum.to_string()));
+    }
+    Ok(Some(Duration::from_millis(interval.unsigned_abs())))
+}
+
+/// The option `checkpointLocation`, or else a directory below the session's default location.
+fn checkpoint_location(
+    session: &Session,
+    start: &WriteStreamStart,
+    name: Option<&str>,
+) -> Result<Option<Location>, SparkError> {
+    if let Some(path) = start.option("checkpointLocation").filter(|path| !path.is_empty()) {
+        return Location::parse_streaming(path, session.conf()).map(Some);
+    }
+    let Some(root) = session.conf().value(settings::CHECKPOINT_LOCATION) else { return Ok(None) };
+    let directory = name.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned);
+    Ok(Some(Location::parse_streaming(&root, session.conf())?.join(directory)))
+}
+
+fn temporary_checkpoint(connector: &dyn Connector) -> Result<Location, SparkError> {
+    if connector.has(Capability::TemporaryCheckpoint) {
+        return Ok(std::env::temp_dir().join(format!("temporary-{}", uuid::Uuid::new_v4())).into());
+    }
+    Err(SparkError::analysis(
+        "_LEGACY_ERROR_TEMP_1309",
+        "42601",
+        "checkpointLocation must be specified either through option(\"checkpointLocation\", ...) or SparkSession.conf.insert(\"spark.sql.streaming.checkpointLocation\", ...)",
+    ))
+}

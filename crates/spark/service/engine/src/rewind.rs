@@ -1,0 +1,156 @@
+//! Moves the queries of a job back in time. docs/development/decisions/0014-rewind-forward.md has the design and the files.
+
+mod apply;
+mod decide;
+mod folder;
+mod history;
+mod recorder;
+mod sources;
+mod tables;
+
+use std::sync::Arc;
+
+use andiron_connector_api::checkpoint::CheckpointStore;
+use andiron_connector_api::connector::Pending;
+use andiron_jobs::api::RewindPlan;
+use andiron_jobs::job::{Query, Rewind};
+use andiron_values::{Exception, SparkError};
+use futures::future::BoxFuture;
+
+use self::apply::Steps;
+use self::folder::{Decision, Folder};
+use self::history::History;
+pub use self::recorder::for_client;
+pub(crate) use self::recorder::{Recorder, WorkerJournal};
+use crate::Session;
+
+/// Lets the start of a query complete a rewind whose job was removed.
+const COMPLETE: &str = "spark.andiron.rewind.complete";
+/// For tests: the first attempt ends before its first step, the second before its second, and so on.
+const INTERRUPTS: &str = "spark.andiron.rewind.interrupts";
+
+const ID_CHARS_MAX: usize = 64;
+
+#[derive(Debug)]
+pub enum RewindError {
+    /// Neither this attempt nor an earlier one has changed anything.
+    Refused(SparkError),
+    /// The same rewind must be tried again.
+    Interrupted(SparkError),
+}
+
+fn obstacle(message: String) -> SparkError {
+    SparkError::plain(Exception::Spark, message)
+}
+
+fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+fn time_text(time_ms: i64) -> String {
+    let time = chrono::DateTime::from_timestamp_millis(time_ms);
+    time.map_or_else(|| time_ms.to_string(), |time| time.to_rfc3339_opts(chrono::SecondsFormat::Millis, true))
+}
+
+/// What a rewind would do, or why it is not possible. It changes nothing, and the queries may be running.
+pub fn plan<'a>(session: &'a Arc<Session>, queries: &'a [Query], to_ms: i64) -> Pending<'a, RewindPlan> {
+    Box::pin(async move { Ok(decision(session, queries, to_ms).await?.1) })
+}
+
+/// Carries out or completes a rewind of stopped queries. Returns them with their new positions.
+pub fn execute<'a>(
+    session: &'a Arc<Session>,
+    queries: &'a [Query],
+    rewind: &'a Rewind,
+) -> BoxFuture<'a, Result<Vec<Query>, RewindError>> {
+    Box::pin(async move {
+        let is_legal = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+        if !(1..=ID_CHARS_MAX).contains(&rewind.id.len()) || !rewind.id.chars().all(is_legal) {
+            let message = format!("the id of a rewind has 1 to {ID_CHARS_MAX} letters, digits, dashes and underscores");
+            return Err(RewindError::Refused(SparkError::illegal_argument(message)));
+        }
+        let mut steps = Steps::new(session, &rewind.id, session.conf().get(INTERRUPTS).as_deref() == Some("true"));
+        loop {
+            let outcome = attempt(&mut steps, queries, rewind).await;
+            let Some((step, job)) = steps.interruption.take().zip(session.conf().job()) else { return outcome };
+            job.print(&format!("Interrupted before {step}"));
+        }
+    })
+}
+
+async fn attempt(steps: &mut Steps<'_>, queries: &[Query], rewind: &Rewind) -> Result<Vec<Query>, RewindError> {
+    let session = steps.session;
+    let mut stored = None;
+    for query in queries {
+        // No attempt can have written to a location that does not parse.
+        if let (Ok(folder), None) = (Folder::at(&query.checkpoint, session.conf()), &stored) {
+            stored = folder.decision(&rewind.id).await.map_err(RewindError::Interrupted)?;
+        }
+    }
+    let decided = match stored {
+        Some(decided) => decided,
+        None => decision(session, queries, rewind.to_ms).await.map_err(RewindError::Refused)?.0,
+    };
+    let decided = steps.apply(decided).await.map_err(RewindError::Interrupted)?;
+
+    let moved = |query: &Query| {
+        let own = decided.queries.iter().find(|own| own.checkpoint == query.checkpoint);
+        Query { positions: own.map_or(&query.positions, |own| &own.positions).clone(), ..query.clone() }
+    };
+    Ok(queries.iter().map(moved).collect())
+}
+
+async fn decision(session: &Session, queries: &[Query], to_ms: i64) -> Result<(Decision, RewindPlan), SparkError> {
+    let mut histories = Vec::new();
+    for query in queries {
+        histories.push(History::read(session, query).await?);
+    }
+    match decide::decide(session, &histories, to_ms).await {
+        // Each further try would wait as long.
+        Err(error) if error.message().contains("TimeoutException") => Err(error),
+        Err(error) => Err(error.with_note(&alternatives(session, &histories, to_ms).await)),
+        decided => decided,
+    }
+}
+
+/// Names the earliest time after `to_ms` to which the queries can go back. What is gone for one time is mostly gone for
+/// all earlier ones.
+async fn alternatives(session: &Session, histories: &[History<'_>], to_ms: i64) -> String {
+    let points = histories.iter().flat_map(|history| &history.points);
+    let mut times = Vec::from_iter(points.map(|point| point.time_ms).filter(|time_ms| *time_ms > to_ms));
+    times.sort_unstable();
+    let (mut low, mut high) = (0, times.len());
+    while low < high {
+        let middle = low.midpoint(high);
+        match decide::decide(session, histories, times[middle]).await {
+            Ok(_) => high = middle,
+            Err(_) => low = middle + 1,
+        }
+    }
+    let earliest = match times.get(high) {
+        Some(time_ms) => format!("The earliest possible time is {}.", time_text(*time_ms)),
+        None => "No later time is possible either.".to_owned(),
+    };
+    let has_start = to_ms > 0 && decide::decide(session, histories, 0).await.is_ok();
+    format!("{earliest}{}", if has_start { " The job can also go back to its start." } else { "" })
+}
+
+/// Fails if a rewind of the checkpoint has begun and not ended, since its offsets, state and tables may not fit together.
+pub(crate) fn check_complete<'a>(session: &'a Session, checkpoint: &'a CheckpointStore) -> Pending<'a, ()> {
+    Box::pin(async move {
+        let folder = Folder::new(checkpoint.root().clone());
+        let Some(id) = folder.incomplete(session.job().is_none()).await? else { return Ok(()) };
+        match folder.decision(&id).await?.filter(|_| session.conf().get(COMPLETE).as_deref() == Some("true")) {
+            Some(decided) => Steps::new(session, &id, false).apply(decided).await.map(drop),
+            None => Err(incomplete(&folder)),
+        }
+    })
+}
+
+fn incomplete(folder: &Folder) -> SparkError {
+    obstacle(format!(
+        "A rewind of the checkpoint {} is not complete. Wait for its job; if that was removed, set {COMPLETE} to true, and \
+         the next start of the query completes it.",
+        folder.root().plain()
+    ))
+}

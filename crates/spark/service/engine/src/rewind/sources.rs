@@ -1,0 +1,120 @@
+//! The sources that can go back, and whether they still have their data.
+
+use std::collections::BTreeMap;
+
+use andiron_connector_api::connector::StreamingSource;
+use andiron_delta::StreamRead;
+use andiron_jobs::job::Position;
+use andiron_kafka_connector::rewind::{self as topics, Connection};
+use andiron_streaming::kafka;
+use andiron_values::SparkError;
+use andiron_values::conf::Settings;
+use serde::{Deserialize, Serialize};
+
+use super::counted;
+use super::history::{History, Target};
+use crate::Session;
+
+/// How the descriptions of sources begin whose rows follow from their offsets.
+const GENERATED: [&str; 2] = ["RateStreamV2[", "RatePerMicroBatchStream["];
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Source {
+    /// As in progress reports.
+    description: String,
+    kafka: Option<Connection>,
+    pub delta: Option<StreamRead>,
+    pub dead_letter_topics: Vec<String>,
+}
+
+/// What going back means for one source.
+#[derive(Default)]
+pub(super) struct Move {
+    pub changes: Vec<String>,
+    pub positions: Vec<Position>,
+}
+
+/// The path in a description such as `DeltaSink[path]`.
+pub(super) fn path_in<'a>(description: &'a str, kind: &str) -> Option<&'a str> {
+    description.strip_prefix(kind)?.strip_prefix('[')?.strip_suffix(']')
+}
+
+impl Source {
+    pub fn new(
+        session: &Session,
+        job_settings: &Settings,
+        (leaf, description): (&StreamingSource, String),
+        dead_letter_topics: Vec<String>,
+    ) -> Self {
+        let (options, of_server) = (&leaf.read.options, &session.shared().table_options);
+        let connection = |_| Connection::new(session.for_connectors(), of_server, options, job_settings);
+        Self {
+            kafka: path_in(&description, "KafkaV2").map(connection),
+            delta: path_in(&description, "DeltaSource").map(|path| StreamRead::new(path, options)),
+            description,
+            dead_letter_topics,
+        }
+    }
+
+    pub fn check_kind(&self) -> Result<(), SparkError> {
+        let is_generated = GENERATED.iter().any(|kind| self.description.starts_with(kind));
+        if self.kafka.is_some() || self.delta.is_some() || is_generated {
+            return Ok(());
+        }
+        Err(SparkError::unsupported(format!("rewinding the source {}", self.description)))
+    }
+
+    /// Fails if it cannot read its data again. `undone` are the versions of its table that it will pass over.
+    pub async fn go_back(
+        &self,
+        session: &Session,
+        (history, index): (&History<'_>, usize),
+        target: &Target,
+        undone: &[u64],
+    ) -> Result<Move, SparkError> {
+        let (checkpoint, from) = (&history.folder.checkpoint, target.offset(index));
+        let until = history.end.get(index).and_then(Option::as_deref);
+        if let Some(connection) = &self.kafka {
+            let from = topics::position(checkpoint, index, from).await?;
+            let until = topics::position(checkpoint, index, until).await?;
+            // The last record of each key makes the same table, unless that has keys whose tombstones are gone.
+            let allows_compaction = history.description.upserts && target.point.is_none();
+            let of_server = &session.shared().table_options;
+            connection.check(session.for_connectors(), of_server, [&from, &until], allows_compaction).await?;
+            return Ok(self.move_in_topics(&from, &until));
+        }
+
+        let mut change = format!("{} goes back to {}", self.description, from.unwrap_or("its start"));
+        if let Some(read) = &self.delta {
+            read.check(session.for_connectors(), (checkpoint, index), [from, until], undone).await?;
+            let version = from.map(StreamRead::version).transpose()?;
+            let place = version.map_or_else(|| "its start".to_owned(), |version| format!("version {version}"));
+            change = format!("The table {} is read again from {place}", read.path);
+        }
+        Ok(Move { changes: Vec::from_iter((from != until).then_some(change)), ..Move::default() })
+    }
+
+    fn move_in_topics(&self, from: &kafka::Position, until: &kafka::Position) -> Move {
+        let mut by_topic = BTreeMap::<&str, (Vec<(i32, i64)>, i64)>::new();
+        for (at, offset) in &from.offsets {
+            by_topic.entry(&at.topic).or_default().0.push((at.partition, *offset));
+        }
+        for (at, end) in &until.offsets {
+            by_topic.entry(&at.topic).or_default().1 += (end - from.offsets.get(at).unwrap_or(&0)).max(0);
+        }
+        let mut moved = Move::default();
+        for (topic, (offsets, count)) in by_topic {
+            moved.changes.extend(
+                (count > 0).then(|| format!("The topic {topic} goes back by {}", counted(count as usize, "offset"))),
+            );
+            moved.positions.push(Position {
+                topic: topic.to_owned(),
+                topic_id: topics::topic_id(from, topic).or_else(|| topics::topic_id(until, topic)),
+                offsets,
+                is_assigned: self.description.starts_with("KafkaV2[Assign["),
+            });
+        }
+        moved
+    }
+}

@@ -1,0 +1,196 @@
+//! A client's session, and the engine that owns all sessions.
+
+mod engine;
+mod runner;
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use andiron_analyzer::ResolverSession;
+use andiron_connector_api::connector::{ConnectorSession, Pending};
+use andiron_ml::Models;
+use andiron_plan::proto::{MlCommand, MlCommandResult, MlRelation, StorageLevel};
+use andiron_plan::spec::{Command, Plugged, Relation, RelationNode, StructType};
+use andiron_planner::resolved::BatchStream;
+use andiron_python::{UserCode, WorkerSetup};
+use andiron_values::{SparkError, types};
+use arrow::datatypes::SchemaRef;
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::future::BoxFuture;
+
+pub use self::engine::{Engine, EngineOptions};
+use self::runner::Runner;
+use crate::command::{CommandOutcome, cache_command};
+use crate::explain::{ExplainMode, explain};
+use crate::job::JobRun;
+use crate::query_manager::QueryManager;
+
+/// A client's session. It dereferences to its settings and catalog, which are all that the layers below get of it.
+///
+/// Its futures are boxed, because an `async fn` is compiled in each crate that awaits it.
+pub struct Session {
+    engine: Arc<Engine>,
+    resolver: ResolverSession,
+    queries: QueryManager,
+    models: Models,
+    job: Option<Arc<dyn JobRun>>,
+}
+
+/// A running query's rows, in the types that Spark's clients expect.
+pub struct Execution {
+    /// The schema as Spark shows it.
+    pub schema: StructType,
+    /// The Arrow schema of the batches.
+    pub arrow_schema: SchemaRef,
+    /// The batches; possibly none at all.
+    pub batches: BatchStream,
+}
+
+impl Deref for Session {
+    type Target = ResolverSession;
+
+    fn deref(&self) -> &ResolverSession {
+        &self.resolver
+    }
+}
+
+impl Session {
+    fn new(engine: Arc<Engine>, user: &str, id: &str) -> Self {
+        let user_code = UserCode::default();
+        let runner = Runner::new(&engine, user_code.clone());
+        let resolver = ResolverSession::new(user, id, Arc::clone(engine.shared()), user_code, runner);
+        let (job, mut settings) = (engine.job(user), engine.options().settings.clone());
+        if let Some(job) = &job {
+            settings.extend(job.settings().clone());
+            resolver.conf().set_job(Arc::clone(job) as _);
+        }
+        resolver.conf().start_with(&settings);
+        Self { engine, resolver, queries: QueryManager::default(), models: Models::default(), job }
+    }
+
+    fn cloned_as(&self, id: &str) -> Self {
+        let resolver = self.resolver.cloned_as(id, Runner::new(&self.engine, self.user_code().clone()));
+        let (models, job) = (self.models.for_copy(), self.job.clone());
+        Self { engine: Arc::clone(&self.engine), resolver, queries: QueryManager::default(), models, job }
+    }
+
+    pub fn job(&self) -> Option<&Arc<dyn JobRun>> {
+        self.job.as_ref()
+    }
+
+    pub fn engine(&self) -> &Arc<Engine> {
+        &self.engine
+    }
+
+    pub fn for_connectors(&self) -> &dyn ConnectorSession {
+        &self.resolver
+    }
+
+    /// The session's streaming queries. They must be stopped before it ends.
+    pub fn queries(&self) -> &QueryManager {
+        &self.queries
+    }
+
+    /// Adds a pickled listener that runs on the server, as those of PySpark 3.5 do.
+    pub fn add_listener<'a>(&'a self, id: &'a str, listener: &'a Bytes, python_version: &'a str) -> Pending<'a, ()> {
+        Box::pin(
+            async move { self.queries.listeners().add_worker(id, self.worker_setup(listener, python_version)?).await },
+        )
+    }
+
+    /// The setup of a Python worker that connects to this session.
+    pub(crate) fn worker_setup(&self, command: &Bytes, python_version: &str) -> Result<WorkerSetup, SparkError> {
+        let connect_url = self.engine.connect_url();
+        Ok(WorkerSetup {
+            connect_url: connect_url
+                .ok_or_else(|| SparkError::unsupported("a Python worker without a Spark Connect listener"))?,
+            user: self.user().to_owned(),
+            session_id: self.id().to_owned(),
+            python_version: python_version.to_owned(),
+            command: command.clone(),
+        })
+    }
+
+    /// Whether a relation reads a stream.
+    pub fn is_streaming<'a>(&'a self, relation: &'a Relation) -> Pending<'a, bool> {
+        Box::pin(async move { Ok(self.resolve(relation).await?.is_streaming()) })
+    }
+
+    /// The URIs of the files that a relation reads.
+    pub fn input_files<'a>(&'a self, relation: &'a Relation) -> Pending<'a, Vec<String>> {
+        Box::pin(async move {
+            andiron_catalog::bindings::input_files(self.connectors(), &self.resolve(relation).await?.plan)
+        })
+    }
+
+    /// The number of partitions in which a relation would be computed.
+    pub fn partition_count<'a>(&'a self, relation: &'a Relation) -> Pending<'a, usize> {
+        Box::pin(async move {
+            let plan = self.runner().physical_plan(&self.resolve(relation).await?).await?;
+            Ok(plan.properties().partitioning.partition_count())
+        })
+    }
+
+    /// The output of `printSchema`.
+    pub fn tree_string<'a>(&'a self, relation: &'a Relation, level: Option<usize>) -> Pending<'a, String> {
+        Box::pin(async move { Ok(andiron_plan::types::tree_string(&self.analyze_schema(relation).await?, level)) })
+    }
+
+    /// The output of `explain`.
+    pub fn explain<'a>(&'a self, relation: &'a Relation, mode: ExplainMode) -> Pending<'a, String> {
+        Box::pin(explain(self, relation, mode))
+    }
+
+    /// Caches the rows of a relation when they are first computed.
+    pub fn persist<'a>(&'a self, relation: &'a Relation, level: Option<StorageLevel>) -> Pending<'a, ()> {
+        Box::pin(cache_command::persist(self, relation, level, false))
+    }
+
+    pub fn unpersist<'a>(&'a self, relation: &'a Relation) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            cache_command::entries(self, relation).await.iter().for_each(|entry| self.catalog().cache.remove(entry));
+        })
+    }
+
+    /// None if the relation is not cached.
+    pub fn storage_level<'a>(&'a self, relation: &'a Relation) -> BoxFuture<'a, Option<StorageLevel>> {
+        Box::pin(async move { cache_command::entries(self, relation).await.last().map(|entry| entry.level) })
+    }
+
+    /// Runs a relation for a client.
+    pub fn execute<'a>(&'a self, relation: &'a Relation) -> Pending<'a, Execution> {
+        Box::pin(async move {
+            let resolved = match &relation.node {
+                RelationNode::Change(statement) => {
+                    self.resolve(&andiron_delta::track_reads(crate::command::rows_of(self, statement)).await?).await?
+                }
+                _ => andiron_analyzer::resolve::action(self, relation).await?,
+            };
+            let schema = resolved.schema()?;
+            let arrow_schema = types::client_schema(&resolved.arrow_schema(), &self.conf().time_zone_name());
+            let target = Arc::clone(&arrow_schema);
+            let batches = self.runner().run(&resolved).await?;
+            let batches = batches.map(move |batch| types::to_client(&batch?, &target)).boxed();
+            Ok(Execution { schema, arrow_schema, batches })
+        })
+    }
+
+    pub fn has_models(&self) -> bool {
+        !self.models.is_empty()
+    }
+
+    /// Binds a relation of `pyspark.ml` to the session's model.
+    pub fn transformation(&self, message: &MlRelation) -> Plugged {
+        andiron_ml::transformation(&self.models, message, self.conf())
+    }
+
+    pub fn ml_command<'a>(&'a self, command: &'a MlCommand) -> Pending<'a, MlCommandResult> {
+        Box::pin(andiron_ml::run(&self.models, command, self.conf(), self.engine.memory().pool()))
+    }
+
+    /// Runs a command.
+    pub fn command<'a>(&'a self, command: &'a Command) -> Pending<'a, CommandOutcome> {
+        Box::pin(andiron_delta::track_reads(crate::command::run(self, command)))
+    }
+}

@@ -1,0 +1,170 @@
+//! The state that all sessions of a server share. It is cheap to create, because DataFusion is initialized only when a
+//! session needs it.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use andiron_catalog::SharedState;
+use andiron_connector_api::kafka_access::{KafkaConnector, Sockets};
+use andiron_distributed::{ClusterOptions, Node};
+use andiron_operators::memory::QueryMemory;
+use andiron_planner::optimizer::Rules;
+use andiron_values::Options;
+use datafusion::prelude::SessionContext;
+use parking_lot::{Mutex, RwLock};
+
+use crate::connectors;
+use crate::job::JobRun;
+use crate::session::Session;
+
+#[derive(Debug, Clone)]
+pub struct EngineOptions {
+    /// The number of partitions of a plan that run in parallel. The default is the number of cores.
+    pub partitions: usize,
+    /// The directory of managed tables; Spark's `spark.sql.warehouse.dir`.
+    pub warehouse_dir: PathBuf,
+    /// The memory that the queries of all sessions may hold together before they spill. The default is half of the
+    /// process's limit.
+    pub memory_bytes_max: Option<usize>,
+    /// The directories for spill files; Spark's `spark.local.dir`. The default is the system's temporary directory.
+    pub local_dirs: Vec<PathBuf>,
+    /// The default options of the tables `kafka.TOPIC`: where the broker and the schema registry are.
+    pub table_options: BTreeMap<String, String>,
+    /// The settings with which sessions start.
+    pub settings: BTreeMap<String, String>,
+}
+
+impl Default for EngineOptions {
+    fn default() -> Self {
+        Self {
+            partitions: std::thread::available_parallelism().map_or(2, std::num::NonZero::get),
+            warehouse_dir: PathBuf::from("spark-warehouse"),
+            memory_bytes_max: None,
+            local_dirs: Vec::new(),
+            table_options: BTreeMap::new(),
+            settings: BTreeMap::new(),
+        }
+    }
+}
+
+/// The engine of a server.
+pub struct Engine {
+    options: EngineOptions,
+    sessions: Mutex<HashMap<(String, String), Arc<Session>>>,
+    shared: Arc<SharedState>,
+    connect_url: RwLock<Option<String>>,
+    memory: OnceLock<QueryMemory>,
+    node: OnceLock<Node>,
+    /// By the user of their sessions.
+    jobs: RwLock<HashMap<String, Arc<dyn JobRun>>>,
+}
+
+impl Engine {
+    pub fn new(options: EngineOptions) -> Arc<Self> {
+        let shared = SharedState {
+            warehouse_dir: options.warehouse_dir.clone(),
+            connectors: connectors::ALL,
+            default_provider: connectors::DEFAULT_PROVIDER,
+            kafka: RwLock::new(Arc::new(Sockets::default())),
+            table_options: Options::new(&options.table_options),
+            global_views: RwLock::default(),
+            caches: RwLock::default(),
+        };
+        Arc::new(Self {
+            options,
+            sessions: Mutex::default(),
+            shared: Arc::new(shared),
+            connect_url: RwLock::default(),
+            memory: OnceLock::new(),
+            node: OnceLock::new(),
+            jobs: RwLock::default(),
+        })
+    }
+
+    pub fn options(&self) -> &EngineOptions {
+        &self.options
+    }
+
+    pub(super) fn shared(&self) -> &Arc<SharedState> {
+        &self.shared
+    }
+
+    /// The memory pool of all queries, created when the first one runs.
+    pub(crate) fn memory(&self) -> &QueryMemory {
+        self.memory.get_or_init(|| QueryMemory::new(self.options.memory_bytes_max, &self.options.local_dirs))
+    }
+
+    /// A new DataFusion context with the engine's cores and memory.
+    pub(super) fn context(&self, rules: Rules) -> SessionContext {
+        andiron_planner::context::context(self.options.partitions, self.memory(), rules)
+    }
+
+    /// Lets the engine use workers and be one. Sessions that have run a query before stay without workers.
+    pub fn join_cluster(&self, options: ClusterOptions) -> std::io::Result<&Node> {
+        let (context, decoder) =
+            (self.context(Rules::All), andiron_ml::kernel_decoder(Arc::clone(self.memory().pool())));
+        context.state_ref().write().config_mut().set_extension(Arc::new(decoder));
+        let node = Node::new(options, context, &connectors::CODECS.concat())?;
+        Ok(self.node.get_or_init(|| node))
+    }
+
+    /// None before [`Self::join_cluster`].
+    pub fn node(&self) -> Option<&Node> {
+        self.node.get()
+    }
+
+    /// Replaces the connection to Kafka, for example with a broker in the same process.
+    pub fn set_kafka(&self, connector: Arc<dyn KafkaConnector>) {
+        *self.shared.kafka.write() = connector;
+    }
+
+    /// The URL of this server's Spark Connect listener, such as `sc://localhost:15002`, to which `foreachBatch` workers
+    /// connect. None until the listener is open.
+    pub fn connect_url(&self) -> Option<String> {
+        self.connect_url.read().clone()
+    }
+
+    pub fn set_connect_url(&self, url: impl Into<String>) {
+        *self.connect_url.write() = Some(url.into());
+    }
+
+    /// Makes the new sessions of a user part of a job's run, or ends that.
+    pub fn set_job(&self, user: &str, job: Option<Arc<dyn JobRun>>) {
+        match job {
+            Some(job) => self.jobs.write().insert(user.to_owned(), job),
+            None => self.jobs.write().remove(user),
+        };
+    }
+
+    pub fn job(&self, user: &str) -> Option<Arc<dyn JobRun>> {
+        self.jobs.read().get(user).cloned()
+    }
+
+    /// Returns a session, creating it on first use.
+    pub fn session(self: &Arc<Self>, user: &str, session_id: &str) -> Arc<Session> {
+        let key = (user.to_owned(), session_id.to_owned());
+        Arc::clone(
+            self.sessions
+                .lock()
+                .entry(key)
+                .or_insert_with(|| Arc::new(Session::new(Arc::clone(self), user, session_id))),
+        )
+    }
+
+    pub fn find_session(&self, user: &str, session_id: &str) -> Option<Arc<Session>> {
+        self.sessions.lock().get(&(user.to_owned(), session_id.to_owned())).cloned()
+    }
+
+    /// Removes a session. The caller must stop its queries.
+    pub fn release_session(&self, user: &str, session_id: &str) -> Option<Arc<Session>> {
+        self.sessions.lock().remove(&(user.to_owned(), session_id.to_owned()))
+    }
+
+    /// Copies a session, with its current settings and views, under another id.
+    pub fn clone_session(self: &Arc<Self>, original: &Session, session_id: &str) -> Arc<Session> {
+        let session = Arc::new(original.cloned_as(session_id));
+        self.sessions.lock().insert((original.user().to_owned(), session_id.to_owned()), Arc::clone(&session));
+        session
+    }
+}

@@ -1,0 +1,74 @@
+//! Runs the plans of one session in this process and on its workers.
+
+use std::sync::{Arc, OnceLock};
+
+use andiron_analyzer::{PlanRunner, ResolverSession};
+use andiron_connector_api::connector::Pending;
+use andiron_plan::spec::{CatalogOperation, Relation};
+use andiron_planner::optimizer::Rules;
+use andiron_planner::resolved::{BatchStream, Resolved};
+use andiron_planner::run;
+use andiron_python::UserCode;
+use datafusion::execution::context::SessionContext;
+use datafusion::physical_plan::ExecutionPlan;
+
+use super::Engine;
+use crate::command::catalog_command;
+
+pub(super) struct Runner {
+    engine: Arc<Engine>,
+    user_code: UserCode,
+    /// Created at its first use.
+    context: OnceLock<SessionContext>,
+    rules: Rules,
+    without_optimizer: OnceLock<Arc<Runner>>,
+}
+
+impl Runner {
+    pub(super) fn new(engine: &Arc<Engine>, user_code: UserCode) -> Arc<Self> {
+        Self::with_rules(engine, user_code, Rules::All)
+    }
+
+    fn with_rules(engine: &Arc<Engine>, user_code: UserCode, rules: Rules) -> Arc<Self> {
+        let engine = Arc::clone(engine);
+        Arc::new(Self { engine, user_code, context: OnceLock::new(), rules, without_optimizer: OnceLock::new() })
+    }
+}
+
+impl PlanRunner for Runner {
+    fn context(&self) -> &SessionContext {
+        self.context.get_or_init(|| {
+            let context = self.engine.context(self.rules);
+            if let Some(node) = self.engine.node() {
+                context.state_ref().write().config_mut().set_extension(Arc::new(node.cluster(self.user_code.clone())));
+            }
+            context
+        })
+    }
+
+    fn without_optimizer(&self) -> &dyn PlanRunner {
+        &**self
+            .without_optimizer
+            .get_or_init(|| Self::with_rules(&self.engine, self.user_code.clone(), Rules::Necessary))
+    }
+
+    fn partitions(&self) -> usize {
+        self.engine.options().partitions
+    }
+
+    fn physical_plan<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Arc<dyn ExecutionPlan>> {
+        run::physical_plan(self.context(), self.engine.memory(), rows)
+    }
+
+    fn run<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, BatchStream> {
+        run::batches(self.context(), self.engine.memory(), rows)
+    }
+
+    fn run_catalog_operation<'a>(
+        &'a self,
+        session: &'a ResolverSession,
+        operation: &'a CatalogOperation,
+    ) -> Pending<'a, Relation> {
+        Box::pin(catalog_command::run(session, operation))
+    }
+}

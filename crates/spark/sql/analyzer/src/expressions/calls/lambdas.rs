@@ -1,0 +1,247 @@
+//! Higher-order functions. The body of a lambda is resolved once the types of its variables are known.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use andiron_functions::scalar::lambda::{Kind, Lambda, LambdaCall};
+use andiron_functions::scalar::table::{
+    Arg, element_of, full_list_of, has_nullable_values, list_of, map_of, map_with, pair_of,
+};
+use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
+use andiron_plan::spec;
+use andiron_planner::resolved::is_now;
+use andiron_traversal::Traverse as _;
+use andiron_values::SparkError;
+use arrow::datatypes::{DataType, Field};
+use datafusion::common::DFSchema;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::logical_expr::Expr;
+
+use super::super::coerce::sql_name;
+use super::super::names::pretty;
+use super::super::scope::{Scope, Typed, Variable};
+use super::Args;
+use crate::coercion::{deeply_nullable, same_shape};
+use crate::rewrites::decorrelate::subquery_of;
+
+/// Each entry has the name, the kernel, and the kinds of the arguments before the lambdas.
+pub(super) const FUNCTIONS: &[(&str, Kind, &[Arg])] = &[
+    ("transform", Kind::Transform, &[Arg::List]),
+    ("filter", Kind::Filter, &[Arg::List]),
+    ("exists", Kind::Exists, &[Arg::List]),
+    ("forall", Kind::ForAll, &[Arg::List]),
+    ("aggregate", Kind::Aggregate, &[Arg::List, Arg::Any]),
+    ("zip_with", Kind::ZipWith, &[Arg::List, Arg::List]),
+    ("array_sort", Kind::ArraySort, &[Arg::List]),
+    ("map_filter", Kind::MapFilter, &[Arg::Map]),
+    ("transform_keys", Kind::TransformKeys, &[Arg::Map]),
+    ("transform_values", Kind::TransformValues, &[Arg::Map]),
+    ("map_zip_with", Kind::MapZipWith, &[Arg::Map, Arg::Map]),
+];
+
+/// A resolved lambda with the type of its body.
+struct Body {
+    lambda: Lambda,
+    /// The values of the lambda's captured columns.
+    captured: Vec<Expr>,
+    data_type: DataType,
+    nullable: bool,
+}
+
+impl Scope<'_> {
+    /// Resolves a call of a higher-order function. `None` for any other function.
+    pub(super) fn lambda_call(
+        &self,
+        name: &str,
+        arguments: &[spec::Expr],
+        call_expr: &spec::Expr,
+    ) -> Result<Option<Typed>, SparkError> {
+        let found = FUNCTIONS.iter().find(|(known, ..)| *known == name && (name, arguments.len()) != ("array_sort", 1));
+        let Some(&(name, kind, kinds)) = found else { return Ok(None) };
+        let (values, functions) = arguments.split_at(kinds.len().min(arguments.len()));
+        if !(1..=1 + usize::from(kind == Kind::Aggregate)).contains(&functions.len()) {
+            return Err(SparkError::wrong_num_args(name, &(kinds.len() + 1).to_string(), arguments.len()));
+        }
+
+        let mut args =
+            Args::new(name, values.iter().map(|value| self.expr(value)).collect::<Result<_, _>>()?, call_expr);
+        if !args.all(|data_type| !data_type.is_null())
+            && (kind != Kind::Aggregate || args.peek().is_null())
+            && matches!(functions[0], spec::Expr::Lambda { .. })
+        {
+            return Err(args.refuse("ARRAY", &DataType::Null));
+        }
+        let mut values = self.take_all(&mut args, kinds)?;
+
+        if let (Kind::MapZipWith, [a, b]) = (kind, values.as_mut_slice()) {
+            let key = self.wider_type(&pair_of(&a.data_type).0, &pair_of(&b.data_type).0, true);
+            let key =
+                key.ok_or_else(|| args.mismatch("MAP_ZIP_WITH_DIFF_TYPES", "the maps' keys have no common type"))?;
+            for map in [a, b] {
+                *map = self.cast_with_mode(map.clone(), &map_of(key.clone(), pair_of(&map.data_type).1), true)?;
+            }
+        }
+
+        let (bodies, returns) = self.bodies(kind, &values, functions, &args)?;
+        let collections = if kind == Kind::Aggregate { &values[..1] } else { &values[..] };
+        let nullable = collections.iter().any(|value| self.may_be_null(value))
+            || (kind == Kind::Aggregate && bodies.get(1).is_none_or(|finish| finish.nullable))
+            || (matches!(kind, Kind::Exists | Kind::ForAll) && bodies.iter().any(|body| body.nullable));
+        let (lambdas, captured): (Vec<_>, Vec<_>) = bodies.into_iter().map(|body| (body.lambda, body.captured)).unzip();
+        let exprs = values.into_iter().map(|value| value.expr).chain(captured.concat()).collect();
+        let kernel = ScalarKernel::Lambda(LambdaCall { kind, lambdas, settings: self.settings(), nullable });
+        Ok(Some(Typed { expr: SparkFunction::call(name, kernel, returns.clone(), exprs), data_type: returns }))
+    }
+
+    /// Resolves the lambdas of a call, and returns them with the call's result type.
+    fn bodies(
+        &self,
+        kind: Kind,
+        values: &[Typed],
+        functions: &[spec::Expr],
+        args: &Args<'_>,
+    ) -> Result<(Vec<Body>, DataType), SparkError> {
+        let (first, last) = (&values[0].data_type, &values[values.len() - 1].data_type);
+        let element = (element_of(first), matches!(first, DataType::List(field) if field.is_nullable()));
+        let (key, value) = pair_of(first);
+        let has_index = matches!(&functions[0], spec::Expr::Lambda { arguments, .. } if arguments.len() == 2);
+        let variables = match kind {
+            Kind::Transform | Kind::Filter if has_index => vec![element, (DataType::Int32, false)],
+            Kind::Transform | Kind::Filter | Kind::Exists | Kind::ForAll => vec![element],
+            Kind::Aggregate => vec![(deeply_nullable(last), true), element],
+            Kind::ZipWith => vec![(element.0, true), (element_of(last), true)],
+            Kind::ArraySort => vec![element.clone(), element],
+            Kind::MapZipWith => vec![(key.clone(), false), (value.clone(), true), (pair_of(last).1, true)],
+            Kind::MapFilter | Kind::TransformKeys | Kind::TransformValues => {
+                vec![(key.clone(), false), (value.clone(), has_nullable_values(first))]
+            }
+        };
+
+        let mut body = self.body(&functions[0], &variables)?;
+        let body_type = body.data_type.clone();
+        let (expected, returns) = match kind {
+            Kind::Transform | Kind::ZipWith => {
+                (None, if body.nullable { list_of(body_type) } else { full_list_of(body_type) })
+            }
+            Kind::Filter | Kind::MapFilter => (Some(DataType::Boolean), first.clone()),
+            Kind::Exists | Kind::ForAll => (Some(DataType::Boolean), DataType::Boolean),
+            Kind::Aggregate => (Some(deeply_nullable(last)), deeply_nullable(last)),
+            Kind::ArraySort if !body_type.is_integer() => {
+                return Err(args.mismatch("UNEXPECTED_RETURN_TYPE", "the comparator must return an \"INT\""));
+            }
+            Kind::ArraySort => (None, first.clone()),
+            Kind::TransformKeys => (None, map_with(body_type, value, has_nullable_values(first))),
+            Kind::TransformValues | Kind::MapZipWith => (None, map_with(key, body_type, body.nullable)),
+        };
+
+        match expected {
+            Some(expected) if body.data_type == DataType::Null => {
+                body.lambda.body = datafusion::logical_expr::cast(body.lambda.body, expected)
+            }
+            Some(expected) if !same_shape(&body.data_type, &expected) => {
+                let (ordinal, expected) =
+                    (if values.len() == 1 { "second" } else { "third" }, format!("\"{}\"", sql_name(&expected)));
+                return Err(SparkError::unexpected_input_type(
+                    &args.sql(),
+                    ordinal,
+                    &expected,
+                    &pretty(&functions[0]),
+                    &sql_name(&body.data_type),
+                ));
+            }
+            _ => {}
+        }
+
+        let Some(finish) = functions.get(1) else { return Ok((vec![body], returns)) };
+        let finish = self.body(finish, &variables[..1])?;
+        let returns = finish.data_type.clone();
+        Ok((vec![body, finish], returns))
+    }
+
+    /// Resolves the body of a lambda whose variables have the given types and nullability.
+    fn body(&self, function: &spec::Expr, types: &[(DataType, bool)]) -> Result<Body, SparkError> {
+        let (body, names) = match function {
+            spec::Expr::Lambda { body, arguments } => (&**body, arguments.clone()),
+            other => (other, types.iter().map(|_| self.ids.alias()).collect()),
+        };
+        if names.iter().enumerate().any(|(i, name)| names[..i].iter().any(|other| self.same_name(name, other))) {
+            let message =
+                format!("Invalid lambda function call. The lambda function has duplicate arguments {names:?}.");
+            return Err(SparkError::analysis("INVALID_LAMBDA_FUNCTION_CALL.DUPLICATE_ARG_NAMES", "42K0D", message));
+        }
+        if names.len() != types.len() {
+            return Err(SparkError::analysis(
+                "INVALID_LAMBDA_FUNCTION_CALL.NUM_ARGS_MISMATCH",
+                "42K0D",
+                format!(
+                    "Invalid lambda function call. A higher order function expects {} arguments, but got {}.",
+                    types.len(),
+                    names.len()
+                ),
+            ));
+        }
+
+        let parameters: Vec<Variable> = names
+            .iter()
+            .zip(types)
+            .zip(self.variables.len()..)
+            .map(|((name, (data_type, _)), depth)| Variable {
+                name: name.clone(),
+                // Named by depth, so that equal lambdas are equal expressions, as GROUP BY requires.
+                internal: format!("#variable{depth}"),
+                data_type: data_type.clone(),
+            })
+            .collect();
+        let fields = parameters
+            .iter()
+            .zip(types)
+            .map(|(v, (_, nullable))| Arc::new(Field::new(&v.internal, v.data_type.clone(), *nullable)));
+        let all = self.schema.fields().iter().cloned().chain(fields).collect();
+        let schema = DFSchema::from_unqualified_fields(all, self.schema.metadata().clone())?;
+        let variables: Vec<Variable> = parameters.iter().chain(self.variables).cloned().collect();
+        let body_scope = Scope { schema: &schema, variables: &variables, ..*self };
+        let value = body_scope.expr(body)?;
+
+        let nullable = body_scope.may_be_null(&value);
+        let is_key = |part: &Expr| self.aggregates.is_some_and(|groups| groups.borrow().is_computed_key(part));
+        let (body, inputs) = with_captures(value.expr, &parameters, &is_key)?;
+        let captured =
+            inputs.iter().map(|(name, input)| Ok((name.clone(), body_scope.typed(input.clone())?.data_type)));
+        let captured = captured.collect::<Result<_, SparkError>>()?;
+
+        let variables = parameters.into_iter().map(|v| (v.internal, v.data_type)).collect();
+        let lambda = Lambda { body, variables, captured };
+        Ok(Body { lambda, captured: inputs.into_values().collect(), data_type: value.data_type, nullable })
+    }
+}
+
+/// Finds what a body needs beside its variables, by the names of their columns: other columns, and the parts that only
+/// a plan can compute, such as the keys of groups, which it replaces with columns.
+fn with_captures(
+    body: Expr,
+    parameters: &[Variable],
+    is_key: &dyn Fn(&Expr) -> bool,
+) -> Result<(Expr, BTreeMap<String, Expr>), SparkError> {
+    let is_variable = |name: &str| parameters.iter().any(|v| v.internal == name);
+    let mut inputs = BTreeMap::new();
+    let body = body.transform_down(|part| {
+        let name = match &part {
+            Expr::Column(column) if !is_variable(&column.name) => column.name.clone(),
+            _ if matches!(part, Expr::OuterReferenceColumn(..) | Expr::WindowFunction(_))
+                || subquery_of(&part).is_some()
+                || is_now(&part)
+                || is_key(&part) =>
+            {
+                format!("#captured{}", inputs.len())
+            }
+            _ => return Ok(Transformed::no(part)),
+        };
+        if part.column_refs().iter().any(|column| is_variable(&column.name)) {
+            return Err(SparkError::unsupported("a lambda's variable in IN with a subquery or in a window function")
+                .into_datafusion());
+        }
+        inputs.insert(name.clone(), part);
+        Ok(Transformed::new(crate::expressions::scope::column(&name), true, TreeNodeRecursion::Jump))
+    })?;
+    Ok((body.data, inputs))
+}

@@ -1,0 +1,101 @@
+//! Applies the rules of [`crate::strings`] to the expressions of a scope.
+
+use andiron_plan::spec;
+use andiron_values::{SparkError, collation};
+use arrow::datatypes::DataType;
+use datafusion::logical_expr::Expr;
+
+use super::names::for_errors;
+use super::scope::{Scope, Typed};
+use crate::strings::{Strength, Value, calls, names, padding, precedence};
+
+/// The setting by which the query of a view gets its DEFAULT COLLATION.
+pub const DEFAULT_COLLATION: &str = "spark.andiron.view.collation";
+
+impl From<Typed> for Value {
+    fn from(Typed { expr, data_type }: Typed) -> Self {
+        Self { expr, data_type }
+    }
+}
+
+impl From<Value> for Typed {
+    fn from(Value { expr, data_type }: Value) -> Self {
+        Self { expr, data_type }
+    }
+}
+
+fn converted<T: Into<U>, U>(values: Vec<T>) -> Vec<U> {
+    values.into_iter().map(Into::into).collect()
+}
+
+pub(super) fn has_collation(values: &[Typed]) -> bool {
+    values.iter().any(|value| collation::occurs_in(&value.data_type))
+}
+
+impl Typed {
+    /// The value with plain strings.
+    pub fn plain(self) -> Self {
+        Value::from(self).plain().into()
+    }
+
+    /// The value with the collations of a type that has as many strings.
+    pub(super) fn collated_as(self, target: &DataType, strength: Strength) -> Self {
+        Value::from(self).collated(collation::all(target), strength).into()
+    }
+}
+
+impl Scope<'_> {
+    fn found_type(&self, expr: &Expr) -> Option<DataType> {
+        self.typed(expr.clone()).ok().map(|value| value.data_type)
+    }
+
+    pub(super) fn collated_call(&self, name: &str, values: Vec<Typed>, call: &spec::Expr) -> Result<Typed, SparkError> {
+        let by_rule = |name: &str, values| self.call_by_rule(name, converted(values), call).map(Value::from);
+        let call =
+            calls::Call { name, sql: &for_errors(call), type_of: &|expr| self.found_type(expr), by_rule: &by_rule };
+        call.resolve(converted(values)).map(Typed::from)
+    }
+
+    /// Gives a literal, or the new string that a function returns, the default collation of a view.
+    pub(super) fn in_default_collation(&self, value: Typed, function: &str) -> Typed {
+        let Some(default) = self.default_collation else { return value };
+        calls::with_default(value.into(), function, default, &|expr| self.found_type(expr)).into()
+    }
+
+    /// Gives values the same collations.
+    pub(super) fn collated_alike(&self, values: Vec<Typed>) -> Result<Vec<Typed>, SparkError> {
+        if !has_collation(&values) {
+            return Ok(values);
+        }
+        precedence::alike(converted(values), &|expr| self.found_type(expr)).map(converted)
+    }
+
+    /// Pads the operands of a comparison with a CHAR column.
+    pub(super) fn padded(&self, operands: Vec<Typed>) -> Vec<Typed> {
+        let lengths =
+            |value: &Typed| padding::char_lengths(&value.expr, self.columns.iter().chain(self.outer.columns()));
+        if operands.iter().take(2).all(|value| lengths(value).is_none()) {
+            return operands;
+        }
+        let (columns, constant) =
+            (operands.iter().map(lengths).collect(), |expr: &Expr| self.constant_value(expr).ok()?);
+        converted(padding::padded(converted(operands), columns, &constant, self.session.conf()))
+    }
+
+    /// Gives the operands of the comparison `sql` the same collations.
+    pub(super) fn comparable(&self, operands: Vec<Typed>, sql: &str) -> Result<[Typed; 2], SparkError> {
+        let operands = match has_collation(&operands) {
+            true => converted(precedence::comparable(converted(operands), &|expr| self.found_type(expr), sql)?),
+            false => operands,
+        };
+        operands.try_into().map_err(|_| SparkError::internal("a comparison takes two values"))
+    }
+
+    /// The expression as a column's name shows it, if collations may change that.
+    pub(super) fn with_collated_literals(&self, expr: &spec::Expr) -> Option<spec::Expr> {
+        let has_column = self.schema.fields().iter().any(|field| collation::occurs_in(field.data_type()));
+        let resolve = |part: &spec::Expr| self.expr(part).ok().map(Value::from);
+        (has_column || self.default_collation.is_some() || names::names_collation(expr))
+            .then(|| names::with_collated_literals(expr, &resolve, &|expr| self.found_type(expr)))
+    }
+}

@@ -1,0 +1,138 @@
+//! Columns that are not in a relation's output but that an expression above it may still refer to: the keys of both
+//! sides of a join with USING and, for a filter or a sort, the columns that a projection below has dropped.
+
+use std::collections::HashSet;
+
+use andiron_plan::spec::{self, RelationNode as Node};
+use andiron_planner::Resolved;
+use andiron_planner::plans::projected;
+use andiron_planner::resolved::OutputColumn;
+use andiron_values::SparkError;
+
+use super::Resolver;
+use super::python_calls::has_part;
+use super::scope::{HIDDEN, column, is_visible};
+use super::walk::parts;
+use crate::rewrites::columns::{pull_up_column, pull_up_through_distinct};
+
+#[derive(Debug, Default, Clone)]
+pub(super) struct Hidden {
+    pub(super) join_keys: Vec<OutputColumn>,
+    /// The plan ids of the relations in which these keys are hidden.
+    pub(super) frames: Vec<i64>,
+    /// In the order in which they were dropped.
+    pub(super) dropped: Vec<OutputColumn>,
+    /// The input of an aggregation directly below, over which a filter or sort can compute more aggregates.
+    pub(super) aggregated: Option<Box<(Resolved, Hidden)>>,
+}
+
+impl Hidden {
+    /// The join keys. They are columns of such a DataFrame for `frame["side.key"]`, but not for `frame["*"]`.
+    pub(super) fn keys_for(&self, expressions: &[&spec::Expr]) -> Vec<OutputColumn> {
+        let mut keys = self.join_keys.clone();
+        let has = |test: &dyn Fn(&spec::Expr) -> bool| expressions.iter().any(|expr| has_part(expr, test));
+        if !keys.is_empty()
+            && has(&|part| matches!(part, spec::Expr::Attribute { name, plan_id: Some(_), .. } if name.len() > 1))
+            && !has(&|part| matches!(part, spec::Expr::Star { plan_id: Some(_), .. }))
+        {
+            keys.iter_mut().for_each(|key| key.plan_ids.extend(&self.frames));
+        }
+        keys
+    }
+
+    /// The hidden columns above a node with this input and output.
+    pub(super) fn above(mut self, node: &Node, input: Vec<OutputColumn>, output: &[OutputColumn]) -> Self {
+        if matches!(node, Node::SubqueryAlias { .. } | Node::Aggregate(_)) {
+            return Self::default();
+        }
+        let kept: HashSet<_> = output.iter().map(|c| (&c.internal, &c.name, &c.qualifiers)).collect();
+        self.dropped.extend(input.into_iter().filter(|c| !kept.contains(&(&c.internal, &c.name, &c.qualifiers))));
+        self
+    }
+}
+
+impl Resolver<'_> {
+    /// Adds to the input of a node the hidden columns that its expressions refer to. An unqualified star excludes them.
+    pub(super) fn reveal_hidden(
+        &self,
+        input: Resolved,
+        hidden: &Hidden,
+        node: &Node,
+        expressions: &[&spec::Expr],
+    ) -> Result<Resolved, SparkError> {
+        let dropped = hidden.dropped.iter().rev().filter(|_| matches!(node, Node::Filter { .. } | Node::Sort { .. }));
+        self.add_referenced(input, &hidden.keys_for(expressions).iter().chain(dropped).collect::<Vec<_>>(), expressions)
+    }
+
+    pub(super) fn add_referenced(
+        &self,
+        mut input: Resolved,
+        hidden: &[&OutputColumn],
+        expressions: &[&spec::Expr],
+    ) -> Result<Resolved, SparkError> {
+        let mut pending = if hidden.is_empty() { Vec::new() } else { expressions.to_vec() };
+        while let Some(expr) = pending.pop() {
+            pending.extend(parts(expr));
+            for referenced in hidden.iter().filter(|c| self.refers_to(expr, c)) {
+                if input.columns.iter().any(|c| self.same_name(&c.name, &referenced.name) && self.refers_to(expr, c)) {
+                    continue;
+                }
+                // Otherwise `frame.name` would mean another column of that name.
+                let is_of_frame = matches!(expr, spec::Expr::Attribute { plan_id: Some(_), .. });
+                let pull_up = if is_of_frame { pull_up_through_distinct } else { pull_up_column };
+                let Some(plan) = pull_up(&input.plan, &referenced.internal)? else { continue };
+                let mut added = OutputColumn { internal: self.ids.column(), ..(*referenced).clone() };
+                added.qualifiers.push(HIDDEN.to_owned());
+                let existing = input.columns.iter().map(|c| column(&c.internal));
+                input.plan = projected(plan, existing.chain([column(&referenced.internal).alias(&added.internal)]))?;
+                input.columns.push(added);
+            }
+        }
+        Ok(input)
+    }
+
+    fn refers_to(&self, expr: &spec::Expr, c: &OutputColumn) -> bool {
+        let qualifies = |parts: &[String]| c.has_qualifier(parts, |a, b| self.same_name(a, b));
+        match expr {
+            spec::Expr::Attribute { plan_id: Some(id), .. } if !c.plan_ids.contains(id) => false,
+            spec::Expr::Attribute { name, .. } => {
+                (0..name.len()).any(|index| self.same_name(&name[index], &c.name) && qualifies(&name[..index]))
+            }
+            spec::Expr::Star { plan_id: Some(id), .. } => c.plan_ids.contains(id),
+            spec::Expr::Star { target, .. } => !target.is_empty() && qualifies(target),
+            _ => false,
+        }
+    }
+
+    /// Appends a hidden column, and returns an expression that refers to it.
+    pub(super) fn with_hidden_column(
+        &self,
+        input: Resolved,
+        name: &str,
+        value: &spec::Expr,
+    ) -> Result<(Resolved, spec::Expr), SparkError> {
+        let value = self.scope(&input).expr(value)?;
+        self.with_hidden_value(input, name, value)
+    }
+
+    /// The same for a value that is resolved.
+    pub(super) fn with_hidden_value(
+        &self,
+        input: Resolved,
+        name: &str,
+        value: super::scope::Typed,
+    ) -> Result<(Resolved, spec::Expr), SparkError> {
+        let mut items = self.scope(&input).kept_items()?;
+        items.push(super::items::Item { qualifiers: vec![HIDDEN.to_owned()], ..super::items::Item::new(name, value) });
+        Ok((self.projection(input.plan.clone(), items)?, spec::Expr::attribute([HIDDEN, name])))
+    }
+}
+
+/// Removes the hidden columns, and the columns of the plan that are not output columns.
+pub(super) fn trimmed(mut rows: Resolved) -> Result<Resolved, SparkError> {
+    rows.columns.retain(is_visible);
+    if rows.columns.len() != rows.plan.schema().fields().len() {
+        rows.plan = projected(rows.plan, rows.columns.iter().map(|c| column(&c.internal)))?;
+    }
+    Ok(rows)
+}

@@ -1,0 +1,28 @@
+//! The read-only databases of connectors, such as `kafka`. They are not listed, and a user's database of the same name
+//! hides one, so that a program written for Spark does not meet them.
+
+use andiron_connector_api::connector::Namespace;
+use andiron_values::SparkError;
+
+use super::{databases, plugins, tables};
+use crate::session::CatalogSession;
+
+/// The namespace that the name of a database refers to.
+pub async fn find(session: &CatalogSession, database: &[String]) -> Result<Option<&'static dyn Namespace>, SparkError> {
+    let name = databases::normalized_name(database);
+    let connector = session.connectors().iter().find(|connector| connector.name() == name);
+    let Some(namespace) = connector.and_then(|connector| connector.namespace()) else { return Ok(None) };
+    Ok((!databases::exists(session, database).await?).then_some(namespace))
+}
+
+/// The namespace that the name of a table refers to, whether or not it has that table.
+pub async fn of_table(session: &CatalogSession, name: &[String]) -> Result<Option<&'static dyn Namespace>, SparkError> {
+    let Ok((database, _)) = tables::parts(session, name) else { return Ok(None) };
+    let Some(namespace) = find(session, &[database]).await? else { return Ok(None) };
+    // While another catalog is the current one, `kafka.orders` is a topic unless that catalog has such a table.
+    let is_hidden = match plugins::table(session, name)? {
+        Some(table) => table.levels() != name || name.len() != 2 || table.is_table(session).await?,
+        None => false,
+    };
+    Ok((!is_hidden).then_some(namespace))
+}

@@ -1,0 +1,152 @@
+//! The catalog `spark_catalog`. A Delta table in the warehouse describes itself. Any other table has an entry file there
+//! with its location and schema, so that it survives a restart. If a session has two warehouses, a table stays in its own.
+
+use std::collections::BTreeSet;
+
+use andiron_connector_api::connector::Pending;
+use andiron_store::{Location, catalog};
+use andiron_values::SparkError;
+use futures::{StreamExt, TryStreamExt};
+
+use super::catalogs::{TableCatalog, TableName};
+use super::entry::TableEntry;
+use super::renames::Move;
+use super::{databases, tables};
+use crate::session::CatalogSession;
+use crate::temporary::DEFAULT_DATABASE;
+
+/// The file name suffix of a table's entry.
+const SUFFIX: &str = ".json";
+/// The number of directories that are checked for a table concurrently.
+const CONCURRENT_CHECKS: usize = 16;
+
+pub(super) struct Warehouse;
+
+impl TableCatalog for Warehouse {
+    fn name(&self) -> &'static str {
+        tables::CATALOG
+    }
+
+    fn databases<'a>(&'a self, session: &'a CatalogSession) -> Pending<'a, Vec<String>> {
+        Box::pin(async move {
+            let mut names = BTreeSet::from([DEFAULT_DATABASE.to_owned()]);
+            for warehouse in session.warehouses()? {
+                for entry in catalog::names(&warehouse).await? {
+                    if let Some(name) = entry.strip_suffix(".db")
+                        && catalog::is_directory(&warehouse.join(&entry)).await?
+                    {
+                        names.insert(name.to_owned());
+                    }
+                }
+            }
+            Ok(Vec::from_iter(names))
+        })
+    }
+
+    fn tables<'a>(&'a self, session: &'a CatalogSession, database: &'a str) -> Pending<'a, Vec<String>> {
+        Box::pin(async move {
+            let mut names = BTreeSet::from_iter(tables::entry_names(session, database, SUFFIX).await?);
+            for warehouse in session.warehouses()? {
+                let folder = &databases::folder(&warehouse, database);
+                let if_table = |name: String| async move {
+                    tables::provider_at(session, &folder.join(&name)).await.map(|found| found.map(|_| name))
+                };
+                let checks = futures::stream::iter(catalog::names(folder).await?).map(if_table);
+                let with_log: Vec<_> = checks.buffered(CONCURRENT_CHECKS).try_collect().await?;
+                names.extend(with_log.into_iter().flatten());
+            }
+            Ok(Vec::from_iter(names))
+        })
+    }
+
+    fn table<'a>(&'a self, session: &'a CatalogSession, name: &'a TableName) -> Pending<'a, Option<TableEntry>> {
+        Box::pin(async move {
+            let what = format!("the table {}.{}", name.database, name.table);
+            for warehouse in session.warehouses()? {
+                if let Some(entry) = tables::load(&file(session, &warehouse, name)?, &what).await? {
+                    return Ok(Some(entry));
+                }
+                let location = tables::directory(session, &warehouse, &name.parts()[1..])?;
+                if let Some(provider) = tables::provider_at(session, &location).await? {
+                    return Ok(Some(TableEntry::new(provider, location.plain(), false)));
+                }
+            }
+            Ok(None)
+        })
+    }
+
+    fn set_table<'a>(
+        &'a self,
+        session: &'a CatalogSession,
+        name: &'a TableName,
+        entry: Option<&'a TableEntry>,
+    ) -> Pending<'a, ()> {
+        Box::pin(async move {
+            let warehouse = warehouse_of(session, name, entry).await?;
+            let file = file(session, &warehouse, name)?;
+            match entry {
+                Some(entry) if needs_file(session, &warehouse, name, entry)? => tables::store(&file, entry).await,
+                _ => catalog::remove_file(&file).await,
+            }
+        })
+    }
+
+    fn rename_table<'a>(
+        &'a self,
+        session: &'a CatalogSession,
+        from: &'a TableName,
+        to: &'a TableName,
+        entry: TableEntry,
+    ) -> Pending<'a, ()> {
+        Box::pin(async move {
+            if entry.external {
+                return tables::rename_entry(session, &from.parts(), &to.parts(), SUFFIX).await;
+            }
+            let warehouse = warehouse_of(session, from, Some(&entry)).await?;
+            let (old, new) =
+                (entry.folder(session)?, tables::managed_location_in(session, &warehouse, &to.parts()).await?);
+            let entry = TableEntry { location: new.plain(), ..entry };
+            let entry = needs_file(session, &warehouse, to, &entry)?.then_some(entry);
+            Move::new([&old, &new], [&file(session, &warehouse, from)?, &file(session, &warehouse, to)?], entry)?.run()
+        })
+    }
+}
+
+/// The warehouse that has a table, or else the one for new tables.
+async fn warehouse_of(
+    session: &CatalogSession,
+    name: &TableName,
+    entry: Option<&TableEntry>,
+) -> Result<Location, SparkError> {
+    let warehouses = session.warehouses()?;
+    for warehouse in warehouses.iter().filter(|_| warehouses.len() > 1) {
+        let directory = tables::directory(session, warehouse, &name.parts())?;
+        if entry.is_some_and(|entry| is_managed_at(entry, &directory))
+            || catalog::is_file(&file(session, warehouse, name)?).await?
+            || tables::provider_at(session, &directory).await?.is_some()
+        {
+            return Ok(warehouse.clone());
+        }
+    }
+    session.warehouse()
+}
+
+fn is_managed_at(entry: &TableEntry, directory: &Location) -> bool {
+    !entry.external && entry.location == directory.plain()
+}
+
+fn file(session: &CatalogSession, warehouse: &Location, name: &TableName) -> Result<Location, SparkError> {
+    Ok(tables::entries_directory(warehouse)?.join(tables::entry_name(session, &name.parts(), SUFFIX)?))
+}
+
+/// Whether a table would not be found without an entry file.
+fn needs_file(
+    session: &CatalogSession,
+    warehouse: &Location,
+    name: &TableName,
+    entry: &TableEntry,
+) -> Result<bool, SparkError> {
+    Ok(entry.external
+        || entry.format(session).is_none()
+        || !is_managed_at(entry, &tables::directory(session, warehouse, &name.parts())?))
+}

@@ -1,0 +1,164 @@
+//! What a session needs to find a database, table or view.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+
+use andiron_connector_api::connector::{Connectors, catalog_plugin};
+use andiron_connector_api::kafka_access::KafkaConnector;
+use andiron_store::Location;
+use andiron_values::conf::{Conf, Settings};
+use andiron_values::{Options, SparkError, settings};
+use parking_lot::RwLock;
+
+use crate::cache::Cache;
+use crate::temporary::{Catalog, TemporaryView, Views};
+
+/// The setting by which `andiron run` passes on the static `spark.sql.warehouse.dir` of a program's builder. Unlike one
+/// that SET names, this warehouse does not hide the server's.
+pub const BUILDER_WAREHOUSE_DIR: &str = "spark.andiron.builder.warehouse.dir";
+
+/// The setting that confines a session to queries over the tables of topics, so that it reaches no file and no other
+/// system.
+pub const CONFINED: &str = "spark.andiron.restriction.confined";
+
+/// State that all sessions of an engine share.
+pub struct SharedState {
+    /// The directory of managed tables, unless a session sets `spark.sql.warehouse.dir`.
+    pub warehouse_dir: PathBuf,
+    pub connectors: Connectors,
+    /// The provider of a table that is created without one.
+    pub default_provider: &'static str,
+    pub kafka: RwLock<Arc<dyn KafkaConnector>>,
+    /// The defaults for the tables of [`crate::namespaces`].
+    pub table_options: Options,
+    /// The views of [`crate::GLOBAL_DATABASE`].
+    pub global_views: Views,
+    /// The caches of all sessions, which a write of any of them invalidates.
+    pub caches: RwLock<Vec<Weak<Cache>>>,
+}
+
+/// The settings and the catalog of a session.
+pub struct CatalogSession {
+    conf: Conf,
+    catalog: Arc<Catalog>,
+    /// The global views of a snapshot.
+    global_views: Option<Arc<HashMap<String, TemporaryView>>>,
+    shared: Arc<SharedState>,
+}
+
+impl CatalogSession {
+    pub fn new(shared: Arc<SharedState>) -> Self {
+        let catalog = Arc::<Catalog>::default();
+        shared.caches.write().retain(|cache| cache.strong_count() > 0);
+        shared.caches.write().push(Arc::downgrade(&catalog.cache));
+        Self { conf: Conf::default(), catalog, global_views: None, shared }
+    }
+
+    /// The caches of all sessions.
+    pub fn all_caches(&self) -> Vec<Arc<Cache>> {
+        self.shared.caches.read().iter().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Copies settings and catalog for another session.
+    pub fn copied(&self) -> Self {
+        let catalog = Arc::new(Catalog::clone(&self.catalog));
+        Self { conf: self.conf.clone(), catalog, global_views: None, shared: Arc::clone(&self.shared) }
+    }
+
+    /// A copy whose global views do not change either.
+    pub fn snapshot(&self) -> Self {
+        Self { global_views: Some(Arc::new(self.shared.global_views.read().clone())), ..self.copied() }
+    }
+
+    /// The same catalog with fixed settings.
+    pub fn with_settings(&self, settings: &Settings) -> Self {
+        let conf = self.conf.with_settings(settings);
+        Self {
+            conf,
+            catalog: Arc::clone(&self.catalog),
+            global_views: self.global_views.clone(),
+            shared: Arc::clone(&self.shared),
+        }
+    }
+
+    pub fn conf(&self) -> &Conf {
+        &self.conf
+    }
+
+    pub(crate) fn is_confined(&self) -> bool {
+        self.conf.get(CONFINED).is_some()
+    }
+
+    pub fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    /// `name` is in lower case.
+    pub(crate) fn global_view(&self, name: &str) -> Option<TemporaryView> {
+        match &self.global_views {
+            Some(views) => views.get(name).cloned(),
+            None => self.shared.global_views.read().get(name).cloned(),
+        }
+    }
+
+    pub fn shared(&self) -> &SharedState {
+        &self.shared
+    }
+
+    /// The data sources that `format(name)` finds.
+    pub fn connectors(&self) -> Connectors {
+        self.shared.connectors
+    }
+
+    /// The value of a setting, or else its default, as clients see it.
+    pub fn setting(&self, key: &str) -> Option<String> {
+        match self.conf.get(key) {
+            None if key == settings::WAREHOUSE_DIR.key => Some(self.shared.warehouse_dir.display().to_string()),
+            None if key == settings::DEFAULT_FORMAT.key => Some(self.shared.default_provider.to_owned()),
+            _ => self.conf.get_or_default(key),
+        }
+    }
+
+    /// [`Conf::set`], the effect of [`BUILDER_WAREHOUSE_DIR`], and the refusal of a default catalog that has no plug-in.
+    pub fn set_setting(&self, key: &str, value: &str) -> Result<(), SparkError> {
+        if key == BUILDER_WAREHOUSE_DIR {
+            Location::parse_catalog(value, &self.conf)?;
+            self.conf.insert(settings::WAREHOUSE_DIR.key, value);
+        }
+        if key == settings::DEFAULT_CATALOG.key
+            && value != catalog_plugin::SESSION_CATALOG
+            && let Some(class) = catalog_plugin::class(&self.conf, value)
+            && !self.connectors().iter().filter_map(|it| it.table_format()?.catalogs()).any(|it| it.has_class(&class))
+        {
+            return Err(SparkError::unsupported(format!("a catalog of the class {class} as `{key}`")));
+        }
+        self.conf.set(key, value)
+    }
+
+    /// The directory of new managed tables.
+    pub fn warehouse(&self) -> Result<Location, SparkError> {
+        match self.conf.given(settings::WAREHOUSE_DIR) {
+            Some(directory) => Location::parse_catalog(&directory, &self.conf),
+            None => self.server_warehouse(),
+        }
+    }
+
+    fn server_warehouse(&self) -> Result<Location, SparkError> {
+        let directory = &self.shared.warehouse_dir;
+        match Location::is_local(&directory.to_string_lossy()) {
+            true => Ok(directory.clone().into()),
+            false => Location::parse_catalog(&directory.to_string_lossy(), &self.conf),
+        }
+    }
+
+    /// The warehouses in which a name is looked up, in order: the session's, and after a builder's also the server's.
+    pub(crate) fn warehouses(&self) -> Result<Vec<Location>, SparkError> {
+        let (own, of_builder) = (self.warehouse()?, self.conf.get(BUILDER_WAREHOUSE_DIR));
+        if of_builder.is_none() || of_builder != self.conf.given(settings::WAREHOUSE_DIR) {
+            return Ok(vec![own]);
+        }
+        let server = self.server_warehouse()?;
+        Ok(if server.absolute() == own.absolute() { vec![own] } else { vec![own, server] })
+    }
+}
