@@ -1,6 +1,7 @@
-//! Finds topics and tables in Spark's descriptions of sources and sinks.
+//! The topics and tables that the console shows for the sources and sinks of queries.
 
 use andiron_client::TopicPartition;
+use andiron_jobs::endpoint::Endpoint;
 
 use crate::host::{Dataset, Kind};
 
@@ -15,30 +16,25 @@ impl Dataset {
         Dataset { offsets: offsets.collect(), ..Dataset::new(Kind::Topic, name) }
     }
 
-    /// The topics to which a source subscribes by name, or else the source itself.
-    pub fn of_source(description: &str) -> Vec<Dataset> {
-        match description.strip_prefix("KafkaV2[Subscribe[") {
-            Some(names) => names.trim_end_matches(']').split(", ").map(|name| Dataset::topic(name, [])).collect(),
-            None => vec![described(description)],
+    /// At least one. `description` is the text of progress reports, which labels an endpoint without a name.
+    pub fn of(endpoint: &Endpoint, description: &str) -> Vec<Dataset> {
+        match (endpoint, endpoint.locations()) {
+            (Endpoint::Topics { names, .. }, _) if !names.is_empty() => {
+                names.iter().map(|name| Dataset::topic(name, [])).collect()
+            }
+            (Endpoint::Table { name: Some(name), .. } | Endpoint::Database { table: Some(name) }, _) => {
+                vec![Dataset::new(Kind::Table, name)]
+            }
+            (_, [folder, ..]) => vec![Dataset::new(Kind::Table, &location(folder))],
+            (_, []) => vec![Dataset::new(Kind::Other, label(description))],
         }
-    }
-
-    pub fn of_sink(description: &str, topic: Option<&str>) -> Dataset {
-        topic.map_or_else(|| described(description), |topic| Dataset::topic(topic, []))
     }
 }
 
-/// A description is the name of a class, perhaps with a path, a name or options in brackets.
-fn described(description: &str) -> Dataset {
-    let (class, rest) = description.split_once(['[', '(']).unwrap_or((description, ""));
-    let argument = rest.strip_suffix([']', ')']).unwrap_or(rest);
-    match class.rsplit(['.', '$', '@']).find(|part| !part.is_empty()).unwrap_or(class) {
-        "DeltaSource" | "DeltaSink" | "FileStreamSource" | "FileSink" => Dataset::new(Kind::Table, &location(argument)),
-        "IcebergSource" | "IcebergSink" if argument.contains('/') => Dataset::new(Kind::Table, &location(argument)),
-        "IcebergSource" | "IcebergSink" => Dataset::new(Kind::Table, &argument.replace('`', "")),
-        "CassandraTable" | "MongoTable" => Dataset::new(Kind::Table, argument),
-        class => Dataset::new(Kind::Other, class),
-    }
+/// The name of the class, without its package and the options in brackets.
+fn label(description: &str) -> &str {
+    let (class, _) = description.split_once(['[', '(']).unwrap_or((description, ""));
+    class.rsplit(['.', '$', '@']).find(|part| !part.is_empty()).unwrap_or(class)
 }
 
 /// One spelling for the reader and the writer of a table. The engine process has this process' working directory.

@@ -4,6 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use andiron_jobs::api::{JobError, JobStatus, QueryRewind, Request, Response, State, session_user};
 use andiron_jobs::definition::{self, Content, Definition, Program, check_name};
+use andiron_jobs::endpoint::Endpoint;
 use andiron_jobs::job::{self, Line, Rewind};
 use andiron_protocol::{KafkaUuid as _, Uuid};
 use serde::{Deserialize, Serialize};
@@ -109,14 +110,15 @@ impl<'a> JobQuery<'a> {
     fn stored(query: &'a job::Query, run: Option<&'a Query>) -> Self {
         // The positions also name the topics that a pattern has matched.
         let topics = query.positions.iter().map(|at| Dataset::topic(&at.topic, at.offsets.iter().copied()));
-        let is_covered = |source: &&String| !query.positions.is_empty() && source.starts_with("KafkaV2[");
-        let others = query.sources.iter().filter(|source| !is_covered(source));
+        let endpoints = query.endpoints();
+        let is_covered = |source: &Endpoint| !query.positions.is_empty() && matches!(source, Endpoint::Topics { .. });
+        let others = endpoints.sources.iter().zip(&query.sources).filter(|(source, _)| !is_covered(source));
         JobQuery {
             id: &query.id,
             name: query.name.as_deref(),
             checkpoint: Some(&query.checkpoint),
-            sources: topics.chain(others.flat_map(|source| Dataset::of_source(source))).collect(),
-            sinks: vec![Dataset::of_sink(&query.sink, query.sink_topic.as_deref())],
+            sources: topics.chain(others.flat_map(|(source, description)| Dataset::of(source, description))).collect(),
+            sinks: Dataset::of(&endpoints.sink, &query.sink),
             run_id: run.map(|run| &*run.run_id),
             run,
         }

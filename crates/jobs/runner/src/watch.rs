@@ -80,7 +80,9 @@ impl<'a> QueryWatch<'a> {
             self.check(&queries, is_complete || newest_ms.is_some_and(|newest_ms| now - newest_ms >= LAST_QUERY_MS));
 
             let is_repeated = |query: &StreamingQuery| {
-                queries.iter().any(|it| it.started_ms() > query.started_ms() && it.endpoints() == query.endpoints())
+                queries
+                    .iter()
+                    .any(|it| it.started_ms() > query.started_ms() && it.descriptions() == query.descriptions())
             };
             match queries.iter().filter(|query| !is_repeated(query)).find_map(|query| failure(query)) {
                 Some(error) if now - *failed_since.get_or_insert(now) >= RUNNING_CHECK_MS => return error,

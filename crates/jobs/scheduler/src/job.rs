@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::endpoint::Endpoints;
 use crate::limits::LINE_BYTES_MAX;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,12 +98,22 @@ pub struct Query {
     pub checkpoint: String,
     /// Whether every node reaches its checkpoint, and the files that it streams from and to.
     pub is_shared: bool,
-    /// As in progress reports.
+    /// The texts of progress reports, to be shown.
     pub sources: Vec<String>,
     pub sink: String,
     /// The option `topic` of a Kafka sink.
     pub sink_topic: Option<String>,
+    /// None if an earlier release has stored the query.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub endpoints: Option<Endpoints>,
     pub positions: Vec<Position>,
+}
+
+impl Query {
+    pub fn endpoints(&self) -> Endpoints {
+        let described = || Endpoints::of_descriptions(&self.sources, &self.sink, self.sink_topic.as_deref());
+        self.endpoints.clone().unwrap_or_else(described)
+    }
 }
 
 /// The first offsets of a topic that a query would read after a restart.

@@ -5,6 +5,7 @@ pub mod agent;
 pub mod api;
 pub mod coordinator;
 pub mod definition;
+pub mod endpoint;
 mod error;
 pub mod heartbeat;
 pub mod job;

@@ -7,19 +7,26 @@ use serde_json::Value;
 use andiron_console::Exact;
 use andiron_console::host::{Batch, Dataset, Query};
 use andiron_jobs::api::job_of_user;
+use andiron_jobs::endpoint::{Endpoint, Endpoints};
 
 use andiron_connect_client::{summary, v1};
 
 pub(super) fn query(query: v1::Query) -> Query {
-    let (report, state) = (summary::progress(&query), summary::state(&query));
-    let sources = || query.sources.iter().enumerate().map(|(index, text)| (text, &report["sources"][index]));
-    let letters = sources().filter_map(|(_, source)| source["metrics"]["deadLetterTopics"].as_str());
+    let report = summary::progress(&query);
+    let state = summary::state(&query);
+    let endpoints: Endpoints = serde_json::from_str(&query.endpoints_json)
+        .unwrap_or_else(|_| Endpoints::of_descriptions(&query.sources, &query.sink, query.sink_topic.as_deref()));
+    let sources = endpoints.sources.iter().zip(&query.sources).enumerate();
+    let sources =
+        sources.flat_map(|(index, (endpoint, description))| inputs(endpoint, description, &report["sources"][index]));
+    let reported = report["sources"].as_array().into_iter().flatten();
+    let letters = reported.filter_map(|source| source["metrics"]["deadLetterTopics"].as_str());
     let letters: BTreeSet<&str> = letters.flat_map(|topics| topics.split(',')).collect();
-    let sink = Dataset::of_sink(&query.sink, query.sink_topic.as_deref());
+    let sinks = Dataset::of(&endpoints.sink, &query.sink).into_iter();
 
     Query {
-        sources: sources().flat_map(|(description, source)| inputs(description, source)).collect(),
-        sinks: vec![Dataset { rows_per_second: output_rate(&report), ..sink }],
+        sources: sources.collect(),
+        sinks: sinks.map(|sink| Dataset { rows_per_second: output_rate(&report), ..sink }).collect(),
         dead_letter_topics: letters.into_iter().map(str::to_owned).collect(),
         last: batch(&report),
         state,
@@ -59,11 +66,10 @@ fn output_rate(report: &Value) -> Option<f64> {
 }
 
 /// The topics of a Kafka source, or else the source itself.
-fn inputs(description: &str, source: &Value) -> Vec<Dataset> {
-    let ends = source["endOffset"].as_object().filter(|_| description.starts_with("KafkaV2["));
-    let mut inputs = match ends {
-        Some(ends) => ends.iter().map(|(name, offsets)| topic(name, offsets)).collect(),
-        None => Dataset::of_source(description),
+fn inputs(endpoint: &Endpoint, description: &str, source: &Value) -> Vec<Dataset> {
+    let mut inputs = match (endpoint, source["endOffset"].as_object()) {
+        (Endpoint::Topics { .. }, Some(ends)) => ends.iter().map(|(name, offsets)| topic(name, offsets)).collect(),
+        _ => Dataset::of(endpoint, description),
     };
     if let [only] = &mut inputs[..] {
         only.rows_per_second = source["inputRowsPerSecond"].as_f64();

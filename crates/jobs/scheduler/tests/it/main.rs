@@ -1,6 +1,7 @@
 //! The coordinator and the agents together: scenarios as text, the limits, the stored form, and a model with faults.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod endpoints;
 mod limits;
 mod model;
 mod records;

@@ -28,6 +28,7 @@ pub use self::source::linger;
 pub use self::source::{BoundedRows, MicroBatchSource, TopicPosition, refuse_schema};
 pub use self::table_format::{RowCounts, TableDetails, TableFormat, TargetTable};
 pub use self::write::{DataWriter, RepeatableWriter, WriteCodec, WriteInput, WriteTask, count_rows};
+pub use andiron_jobs::endpoint::Endpoint;
 use andiron_operators::codec::Codec;
 use andiron_plan::spec::{DataType, StructType};
 use andiron_planner::Resolved;

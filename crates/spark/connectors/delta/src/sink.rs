@@ -5,7 +5,8 @@ mod upsert;
 mod widen;
 
 use andiron_connector_api::connector::{
-    Batch, ConnectorSession, MicroBatchSink, OutputMode, Pending, StreamWrite, TableWrite, WriteInput, path_missing,
+    Batch, ConnectorSession, Endpoint, MicroBatchSink, OutputMode, Pending, StreamWrite, TableWrite, WriteInput,
+    path_missing,
 };
 use andiron_plan::spec::{DataType, SaveMode, StructField, StructType};
 use andiron_planner::Resolved;
@@ -210,6 +211,10 @@ fn append(path: &str) -> DeltaWrite {
 impl MicroBatchSink for DeltaSink {
     fn description(&self) -> String {
         format!("DeltaSink[{}]", self.path)
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::table_at(crate::NAME, &self.path)
     }
 
     fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {

@@ -13,7 +13,8 @@ use std::time::{Duration, Instant};
 
 use andiron_connector_api::checkpoint::CheckpointStore;
 use andiron_connector_api::connector::{
-    BoundedRows, ConnectorSession, FileProperty, MicroBatchSource, Pending, SourceRead, StreamingSource, path_missing,
+    BoundedRows, ConnectorSession, Endpoint, FileProperty, MicroBatchSource, Pending, SourceRead, StreamingSource,
+    path_missing,
 };
 use andiron_files::IgnoredFiles;
 use andiron_values::datetime::Zone;
@@ -312,6 +313,10 @@ async fn start(session: &dyn ConnectorSession, newest: &Table, options: &Options
 impl MicroBatchSource for DeltaSource {
     fn description(&self) -> String {
         format!("DeltaSource[{}]", self.log.root().absolute())
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::table_at(crate::NAME, &self.log.root().absolute().to_string())
     }
 
     async fn initialize(&mut self, checkpoint: &CheckpointStore, index: usize) -> Result<(), SparkError> {

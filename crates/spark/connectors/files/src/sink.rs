@@ -16,7 +16,9 @@ use super::FileFormat;
 use super::compact_log::{self, decode, entries_to_read};
 use super::paths::FoundFile;
 use super::write::{FolderWriter, WrittenFile};
-use andiron_connector_api::connector::{Batch, ConnectorSession, MicroBatchSink, Pending, StreamWrite, path_missing};
+use andiron_connector_api::connector::{
+    Batch, ConnectorSession, Endpoint, MicroBatchSink, Pending, StreamWrite, path_missing,
+};
 use andiron_connector_api::folders::unescaped;
 
 /// The folder of the log, in the output folder.
@@ -160,6 +162,10 @@ pub fn add_empty_batch<'a>(folder: Location, conf: &'a Conf, batch: i64) -> Pend
 impl MicroBatchSink for FileSink {
     fn description(&self) -> String {
         format!("FileSink[{}]", self.store.root().plain())
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::Folder { location: self.store.root().plain() }
     }
 
     fn has_output<'a>(&'a self, _query_id: &'a str) -> Pending<'a, bool> {

@@ -26,7 +26,8 @@ use super::listing::Listing;
 use super::paths::{FoundFile, files_of, is_pattern, refreshed};
 use andiron_connector_api::checkpoint::{CheckpointStore, checksum, concurrent, unreadable};
 use andiron_connector_api::connector::{
-    BoundedRows, Connector as _, ConnectorSession, MicroBatchSource, SourceRead, StreamingSource, path_missing,
+    BoundedRows, Connector as _, ConnectorSession, Endpoint, MicroBatchSource, SourceRead, StreamingSource,
+    path_missing,
 };
 use andiron_connector_api::folders::unescaped;
 
@@ -265,6 +266,10 @@ impl FileSource {
 impl MicroBatchSource for FileSource {
     fn description(&self) -> String {
         format!("FileStreamSource[{}]", self.folder.location.absolute())
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::Folder { location: self.folder.location.absolute().to_string() }
     }
 
     async fn initialize(&mut self, checkpoint: &CheckpointStore, index: usize) -> Result<(), SparkError> {

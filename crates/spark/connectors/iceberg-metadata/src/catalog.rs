@@ -48,6 +48,11 @@ pub trait Catalog: fmt::Debug + Send + Sync {
     /// The name in `spark.sql.catalog.NAME`.
     fn name(&self) -> &str;
 
+    /// Where the metadata of a table is or would be, if that follows from its name.
+    fn location(&self, _identifier: &Identifier) -> Option<String> {
+        None
+    }
+
     /// The last levels of the namespaces in `parent`; none if that does not exist.
     fn namespaces<'a>(&'a self, parent: &'a [String]) -> Pending<'a, Option<Vec<String>>>;
 

@@ -3,9 +3,11 @@
 
 use std::sync::Arc;
 
+use andiron_connector_api::connector::Endpoint;
 use andiron_connector_api::connector::catalog_plugin::{self, SESSION_CATALOG};
 use andiron_iceberg_metadata::catalog::{Catalog, Identifier, Table};
 use andiron_iceberg_metadata::catalogs::{at_path, is_implicit, named};
+use andiron_iceberg_metadata::metadata::TableMetadata;
 use andiron_plan::sql::name_parts;
 use andiron_values::conf::Conf;
 use andiron_values::{Options, SparkError, settings};
@@ -113,4 +115,25 @@ pub(crate) async fn find(conf: &Conf, reference: &str) -> Result<Option<Table>, 
 /// Fails with Spark's error if the table does not exist.
 pub(crate) async fn open(conf: &Conf, reference: &str) -> Result<Table, SparkError> {
     find(conf, reference).await?.ok_or_else(|| SparkError::table_not_found(reference))
+}
+
+pub(crate) fn endpoint_of(table: &Table) -> Endpoint {
+    endpoint(&*table.catalog, &table.identifier, Some(&table.metadata))
+}
+
+/// The endpoint of a table that is yet to be created.
+pub(crate) fn future_endpoint(conf: &Conf, reference: &str) -> Result<Endpoint, SparkError> {
+    let (catalog, identifier) = locate(conf, reference)?;
+    Ok(endpoint(&*catalog, &identifier, None))
+}
+
+fn endpoint(catalog: &dyn Catalog, identifier: &Identifier, metadata: Option<&TableMetadata>) -> Endpoint {
+    let mut locations = Vec::from_iter(catalog.location(identifier));
+    if let Some(metadata) = metadata {
+        locations.push(metadata.location.clone());
+        locations.extend(metadata.properties.get("write.data.path").cloned());
+    }
+    locations.dedup();
+    let name = (!catalog.name().is_empty()).then(|| format!("{}.{identifier}", catalog.name()));
+    Endpoint::Table { format: "iceberg".to_owned(), name, locations }
 }

@@ -4,7 +4,7 @@
 mod mirror;
 
 use andiron_connector_api::connector::{
-    Batch, ConnectorSession, MicroBatchSink, OutputMode, Pending, StreamWrite, WriteInput,
+    Batch, ConnectorSession, Endpoint, MicroBatchSink, OutputMode, Pending, StreamWrite, WriteInput,
 };
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::commit::{Change, Epoch, Removal, last_epoch};
@@ -55,6 +55,10 @@ struct IcebergSink {
 impl MicroBatchSink for IcebergSink {
     fn description(&self) -> String {
         self.table.name()
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        reference::endpoint_of(&self.table)
     }
 
     fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {

@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use andiron_connector_api::checkpoint::{CheckpointStore, concurrent, unreadable};
-use andiron_connector_api::connector::{BoundedRows, ConnectorSession, MicroBatchSource, Pending, StreamingSource};
+use andiron_connector_api::connector::{
+    BoundedRows, ConnectorSession, Endpoint, MicroBatchSource, Pending, StreamingSource,
+};
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::metadata::TableMetadata;
 use andiron_iceberg_metadata::predicate::Predicate;
@@ -267,6 +269,10 @@ impl IcebergSource {
 impl MicroBatchSource for IcebergSource {
     fn description(&self) -> String {
         format!("IcebergSource[{}]", self.table.name())
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        crate::reference::endpoint_of(&self.table)
     }
 
     async fn initialize(&mut self, checkpoint: &CheckpointStore, index: usize) -> Result<(), SparkError> {

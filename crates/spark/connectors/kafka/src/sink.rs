@@ -10,8 +10,8 @@ use std::sync::Arc;
 use andiron_client::{Header, MetadataError, ProduceError, Producer, ProducerRecord, SendError};
 use andiron_connector_api::checkpoint::CheckpointStore;
 use andiron_connector_api::connector::{
-    Batch, ConnectorSession, DataWriter, MicroBatchSink, Pending, RealTimeWriter, RepeatableWriter, SinkWrite,
-    StreamWrite, WriteInput, WriteTask,
+    Batch, ConnectorSession, DataWriter, Endpoint, MicroBatchSink, Pending, RealTimeWriter, RepeatableWriter,
+    SinkWrite, StreamWrite, WriteInput, WriteTask,
 };
 use andiron_connector_api::kafka_access::NetworkClient;
 use andiron_operators::codec::{Decoder, Encoder, stays};
@@ -357,6 +357,10 @@ impl KafkaSink {
 impl MicroBatchSink for KafkaSink {
     fn description(&self) -> String {
         DESCRIPTION.to_owned()
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::topic(self.columns.fixed_topic.as_deref())
     }
 
     fn open<'a>(&'a mut self, checkpoint: &'a CheckpointStore) -> Pending<'a, ()> {

@@ -5,7 +5,8 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use andiron_connector_api::connector::{
-    Batch, ConnectorSession, DataWriter, MicroBatchSink, OutputMode, Pending, SinkWrite, StreamWrite, WriteInput,
+    Batch, ConnectorSession, DataWriter, Endpoint, MicroBatchSink, OutputMode, Pending, SinkWrite, StreamWrite,
+    WriteInput,
 };
 use andiron_plan::spec::{SaveMode, StreamTarget};
 use andiron_planner::Resolved;
@@ -22,6 +23,9 @@ pub(crate) trait Destination: Send + Sync + 'static {
 
     /// The name in progress reports.
     fn description(&self) -> String;
+
+    /// The full name of the table or collection; none for an index.
+    fn table(&self) -> Option<String>;
 
     /// Applies the save mode to the existing data. Returns no writer if the rows are to be ignored.
     fn begin<'a>(self: Arc<Self>, columns: &'a Schema, mode: SaveMode) -> Pending<'a, Option<Arc<Self::Writer>>>;
@@ -82,6 +86,10 @@ struct Sink<D> {
 impl<D: Destination> MicroBatchSink for Sink<D> {
     fn description(&self) -> String {
         self.destination.description()
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::Database { table: self.destination.table() }
     }
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {

@@ -415,9 +415,10 @@ pub(super) fn described(session: &Session) -> Vec<Query> {
         message: query.status().message,
         error: query.exception().map(|failure| failure.cause.to_string()),
         last_progress_json: query.last_progress(),
-        sources: query.endpoints().sources.clone(),
-        sink: query.endpoints().sink.clone(),
-        sink_topic: query.endpoints().sink_topic.clone(),
+        sources: query.descriptions().sources.clone(),
+        sink: query.descriptions().sink.clone(),
+        sink_topic: query.descriptions().sink_topic.clone(),
+        endpoints_json: serde_json::json!(query.endpoints()).to_string(),
     };
     session.queries().all().iter().map(query).collect()
 }

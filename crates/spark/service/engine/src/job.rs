@@ -15,11 +15,6 @@ pub use andiron_operators::codec::is_shared;
 
 use crate::query_manager::StreamingQuery;
 
-/// How descriptions of sources and sinks begin if a path follows.
-const OF_FILES: [&str; 4] = ["DeltaSource[", "DeltaSink[", "FileStreamSource[", "FileSink["];
-/// The same if a table's name may follow instead, which has no slash.
-const OF_NAMES: [&str; 2] = ["IcebergSource[", "IcebergSink["];
-
 /// The run to which the sessions of one user belong.
 pub trait JobRun: JobLease {
     /// What its sessions start with.
@@ -47,21 +42,20 @@ pub(crate) async fn register(
     checkpoint: &Location,
     conf: &Conf,
 ) -> Result<(), SparkError> {
-    let endpoints = query.endpoints();
-    let descriptions = endpoints.sources.iter().chain([&endpoints.sink]);
-    let paths = descriptions.filter_map(|text| {
-        let mut kinds = OF_FILES.iter().chain(OF_NAMES.iter().filter(|_| text.contains('/')));
-        kinds.find_map(|kind| text.strip_prefix(kind)?.strip_suffix(']'))
-    });
-    let mut locations = paths.filter_map(|path| Location::parse(path, conf).ok()).chain([checkpoint.clone()]);
+    let descriptions = query.descriptions();
+    // A URL that does not parse with the session's settings is not local.
+    let locations = query.endpoints().locations().filter_map(|path| Location::parse(path, conf).ok());
+    let is_shared = |location: Location| location.local().is_none_or(|path| job.is_shared(path));
+    let is_shared = locations.chain([checkpoint.clone()]).all(is_shared);
     job.register(Query {
         id: query.id().to_owned(),
         name: query.name().map(str::to_owned),
         checkpoint: checkpoint.plain(),
-        is_shared: locations.all(|location| location.local().is_none_or(|path| job.is_shared(path))),
-        sources: endpoints.sources.clone(),
-        sink: endpoints.sink.clone(),
-        sink_topic: endpoints.sink_topic.clone(),
+        is_shared,
+        sources: descriptions.sources.clone(),
+        sink: descriptions.sink.clone(),
+        sink_topic: descriptions.sink_topic.clone(),
+        endpoints: Some(query.endpoints().clone()),
         positions: Vec::new(),
     });
     job.check().await

@@ -4,6 +4,6 @@ mod handle;
 mod listeners;
 mod manager;
 
-pub use handle::{Endpoints, QueryFailure, StreamingQuery};
+pub use handle::{Descriptions, QueryFailure, StreamingQuery};
 pub use listeners::{EventStream, ListenerBus};
 pub use manager::QueryManager;

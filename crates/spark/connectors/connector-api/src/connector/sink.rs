@@ -13,7 +13,7 @@ use arrow::array::RecordBatch;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 
-use super::{Pending, WriteInput};
+use super::{Endpoint, Pending, WriteInput};
 use crate::checkpoint::CheckpointStore;
 use crate::connector::ConnectorSession;
 
@@ -126,6 +126,9 @@ pub const REPEATED_PATHS: &str = ".";
 pub trait MicroBatchSink: Send {
     /// The sink's name in progress reports.
     fn description(&self) -> String;
+
+    /// What it writes. A job stays on its node if one of these locations is local.
+    fn endpoint(&self) -> Endpoint;
 
     /// Called before the query recovers from its checkpoint, so that the sink can fence an earlier run first.
     fn open<'a>(&'a mut self, _checkpoint: &'a CheckpointStore) -> Pending<'a, ()> {

@@ -17,7 +17,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Union, cas
 use indexmap::IndexMap;
 
 use super::counted::CountedTable;
-use super::{ConnectorSession, SourceRead};
+use super::{ConnectorSession, Endpoint, SourceRead};
 use crate::checkpoint::CheckpointStore;
 
 /// The rows of one micro-batch of one source, and how many of them have been read.
@@ -99,6 +99,9 @@ pub struct TopicPosition {
 pub trait MicroBatchSource: Send {
     /// The source's name in progress reports.
     fn description(&self) -> String;
+
+    /// What it reads. A job stays on its node if one of these locations is local.
+    fn endpoint(&self) -> Endpoint;
 
     /// Loads the initial offset or, for a new query, resolves and stores it. `index` is its position in the query.
     async fn initialize(&mut self, checkpoint: &CheckpointStore, index: usize) -> Result<(), SparkError>;

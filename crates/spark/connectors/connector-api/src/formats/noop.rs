@@ -3,7 +3,8 @@
 use andiron_planner::Resolved;
 
 use crate::connector::{
-    Batch, Capability, Connector, ConnectorSession, MicroBatchSink, Pending, SinkWrite, StreamWrite, count_rows,
+    Batch, Capability, Connector, ConnectorSession, Endpoint, MicroBatchSink, Pending, SinkWrite, StreamWrite,
+    count_rows,
 };
 
 /// The connector, which is also its own streaming sink.
@@ -40,6 +41,10 @@ impl Connector for Noop {
 impl MicroBatchSink for Noop {
     fn description(&self) -> String {
         "org.apache.spark.sql.execution.datasources.noop.NoopTable$".to_owned()
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::Other
     }
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {

@@ -28,8 +28,8 @@ use serde::{Deserialize, Serialize};
 pub use self::micro_batch::RateMicroBatch;
 use crate::checkpoint::CheckpointStore;
 use crate::connector::{
-    BoundedRows, Capability, Connector, ConnectorSession, MicroBatchSource, Pending, SourceRead, StreamingSource,
-    refuse_schema,
+    BoundedRows, Capability, Connector, ConnectorSession, Endpoint, MicroBatchSource, Pending, SourceRead,
+    StreamingSource, refuse_schema,
 };
 
 pub const CODECS: &[Codec] = &[Codec::of::<RateScan>()];
@@ -178,6 +178,10 @@ impl MicroBatchSource for RateSource {
             "RateStreamV2[rowsPerSecond={}, rampUpTimeSeconds={}, numPartitions={}",
             self.rate.rows_per_second, self.rate.ramp_up_seconds, self.partitions
         )
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::Generated
     }
 
     async fn initialize(&mut self, checkpoint: &CheckpointStore, index: usize) -> Result<(), SparkError> {

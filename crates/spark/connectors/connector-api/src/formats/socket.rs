@@ -19,8 +19,8 @@ use tokio::sync::mpsc;
 
 use crate::checkpoint::{CheckpointStore, unreadable};
 use crate::connector::{
-    BoundedRows, Capability, Connector, ConnectorSession, MicroBatchSource, Pending, SourceRead, StreamingSource,
-    linger, refuse_schema,
+    BoundedRows, Capability, Connector, ConnectorSession, Endpoint, MicroBatchSource, Pending, SourceRead,
+    StreamingSource, linger, refuse_schema,
 };
 
 /// The connector `socket`, for streaming reads only.
@@ -121,6 +121,10 @@ async fn read_lines(stream: impl AsyncRead + Unpin, lines: mpsc::Sender<io::Resu
 impl MicroBatchSource for Source {
     fn description(&self) -> String {
         format!("TextSocketV2[host: {}, port: {}]", self.host, self.port)
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::Other
     }
 
     async fn initialize(&mut self, _checkpoint: &CheckpointStore, _index: usize) -> Result<(), SparkError> {

@@ -219,6 +219,13 @@ impl Catalog for Hadoop {
         &self.name
     }
 
+    fn location(&self, identifier: &Identifier) -> Option<String> {
+        if self.is_static(identifier) {
+            return Some(identifier.name.clone());
+        }
+        self.table_folder(identifier).ok().map(|folder| folder.path)
+    }
+
     fn namespaces<'a>(&'a self, parent: &'a [String]) -> Pending<'a, Option<Vec<String>>> {
         Box::pin(self.children(parent, false))
     }

@@ -7,7 +7,7 @@ mod upkeep;
 
 use andiron_connector_api::changes::Upserts;
 use andiron_connector_api::connector::{
-    Batch, ConnectorSession, MicroBatchSink, OutputMode, Pending, SinkWrite, StreamWrite, TableWrite,
+    Batch, ConnectorSession, Endpoint, MicroBatchSink, OutputMode, Pending, SinkWrite, StreamWrite, TableWrite,
 };
 use andiron_connector_api::widening::Growth;
 use andiron_iceberg_metadata::catalog::Table;
@@ -35,6 +35,7 @@ pub(super) fn is_mirror(options: &Options) -> Result<bool, SparkError> {
 pub(super) struct MirrorSink {
     conf: Conf,
     reference: String,
+    endpoint: Endpoint,
     options: Options,
     partition_by: Vec<String>,
     /// None without `mergeSchema`.
@@ -68,9 +69,14 @@ impl MirrorSink {
         if let Some(table) = &table {
             Settings { options: &options, conf: session.conf(), metadata: &table.metadata }.check()?;
         }
+        let endpoint = match &table {
+            Some(table) => reference::endpoint_of(table),
+            None => reference::future_endpoint(session.conf(), &reference)?,
+        };
         Ok(Self {
             conf: session.conf().clone(),
             reference,
+            endpoint,
             options,
             partition_by,
             growth,
@@ -163,6 +169,10 @@ impl MirrorSink {
 impl MicroBatchSink for MirrorSink {
     fn description(&self) -> String {
         format!("IcebergSink[{}]", self.reference)
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        self.endpoint.clone()
     }
 
     fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {

@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 
 use andiron_client::{Client, ProducerRecord, TransactionError};
 use andiron_connector_api::checkpoint::CheckpointStore;
-use andiron_connector_api::connector::{Batch, ConnectorSession, MicroBatchSink, Pending, RealTimeWriter, WriteInput};
+use andiron_connector_api::connector::{
+    Batch, ConnectorSession, Endpoint, MicroBatchSink, Pending, RealTimeWriter, WriteInput,
+};
 use andiron_connector_api::kafka_access::config_error;
 use andiron_protocol::error::ErrorCode;
 use andiron_values::{Exception, SparkError};
@@ -178,6 +180,10 @@ impl TransactionalSink {
 impl MicroBatchSink for TransactionalSink {
     fn description(&self) -> String {
         DESCRIPTION.to_owned()
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::topic(self.writer.writer.columns.fixed_topic.as_deref())
     }
 
     fn open<'a>(&'a mut self, checkpoint: &'a CheckpointStore) -> Pending<'a, ()> {

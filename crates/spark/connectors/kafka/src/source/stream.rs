@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use andiron_client::OffsetSpec;
 use andiron_connector_api::checkpoint::CheckpointStore;
-use andiron_connector_api::connector::{BoundedRows, ConnectorSession, MicroBatchSource, TopicPosition, linger};
+use andiron_connector_api::connector::{
+    BoundedRows, ConnectorSession, Endpoint, MicroBatchSource, TopicPosition, linger,
+};
 use andiron_protocol::KafkaUuid as _;
 use andiron_streaming::checkpoint::encode_initial_offset;
 use andiron_streaming::kafka::planning::{self, Admission};
@@ -135,6 +137,19 @@ fn parse(text: &str) -> Result<Position, SparkError> {
 impl MicroBatchSource for KafkaSource {
     fn description(&self) -> String {
         self.cluster.options.subscription.description()
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        let subscription = &self.cluster.options.subscription;
+        let mut names = match subscription {
+            Subscription::Topics(names) => names.clone(),
+            Subscription::Pattern(_) => Vec::new(),
+            Subscription::Assign(partitions) => {
+                partitions.iter().map(|partition| partition.topic.to_string()).collect()
+            }
+        };
+        names.dedup();
+        Endpoint::Topics { names, is_assigned: matches!(subscription, Subscription::Assign(_)) }
     }
 
     async fn initialize(&mut self, checkpoint: &CheckpointStore, index: usize) -> Result<(), SparkError> {

@@ -176,6 +176,10 @@ impl Destination for Output {
         format!("CassandraTable({})", self.name())
     }
 
+    fn table(&self) -> Option<String> {
+        Some(self.name())
+    }
+
     fn begin<'a>(self: Arc<Self>, input: &'a Schema, mode: SaveMode) -> Pending<'a, Option<Arc<Writer>>> {
         Box::pin(async move {
             let table = Table::open(&self.options).await?;

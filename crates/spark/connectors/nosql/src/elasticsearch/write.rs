@@ -168,6 +168,10 @@ impl Destination for Output {
         "org.elasticsearch.spark.sql.streaming.EsSparkSqlStreamingSink".to_owned()
     }
 
+    fn table(&self) -> Option<String> {
+        None
+    }
+
     fn begin<'a>(self: Arc<Self>, _columns: &'a Schema, mode: SaveMode) -> Pending<'a, Option<Arc<Self>>> {
         Box::pin(async move {
             let Some(index) = self.actions.fixed_index() else {

@@ -58,6 +58,10 @@ impl Destination for Output {
         format!("MongoTable({}.{})", self.database, self.collection)
     }
 
+    fn table(&self) -> Option<String> {
+        Some(format!("{}.{}", self.database, self.collection))
+    }
+
     fn begin<'a>(self: Arc<Self>, input: &'a Schema, mode: SaveMode) -> Pending<'a, Option<Arc<Writer>>> {
         Box::pin(async move {
             match mode {

@@ -2,7 +2,7 @@
 //! or in the log of its job.
 
 use andiron_connector_api::connector::{
-    Batch, Capability, Connector, ConnectorSession, MicroBatchSink, Pending, SinkWrite, StreamWrite,
+    Batch, Capability, Connector, ConnectorSession, Endpoint, MicroBatchSink, Pending, SinkWrite, StreamWrite,
 };
 use andiron_planner::Resolved;
 use andiron_planner::show::{cells_of, table_text};
@@ -97,6 +97,10 @@ impl MicroBatchSink for ConsoleSink {
             self.rows,
             self.truncate > 0
         )
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::Other
     }
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {

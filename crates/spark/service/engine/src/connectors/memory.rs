@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use andiron_connector_api::connector::{
-    Batch, Capability, Connector, ConnectorSession, MicroBatchSink, OutputMode, Pending, StreamWrite,
+    Batch, Capability, Connector, ConnectorSession, Endpoint, MicroBatchSink, OutputMode, Pending, StreamWrite,
 };
 use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_operators::{MemoryTable, compact};
@@ -120,6 +120,10 @@ impl MemorySink {
 impl MicroBatchSink for MemorySink {
     fn description(&self) -> String {
         "MemorySink".to_owned()
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::Other
     }
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {

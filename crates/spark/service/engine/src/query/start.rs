@@ -6,6 +6,7 @@ use std::time::Duration;
 use andiron_connector_api::checkpoint::CheckpointStore;
 use andiron_connector_api::connector::{Capability, Connector, MicroBatchSink, Pending};
 use andiron_delta::Journal;
+use andiron_jobs::endpoint::Endpoints;
 use andiron_kafka_connector::dead_letters::{self, Check, DeadLetters};
 use andiron_plan::spec::{self, WriteStreamStart};
 use andiron_planner::resolved::Resolved;
@@ -22,7 +23,7 @@ use super::driver::{CurrentBatch, Driver, Evolution, PlannedSource, RealTime, te
 use super::progress::ProgressReporter;
 use crate::Session;
 use crate::query::{sink, supported};
-use crate::query_manager::{Endpoints, StreamingQuery};
+use crate::query_manager::{Descriptions, StreamingQuery};
 use crate::rewind::{self, Recorder};
 
 pub struct Started {
@@ -159,13 +160,15 @@ async fn prepare(session: &Arc<Session>, start: &WriteStreamStart, rows: Resolve
     };
     let journal = recorder.as_ref().map(|recorder| Arc::clone(&recorder.journal));
     let mut sink = Journal::during(journal, sink::create(session, start, connector, &rows, &metadata.id)).await?;
-    let endpoints = Endpoints {
+    let endpoints =
+        Endpoints { sources: sources.iter().map(|planned| planned.source.endpoint()).collect(), sink: sink.endpoint() };
+    let descriptions = Descriptions {
         sources: sources.iter().map(|planned| planned.source.description()).collect(),
         sink: sink.description(),
-        sink_topic: start.option("topic").filter(|_| start.format.eq_ignore_ascii_case("kafka")).map(str::to_owned),
+        sink_topic: endpoints.sink.topic_name().map(str::to_owned),
     };
     let recent_max = usize::try_from(session.conf().value(settings::RECENT_PROGRESS_UPDATES)).unwrap_or(0).max(1);
-    let query = StreamingQuery::new(metadata.id, name.clone(), endpoints, recent_max);
+    let query = StreamingQuery::new(metadata.id, name.clone(), descriptions, endpoints, recent_max);
     // Other queries with a real-time trigger run in micro-batches without a pause.
     let supports_real_time = state.supports_real_time() && sources.iter().all(|it| it.source.supports_real_time());
     let real_time = match batch_duration.filter(|_| supports_real_time) {
@@ -220,7 +223,7 @@ async fn recorder(
     recorder.set_sink(sink);
     for PlannedSource { leaf, source, dead_letters } in &*sources {
         let topics = dead_letters.iter().flat_map(DeadLetters::topics).map(str::to_owned).collect();
-        recorder.add_source(session, job.settings(), (leaf, source.description()), topics);
+        recorder.add_source(session, job.settings(), leaf, &**source, topics);
     }
     Ok(Some(recorder))
 }

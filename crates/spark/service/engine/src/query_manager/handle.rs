@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use andiron_jobs::endpoint::Endpoints;
 use andiron_plan::spec::QueryInstanceId;
 use andiron_streaming::events;
 use andiron_streaming::progress::{Progress, QueryStatus};
@@ -51,7 +52,7 @@ struct QueryState {
 
 /// What a query reads and writes, as described in its progress reports.
 #[derive(PartialEq)]
-pub struct Endpoints {
+pub struct Descriptions {
     pub sources: Vec<String>,
     pub sink: String,
     /// The description of a Kafka sink does not have it.
@@ -64,6 +65,7 @@ pub struct StreamingQuery {
     run_id: String,
     name: Option<String>,
     started_ms: i64,
+    descriptions: Descriptions,
     endpoints: Endpoints,
     /// How many progress reports are kept.
     recent_max: usize,
@@ -77,12 +79,19 @@ pub struct StreamingQuery {
 }
 
 impl StreamingQuery {
-    pub(crate) fn new(id: String, name: Option<String>, endpoints: Endpoints, recent_max: usize) -> Arc<Self> {
+    pub(crate) fn new(
+        id: String,
+        name: Option<String>,
+        descriptions: Descriptions,
+        endpoints: Endpoints,
+        recent_max: usize,
+    ) -> Arc<Self> {
         Arc::new(Self {
             id,
             run_id: uuid::Uuid::new_v4().to_string(),
             name,
             started_ms: now_ms(),
+            descriptions,
             endpoints,
             recent_max,
             state: Mutex::new(QueryState {
@@ -120,6 +129,10 @@ impl StreamingQuery {
     /// When this run was started.
     pub fn started_ms(&self) -> i64 {
         self.started_ms
+    }
+
+    pub fn descriptions(&self) -> &Descriptions {
+        &self.descriptions
     }
 
     pub fn endpoints(&self) -> &Endpoints {

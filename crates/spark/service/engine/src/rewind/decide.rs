@@ -3,14 +3,14 @@
 use andiron_delta::StreamRead;
 use andiron_delta::rewind::TableChange;
 use andiron_jobs::api::{QueryRewind, RewindPlan};
+use andiron_jobs::endpoint::Endpoint;
 use andiron_streaming::machine::OffsetText;
 use andiron_values::SparkError;
 
 use super::folder::{Decision, QueryDecision, TableDecision};
 use super::history::{History, Target};
 use super::obstacle;
-use super::sources::path_in;
-use super::tables::{FOREACH_BATCH, Tables};
+use super::tables::Tables;
 use crate::Session;
 
 /// A source must not have read this version of its table or a later one.
@@ -95,7 +95,10 @@ pub(super) async fn decide(
             checkpoint: history.query.checkpoint.clone(),
             target: target.point.clone(),
             sources: history.description.sources.len(),
-            file_sink: path_in(&history.query.sink, "FileSink").map(str::to_owned),
+            file_sink: match &history.sink {
+                Endpoint::Folder { location } => Some(location.clone()),
+                _ => None,
+            },
             positions,
         });
     }
@@ -119,7 +122,7 @@ fn outline(history: &History<'_>, target: &Target) -> Result<QueryRewind, SparkE
     if history.last_batch <= target.batch() {
         return Ok(shown);
     }
-    if query.sink == FOREACH_BATCH && target.batch().map_or(0, |batch| batch + 1) < tracked_from {
+    if history.sink == Endpoint::Function && target.batch().map_or(0, |batch| batch + 1) < tracked_from {
         return Err(obstacle(format!(
             "the batches of the query {} before {tracked_from} ran outside a job, so what foreachBatch wrote in them is not known",
             shown.query
@@ -131,13 +134,16 @@ fn outline(history: &History<'_>, target: &Target) -> Result<QueryRewind, SparkE
         Some(batch) => target.has_state.then(|| format!("Its state and watermark become those after batch {batch}")),
     });
     let again = "and will be written again";
-    shown.warnings.extend(match (&query.sink_topic, path_in(&query.sink, "FileSink")) {
-        _ if path_in(&query.sink, "DeltaSink").is_some() => None,
-        _ if query.sink == FOREACH_BATCH => Some(format!(
+    shown.warnings.extend(match (&history.sink, history.sink.topic_name()) {
+        // A table goes back too. `History::read` has refused one that cannot.
+        (Endpoint::Table { .. }, _) => None,
+        (Endpoint::Function, _) => Some(format!(
             "What foreachBatch has written elsewhere than in Delta tables, or from other threads, stays, {again}"
         )),
-        (Some(topic), _) => Some(format!("The records in the topic {topic} stay, {again}")),
-        (_, Some(path)) => Some(format!("The files in {path} stay, and their rows will be written again")),
+        (Endpoint::Folder { location }, _) => {
+            Some(format!("The files in {location} stay, and their rows will be written again"))
+        }
+        (_, Some(topic)) => Some(format!("The records in the topic {topic} stay, {again}")),
         _ => Some(format!("The rows in {} stay, {again}", query.sink)),
     });
     let letters = history.description.sources.iter().flat_map(|source| &source.dead_letter_topics);

@@ -1,6 +1,7 @@
 //! The past of one query, without the batches that earlier rewinds have undone.
 
 use andiron_delta::{Journal, WrittenTable};
+use andiron_jobs::endpoint::Endpoint;
 use andiron_jobs::job::Query;
 use andiron_stateful::rewind as state;
 use andiron_streaming::machine::OffsetText;
@@ -8,7 +9,6 @@ use andiron_values::SparkError;
 use futures::{StreamExt as _, TryStreamExt as _};
 
 use super::folder::{Description, Folder, Point, batch_of_entry, first_batch};
-use super::sources::path_in;
 use super::{incomplete, obstacle, time_text};
 use crate::Session;
 
@@ -17,6 +17,7 @@ const STATE_IS_GONE: &str = "CANNOT_LOAD_STATE_STORE.CANNOT_READ_DELTA_FILE_NOT_
 
 pub(super) struct History<'a> {
     pub query: &'a Query,
+    pub sink: Endpoint,
     pub folder: Folder,
     pub description: Description,
     pub tables: Vec<WrittenTable>,
@@ -60,7 +61,10 @@ impl<'a> History<'a> {
             obstacle(format!("the checkpoint {checkpoint} is gone, or the job has not run with it yet"))
         })?;
         description.sources.iter().try_for_each(|source| source.check_kind())?;
-        if let Some(format) = description.sink_format.as_ref().filter(|_| path_in(&query.sink, "DeltaSink").is_none()) {
+        let sink = query.endpoints().sink;
+        if let Some(format) = &description.sink_format
+            && sink.table_location(andiron_delta::NAME).is_none()
+        {
             return Err(SparkError::unsupported(format!("rewinding the sink {} of the format {format}", query.sink)));
         }
         if folder.incomplete(false).await?.is_some() {
@@ -89,6 +93,7 @@ impl<'a> History<'a> {
         let tables = Journal::stored_tables(&folder.store).await?;
         Ok(Self {
             query,
+            sink,
             folder,
             description,
             tables,

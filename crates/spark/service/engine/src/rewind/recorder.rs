@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use andiron_connector_api::checkpoint::CheckpointStore;
-use andiron_connector_api::connector::{Connector, Pending, StreamingSource};
+use andiron_connector_api::connector::{Connector, MicroBatchSource, Pending, StreamingSource};
 use andiron_delta::Journal;
 use andiron_stateful::rewind as state;
 use andiron_values::SparkError;
@@ -79,10 +79,11 @@ impl Recorder {
         &mut self,
         session: &Session,
         job_settings: &Settings,
-        source: (&StreamingSource, String),
+        leaf: &StreamingSource,
+        source: &dyn MicroBatchSource,
         dead_letter_topics: Vec<String>,
     ) {
-        self.description.sources.push(Source::new(session, job_settings, source, dead_letter_topics));
+        self.description.sources.push(Source::new(session, job_settings, leaf, source, dead_letter_topics));
     }
 
     pub fn set_sink(&mut self, connector: &dyn Connector) {

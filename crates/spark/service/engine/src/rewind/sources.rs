@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use andiron_connector_api::connector::StreamingSource;
+use andiron_connector_api::connector::{Endpoint, MicroBatchSource, StreamingSource};
 use andiron_delta::StreamRead;
 use andiron_jobs::job::Position;
 use andiron_kafka_connector::rewind::{self as topics, Connection};
@@ -15,14 +15,14 @@ use super::counted;
 use super::history::{History, Target};
 use crate::Session;
 
-/// How the descriptions of sources begin whose rows follow from their offsets.
-const GENERATED: [&str; 2] = ["RateStreamV2[", "RatePerMicroBatchStream["];
-
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Source {
     /// As in progress reports.
     description: String,
+    /// None if an earlier release has stored the source.
+    #[serde(default)]
+    endpoint: Option<Endpoint>,
     kafka: Option<Connection>,
     pub delta: Option<StreamRead>,
     pub dead_letter_topics: Vec<String>,
@@ -35,31 +35,33 @@ pub(super) struct Move {
     pub positions: Vec<Position>,
 }
 
-/// The path in a description such as `DeltaSink[path]`.
-pub(super) fn path_in<'a>(description: &'a str, kind: &str) -> Option<&'a str> {
-    description.strip_prefix(kind)?.strip_prefix('[')?.strip_suffix(']')
-}
-
 impl Source {
     pub fn new(
         session: &Session,
         job_settings: &Settings,
-        (leaf, description): (&StreamingSource, String),
+        leaf: &StreamingSource,
+        source: &dyn MicroBatchSource,
         dead_letter_topics: Vec<String>,
     ) -> Self {
-        let (options, of_server) = (&leaf.read.options, &session.shared().table_options);
-        let connection = |_| Connection::new(session.for_connectors(), of_server, options, job_settings);
+        let endpoint = source.endpoint();
+        let options = &leaf.read.options;
+        let of_server = &session.shared().table_options;
+        let connection = || Connection::new(session.for_connectors(), of_server, options, job_settings);
         Self {
-            kafka: path_in(&description, "KafkaV2").map(connection),
-            delta: path_in(&description, "DeltaSource").map(|path| StreamRead::new(path, options)),
-            description,
+            kafka: matches!(endpoint, Endpoint::Topics { .. }).then(connection),
+            delta: endpoint.table_location(andiron_delta::NAME).map(|path| StreamRead::new(path, options)),
+            description: source.description(),
+            endpoint: Some(endpoint),
             dead_letter_topics,
         }
     }
 
+    fn endpoint(&self) -> Endpoint {
+        self.endpoint.clone().unwrap_or_else(|| Endpoint::of_description(&self.description))
+    }
+
     pub fn check_kind(&self) -> Result<(), SparkError> {
-        let is_generated = GENERATED.iter().any(|kind| self.description.starts_with(kind));
-        if self.kafka.is_some() || self.delta.is_some() || is_generated {
+        if self.kafka.is_some() || self.delta.is_some() || self.endpoint() == Endpoint::Generated {
             return Ok(());
         }
         Err(SparkError::unsupported(format!("rewinding the source {}", self.description)))
@@ -112,7 +114,7 @@ impl Source {
                 topic: topic.to_owned(),
                 topic_id: topics::topic_id(from, topic).or_else(|| topics::topic_id(until, topic)),
                 offsets,
-                is_assigned: self.description.starts_with("KafkaV2[Assign["),
+                is_assigned: matches!(self.endpoint(), Endpoint::Topics { is_assigned: true, .. }),
             });
         }
         moved

@@ -2,14 +2,12 @@
 
 use andiron_delta::WrittenTable;
 use andiron_delta::rewind::{self as delta, Cut, FoundTable, TableChange, TableRewind};
+use andiron_jobs::endpoint::Endpoint;
 use andiron_values::SparkError;
 
 use super::history::{History, Target};
-use super::sources::path_in;
 use super::{counted, obstacle};
 use crate::Session;
-
-pub(super) const FOREACH_BATCH: &str = "ForeachBatchSink";
 
 /// A table that goes back.
 pub(super) struct Table {
@@ -55,7 +53,8 @@ impl Tables {
     }
 
     async fn add_written(&mut self, session: &Session, query: usize, history: &History<'_>) -> Result<(), SparkError> {
-        let (sink_path, is_function) = (path_in(&history.query.sink, "DeltaSink"), history.query.sink == FOREACH_BATCH);
+        let sink_path = history.sink.table_location(andiron_delta::NAME);
+        let is_function = history.sink == Endpoint::Function;
         let sink = match sink_path {
             Some(path) => delta::find(session.for_connectors(), path).await?,
             None => None,

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::{Instance, read};
 use crate::checkpoint::CheckpointStore;
-use crate::connector::{BoundedRows, ConnectorSession, MicroBatchSource};
+use crate::connector::{BoundedRows, ConnectorSession, Endpoint, MicroBatchSource};
 
 pub(super) struct Source {
     instance: Instance,
@@ -37,6 +37,10 @@ impl Source {
 impl MicroBatchSource for Source {
     fn description(&self) -> String {
         format!("PythonMicroBatchStream[{}]", self.instance.class.pickled.name)
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::Other
     }
 
     async fn initialize(&mut self, _checkpoint: &CheckpointStore, _index: usize) -> Result<(), SparkError> {

@@ -11,7 +11,7 @@ use futures::TryStreamExt as _;
 use serde_json::{Value, json};
 
 use super::{Class, pairs, schema_json};
-use crate::connector::{Batch, ConnectorSession, MicroBatchSink, Pending, SinkWrite, StreamWrite};
+use crate::connector::{Batch, ConnectorSession, Endpoint, MicroBatchSink, Pending, SinkWrite, StreamWrite};
 
 /// PySpark's `PythonEvalType` of `mapInArrow`.
 const MAP_IN_ARROW: i32 = 207;
@@ -116,6 +116,10 @@ impl Sink {
 impl MicroBatchSink for Sink {
     fn description(&self) -> String {
         format!("PythonTable[{}]", self.class.pickled.name)
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::Other
     }
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::{Range, invalid, partitions, positive, schema};
 use crate::checkpoint::{CheckpointStore, unreadable};
 use crate::connector::{
-    BoundedRows, Capability, Connector, ConnectorSession, MicroBatchSource, Pending, SourceRead, StreamingSource,
-    refuse_schema,
+    BoundedRows, Capability, Connector, ConnectorSession, Endpoint, MicroBatchSource, Pending, SourceRead,
+    StreamingSource, refuse_schema,
 };
 
 /// The connector `rate-micro-batch`, for streaming reads only.
@@ -87,6 +87,10 @@ impl MicroBatchSource for Source {
             "RatePerMicroBatchStream[rowsPerBatch={rows}, numPartitions={partitions}, startTimestamp={start_ms}, \
              advanceMsPerBatch={advance_ms}]"
         )
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::Generated
     }
 
     async fn initialize(&mut self, _checkpoint: &CheckpointStore, _index: usize) -> Result<(), SparkError> {

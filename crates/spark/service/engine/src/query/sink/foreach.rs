@@ -1,7 +1,7 @@
 //! The sink of `foreach`. Each partition of a batch passes its rows to the user's function in a Python worker.
 
 use andiron_analyzer::{ResolverSession, resolve};
-use andiron_connector_api::connector::{Batch, Capability, Connector, MicroBatchSink, Pending};
+use andiron_connector_api::connector::{Batch, Capability, Connector, Endpoint, MicroBatchSink, Pending};
 use andiron_plan::spec::PythonUdf;
 use futures::TryStreamExt as _;
 
@@ -28,6 +28,10 @@ pub(super) struct ForeachSink {
 impl MicroBatchSink for ForeachSink {
     fn description(&self) -> String {
         "ForeachWriterTable".to_owned()
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::Other
     }
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {

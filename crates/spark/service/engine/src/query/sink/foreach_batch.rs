@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use andiron_analyzer::ResolverSession;
-use andiron_connector_api::connector::{Batch, Capability, Connector, MicroBatchSink, Pending};
+use andiron_connector_api::connector::{Batch, Capability, Connector, Endpoint, MicroBatchSink, Pending};
 use andiron_plan::spec::WriteStreamStart;
 use andiron_planner::cluster;
 use andiron_python::BatchWorker;
@@ -72,6 +72,10 @@ impl ForeachBatchSink {
 impl MicroBatchSink for ForeachBatchSink {
     fn description(&self) -> String {
         "ForeachBatchSink".to_owned()
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::Function
     }
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {

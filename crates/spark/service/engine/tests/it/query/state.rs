@@ -8,7 +8,7 @@ mod stored;
 
 use std::collections::BTreeMap;
 
-use andiron_connector_api::connector::{Batch, MicroBatchSink, Pending};
+use andiron_connector_api::connector::{Batch, Endpoint, MicroBatchSink, Pending};
 use andiron_plan::spec::ReadSource;
 use andiron_values::seeded::{Random, seeds};
 use arrow::array::RecordBatch;
@@ -67,6 +67,10 @@ struct Recorder(Arc<Mutex<Batches>>);
 impl MicroBatchSink for Recorder {
     fn description(&self) -> String {
         "Recorder".to_owned()
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::Other
     }
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {

@@ -1,0 +1,84 @@
+"""A local path in any source or sink keeps a job on its node, also if its checkpoint is shared."""
+import pytest
+from job_commands import Jobs
+from samples import sample
+from server import Andiron
+
+pytestmark = pytest.mark.spark
+
+SCRIPT = """
+    import sys
+    from pyspark.sql import SparkSession
+
+    spark = SparkSession.builder.getOrCreate()
+    shared, folder, *kinds = sys.argv[1:]
+    for catalog, warehouse in {"lake": folder, "far": shared}.items():
+        spark.conf.set(f"spark.sql.catalog.{catalog}", "org.apache.iceberg.spark.SparkCatalog")
+        spark.conf.set(f"spark.sql.catalog.{catalog}.type", "hadoop")
+        spark.conf.set(f"spark.sql.catalog.{catalog}.warehouse", f"{warehouse}/{catalog}")
+
+    def saved(form):
+        spark.range(1).write.save(f"{folder}/{form}", form)
+        return f"{folder}/{form}"
+
+    def created(name, clause=""):
+        spark.sql(f"CREATE TABLE {name} (id LONG) USING iceberg {clause}")
+        return name
+
+    def path_of(name):
+        return f"{folder}/{name.replace('.', '/')}"
+
+    def written(form, **options):
+        return spark.readStream.format("rate").load().selectExpr("value AS id").writeStream.format(form).options(**options)
+
+    def dropped(rows):
+        return rows.writeStream.format("noop")
+
+    writers = {
+        "from delta": lambda: dropped(spark.readStream.load(saved("delta"), "delta")),
+        "from files": lambda: dropped(spark.readStream.schema("id long").json(saved("json"))),
+        "from iceberg by name": lambda: dropped(spark.readStream.table(created("lake.db.a"))),
+        "from iceberg by path": lambda: dropped(spark.readStream.load(path_of(created("lake.db.b")), "iceberg")),
+        "into delta": lambda: written("delta", path=f"{folder}/table"),
+        "into files": lambda: written("parquet", path=f"{folder}/files"),
+        "into iceberg by name": lambda: written("iceberg", path=created("lake.db.c")),
+        "into iceberg by path": lambda: written("iceberg", path=path_of(created("lake.db.d"))),
+        "into iceberg's data path": lambda: written("iceberg", path=created("far.db.e", f"TBLPROPERTIES ('write.data.path' = '{folder}/data')")),
+        "into a mirror by name": lambda: written("iceberg", path=created("lake.db.f"), schemaEvolution=True),
+        "into a new mirror by name": lambda: written("iceberg", path="lake.db.g", schemaEvolution=True),
+        "into a new mirror by path": lambda: written("iceberg", path=f"{folder}/mirror", schemaEvolution=True),
+    }
+    for number, kind in enumerate(kinds):
+        writers[kind]().trigger(processingTime="1 hour").start(checkpointLocation=f"{shared}/checkpoint-{number}")
+    spark.streams.awaitAnyTermination()
+"""
+KINDS = [line.split('"')[1] for line in SCRIPT.splitlines() if '": lambda:' in line]
+
+
+@pytest.fixture(scope="module")
+def server_jobs(binary, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("placement")
+    server = Andiron(binary, folder / "server", cwd=folder, overrides=[f"andiron.query.shared.paths={folder / 'shared'}"]).start()
+    yield Jobs(binary, server.remote, folder)
+    server.stop()
+
+
+@pytest.fixture
+def jobs(server_jobs):
+    yield server_jobs
+    server_jobs.remove_all()
+
+
+def is_movable(jobs, shared, folder, kinds):
+    jobs.submit("placed", "placed.py", SCRIPT, arguments=[shared, folder, *kinds])
+    return jobs.wait("placed", lambda job: len(job["queries"]) == len(kinds), state="running")["movable"]
+
+
+def test_a_job_can_move_if_all_its_paths_are_shared(jobs):
+    shared = jobs.folder / "shared/all"
+    assert is_movable(jobs, shared, shared, KINDS)
+
+
+@pytest.mark.parametrize("kind", sample(KINDS, ["into iceberg by name", "into a new mirror by name", "from iceberg by name"]))
+def test_a_local_path_keeps_a_job_on_its_node(jobs, tmp_path, kind):
+    assert not is_movable(jobs, jobs.folder / "shared" / tmp_path.name, tmp_path, [kind])
