@@ -94,7 +94,7 @@ const RESTRICTIONS: [Restriction; 3] = [
     },
     Restriction {
         dependencies: &["andiron-delta", "andiron-kafka-connector", "andiron-jdbc", "andiron-nosql", "andiron-iceberg"],
-        users: &["engine", "iceberg", "server"],
+        users: &["engine", "job-runner", "iceberg", "server"],
         except: &[],
         reason: "other crates reach a connector through the trait Connector",
     },

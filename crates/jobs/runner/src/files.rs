@@ -1,5 +1,7 @@
 //! The folder of a Python job on a node. It has the same path in every run, and keeps what the script has put there itself.
 
+#![expect(clippy::disallowed_methods, reason = "a job's program is not user data")]
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;

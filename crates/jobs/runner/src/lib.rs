@@ -4,6 +4,7 @@
 mod files;
 mod heartbeats;
 mod limits;
+mod pipeline;
 mod programs;
 mod requests;
 mod run;

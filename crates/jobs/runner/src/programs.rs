@@ -5,15 +5,16 @@ use std::sync::Arc;
 
 use andiron_client::{Client, ClientConfig};
 use andiron_connect_client::{SparkSession, mirror};
+use andiron_engine::Options;
 use andiron_engine::job::{JobLease as _, JobRun as _, client_properties};
 use andiron_engine::rewind::{self, RewindError};
-use andiron_engine::{Options, pipeline};
 use andiron_jobs::definition::{Mirror, Program};
 use andiron_jobs::heartbeat::{Ending, RunId, Task};
 use andiron_jobs::job::{Query, Rewind};
 use futures::FutureExt as _;
 use tokio::sync::oneshot;
 
+use crate::pipeline;
 use crate::run::Run;
 use crate::script::ScriptProcess;
 use crate::shared::Shared;

@@ -1,14 +1,18 @@
 //! What DELETE, UPDATE and MERGE have in common in all table formats: their analysis, and the queries that find the
 //! files to rewrite and compute the new rows. A format scans its files, casts and writes the values, and commits.
-//! The upserts of mirrors and the rewrites of files are built from the same parts.
+//! The upserts of mirrors and the rewrites of files are built from the same parts. The changes of a database table and the
+//! growth of a schema are here too.
 
 pub mod assignments;
+pub mod changes;
+pub mod latest_per_key;
 pub mod merge;
 pub mod relations;
 pub mod results;
 pub mod rewrite;
 pub mod target;
 pub mod upserts;
+pub mod widening;
 
 use andiron_planner::Resolved;
 use andiron_values::SparkError;

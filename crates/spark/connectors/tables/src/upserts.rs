@@ -3,7 +3,6 @@
 mod deleted;
 
 use andiron_connector_api::connector::{Batch, ConnectorSession, RowCounts, TargetTable};
-use andiron_connector_api::{changes, latest_per_key};
 use andiron_plan::spec::{
     ChangedTable, DataType, Expr, Literal, MergeAction, MergeActionKind, MergeIntoTable, Relation, RelationNode,
     StructField, StructType,
@@ -15,6 +14,7 @@ use andiron_values::{SparkError, types};
 pub use self::deleted::{DIRECTORY as DELETED_KEYS, DeletedKeys};
 use crate::merge::{StoredSource, store_source};
 use crate::relations::filtered;
+use crate::{changes, latest_per_key};
 
 pub const OPTION: &str = "latestPerKey";
 

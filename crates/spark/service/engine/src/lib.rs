@@ -8,7 +8,6 @@ pub mod ipc;
 pub mod job;
 pub mod observed;
 mod panics;
-pub mod pipeline;
 pub mod query;
 mod query_manager;
 pub mod rewind;

@@ -10,5 +10,4 @@ mod start;
 mod supported;
 
 pub use crate::query_manager::{EventStream, ListenerBus, QueryFailure, QueryManager, StreamingQuery};
-pub(crate) use start::check_appended;
-pub use start::{Started, run_until_crash, start, start_resolved};
+pub use start::{Started, check_appended, run_until_crash, start, start_resolved};

@@ -1,9 +1,9 @@
 //! The sink's option `latestPerKey`: the MERGE of a batch, and the table of deleted keys.
 
-use andiron_connector_api::changes::Upserts;
 use andiron_connector_api::connector::{Batch, ConnectorSession, Pending, WriteInput};
 use andiron_plan::spec::{MergeIntoTable, StructType};
 use andiron_planner::Resolved;
+use andiron_tables::changes::Upserts;
 use andiron_tables::upserts::{self, Changes, DeletedKeys};
 use andiron_values::{Options, SparkError};
 

@@ -2,9 +2,9 @@
 //! of Delta take only files that have the table's types.
 
 use andiron_connector_api::connector::{ConnectorSession, WriteInput};
-use andiron_connector_api::widening::{Growth, grown_fields};
 use andiron_plan::spec::StructType;
 use andiron_tables::rewrite::with_rescued;
+use andiron_tables::widening::{Growth, grown_fields};
 use andiron_values::{Options, SparkError};
 
 use crate::commit::Operation;

@@ -5,17 +5,17 @@ mod columns;
 mod deleted;
 mod upkeep;
 
-use andiron_connector_api::changes::Upserts;
 use andiron_connector_api::connector::{
     Batch, ConnectorSession, Endpoint, MicroBatchSink, OutputMode, Pending, SinkWrite, StreamWrite, TableWrite,
 };
-use andiron_connector_api::widening::Growth;
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::commit::{Removal, last_epoch};
 use andiron_plan::spec::{CreateTable, SaveMode, StructType, Transform};
 use andiron_plan::sql;
 use andiron_planner::Resolved;
+use andiron_tables::changes::Upserts;
 use andiron_tables::upserts::{self, Changes, DeletedKeys as _};
+use andiron_tables::widening::Growth;
 use andiron_values::conf::Conf;
 use andiron_values::types::nullable_schema;
 use andiron_values::{Options, SparkError};

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use andiron_client::ConsumerRecord;
 use andiron_codecs::debezium::{self, Columns, OWN_COLUMNS};
-use andiron_connector_api::changes;
 use andiron_connector_api::connector::{BoundedRows, ConnectorSession};
-use andiron_connector_api::widening::{Growth, grown, grown_fields};
 use andiron_plan::spec::{DataType, Expr, Relation, RelationNode, StructField, StructType};
 use andiron_plan::sql::expression;
 use andiron_plan::types::{struct_from_text, to_json};
+use andiron_tables::changes;
+use andiron_tables::widening::{Growth, grown, grown_fields};
 use andiron_values::{Options, SparkError};
 use arrow::array::AsArray as _;
 use futures::TryStreamExt as _;

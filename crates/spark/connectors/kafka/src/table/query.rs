@@ -2,9 +2,9 @@
 
 use std::collections::HashSet;
 
-use andiron_connector_api::latest_per_key;
 use andiron_plan::spec::{DataType, Expr, Relation, RelationNode, StructType};
 use andiron_plan::sql::expression;
+use andiron_tables::latest_per_key;
 use andiron_values::SparkError;
 
 /// Keeps what compaction would keep.

@@ -3,9 +3,9 @@
 //! field whose type is given by an option or by the registry. The columns of Debezium's changes are in the field `row`.
 
 use andiron_connector_api::connector::{ConnectorSession, NamedRead};
-use andiron_connector_api::widening::{Growth, grown};
 use andiron_plan::spec::{DataType, Expr, Literal, StructField, StructType};
 use andiron_plan::types::{schema_from_text, struct_from_text, to_json};
+use andiron_tables::widening::{Growth, grown};
 use andiron_values::conf::Conf;
 use andiron_values::{Options, SparkError};
 

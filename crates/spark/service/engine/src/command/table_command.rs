@@ -73,7 +73,7 @@ pub(crate) async fn dml_target(
 }
 
 /// The table format of CONVERT TO DELTA and `isDeltaTable`.
-pub(crate) fn delta() -> &'static dyn TableFormat {
+pub(super) fn delta() -> &'static dyn TableFormat {
     &andiron_delta::Delta
 }
 

@@ -98,7 +98,7 @@ pub fn run_until_crash<'a>(
 }
 
 /// The checks of [`start`] that need only the rows of a query in append mode.
-pub(crate) fn check_appended(session: &Session, rows: Resolved) -> Result<(), SparkError> {
+pub fn check_appended(session: &Session, rows: Resolved) -> Result<(), SparkError> {
     let (rows, _) = Check::extract(rows)?;
     let mode = supported::check(&rows, "append", session.conf())?;
     StatefulQuery::new(&rows.plan, mode, session.conf(), session.runner().context()).map(drop)

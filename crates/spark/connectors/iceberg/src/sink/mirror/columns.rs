@@ -6,7 +6,6 @@
 use std::collections::HashMap;
 
 use andiron_connector_api::connector::{ConnectorSession, REPEATED_PATHS, WriteInput};
-use andiron_connector_api::widening::{Growth, grown, grown_fields};
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::commit::{self, Change, ReadSet, Removal};
 use andiron_iceberg_metadata::draft::Draft;
@@ -21,6 +20,7 @@ use andiron_plan::spec::{DataType, StructField, StructType};
 use andiron_plan::types::catalog_string;
 use andiron_tables::rewrite::with_rescued;
 use andiron_tables::same_name;
+use andiron_tables::widening::{Growth, grown, grown_fields};
 use andiron_values::types::{nullable, nullable_schema};
 use andiron_values::{Options, SparkError};
 use serde_json::{Map, Value};

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_connector_api::connector::ConnectorSession;
 use andiron_plan::spec::{DataType as SparkType, RelationNode, StructField, StructType};
 use andiron_planner::Resolved;
 use andiron_values::{SparkError, types};
@@ -18,7 +19,6 @@ use futures::TryStreamExt as _;
 
 use super::fold::{Change, Op, Place, Row, Source};
 use super::{KEY, OP, SOURCE, UNAVAILABLE};
-use crate::connector::ConnectorSession;
 
 const BATCH_ROWS: usize = 8192;
 

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use andiron_connector_api::checkpoint::CheckpointStore;
 use andiron_connector_api::folders::escaped;
 use andiron_delta::Txn;
+use andiron_engine::Session;
 use andiron_plan::spec::{DataType, StructType};
 use andiron_plan::types::{struct_from_text, to_json};
 use andiron_planner::Resolved;
@@ -17,7 +18,6 @@ use super::graph::Node;
 use super::statements::Flow;
 use super::table::Table;
 use super::topic;
-use crate::Session;
 
 /// VACUUM skips names that begin with an underscore.
 const FOLDER: &str = "_checkpoint";

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use andiron_analyzer::resolve;
 use andiron_catalog::{PlannedTable, namespaces, tables};
 use andiron_connector_api::connector::NamedRead;
-use andiron_connector_api::widening::{Growth, grown_fields};
+use andiron_engine::Session;
 use andiron_kafka_connector::table::sampled;
 use andiron_plan::spec::{CreateView, Statement, StreamTarget, StructType, TableRead, WriteStreamStart};
+use andiron_tables::widening::{Growth, grown_fields};
 use andiron_values::conf::Settings;
 use andiron_values::{Options, SparkError};
 
@@ -16,7 +17,6 @@ use super::history::{self, Admitted, FlowRecord, History};
 use super::statements::{Context, Kind, Name, TOPICS};
 use super::table::{Change, Table, run};
 use super::topic;
-use crate::Session;
 
 /// A flow that is ready to start.
 pub(super) struct Prepared {
@@ -246,7 +246,7 @@ impl Analyser {
         let topics =
             topics.iter().filter_map(|topic| Some((topic.clone(), self.sampled.get(topic)?.clone()))).collect();
         let record = FlowRecord { sources: history::sources(&rows), topics };
-        crate::query::check_appended(session, rows)?;
+        andiron_engine::query::check_appended(session, rows)?;
 
         let (input, format, target, mut options) = match table {
             Some(_) => (flow.query.clone(), andiron_delta::NAME, StreamTarget::Table(flow.target.parts()), Vec::new()),

@@ -12,14 +12,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use andiron_connector_api::connector::Pending;
+use andiron_engine::Session;
+use andiron_engine::query::StreamingQuery;
 use andiron_values::SparkError;
 use andiron_values::conf::{Conf, SparkVersion};
 use andiron_values::limits::{EMPTY_TOPIC_POLL_MS_MAX, EMPTY_TOPIC_POLL_MS_MIN};
 
 use self::analysis::{Analyser, Prepared};
 use self::graph::Graph;
-use crate::Session;
-use crate::query::StreamingQuery;
 
 /// Checks what the text alone shows. `file` names it in errors.
 pub fn check(file: &str, text: &str, conf: &Conf) -> Result<(), SparkError> {
@@ -87,7 +87,7 @@ impl Pipeline {
     async fn start_ready(&mut self) -> Result<(), SparkError> {
         while let Some(Prepared { context, start }) = self.ready.pop_front() {
             self.analyser.enter(&self.session, &context);
-            let started = crate::query::start(&self.session, &start).await;
+            let started = andiron_engine::query::start(&self.session, &start).await;
             self.last = Some(started.map_err(|error| context.locate(error))?.query);
             if self.graph.is_finite {
                 break;

@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 
+use andiron_connector_api::connector::{Batch, ConnectorSession};
 use andiron_plan::spec::{
     ChangedTable, DataType, Expr, Join, JoinCriteria, JoinKind, MergeAction, MergeActionKind, MergeIntoTable, Relation,
     RelationNode, StructType,
@@ -17,7 +18,6 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use super::fold::{Change, Fold, Horizon, Op, Row};
 use super::rows::Rows;
 use super::{KEY, OP, SOURCE, filtered, is_superseded, literal, may_be_unavailable, projected, quoted};
-use crate::connector::{Batch, ConnectorSession};
 
 /// A deleted key is not kept itself.
 const KEY_HASH: &str = "unhex(sha2(_key, 256))";

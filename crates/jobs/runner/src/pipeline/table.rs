@@ -1,22 +1,20 @@
 //! A streaming table: which columns its flows give it, and how it is created or brought up to its statement.
 
 use andiron_catalog::{PlannedTable, tables, views};
-use andiron_connector_api::connector::TableWrite;
-use andiron_connector_api::widening::{Growth, grown_fields};
+use andiron_connector_api::connector::{TableFormat as _, TableWrite};
 use andiron_delta::{Assignment, DeltaWrite};
+use andiron_engine::Session;
 use andiron_plan::spec::{
     Command, CreateTable, DataType, Expr, Literal, LocalRelation, NamedExpr, ReadSource, Relation, RelationNode,
     SaveMode, Statement, StructField, StructType, TableChange, TableOperation, Write, WriteTarget, clustering,
 };
 use andiron_plan::types::{simple_string, to_ddl};
 use andiron_store::Location;
+use andiron_tables::widening::{Growth, grown_fields};
 use andiron_values::lengths::as_strings;
 use andiron_values::types::nullable_schema;
 use andiron_values::{Options, SparkError};
 use futures::TryStreamExt as _;
-
-use crate::Session;
-use crate::command::table_command::delta;
 
 pub(super) struct Table<'a> {
     create: &'a CreateTable,
@@ -55,7 +53,7 @@ impl<'a> Table<'a> {
             (None, Some(given)) => given.clone(),
             (None, None) => tables::managed_location(session, name).await?.plain(),
         };
-        let existing = delta().schema(&location, session.conf()).await?;
+        let existing = andiron_delta::Delta.schema(&location, session.conf()).await?;
         Ok(Self { create, location, existing, has_entry: entry.is_some() })
     }
 
@@ -129,7 +127,7 @@ impl<'a> Table<'a> {
             return Ok(Change { columns: needed, properties: Vec::new() });
         };
 
-        let details = delta().details(&self.location, session.conf()).await?;
+        let details = andiron_delta::Delta.details(&self.location, session.conf()).await?;
         let layouts = [(partitioning, properties), (&details.partition_by, &details.properties)];
         let [wanted, found] = layouts.map(|(partitions, properties)| layout(partitions, properties));
         if !wanted.eq_ignore_ascii_case(&found) {
