@@ -372,8 +372,16 @@ fn test(tree: &Path, folder: &Path, check: Check, minutes: u32) -> anyhow::Resul
             name,
         ])?,
         Check::State(name) => {
-            let mut cargo =
-                crate::verify::command(&["test", "--quiet", "--package", "andiron-engine", "--test", "it"])?;
+            let mut cargo = crate::verify::command(&[
+                "test",
+                "--quiet",
+                "--package",
+                "andiron-engine",
+                "--features",
+                "tested",
+                "--test",
+                "it",
+            ])?;
             cargo.args(["--", "--nocapture", &format!("state::crashes::{name}")]);
             cargo
         }

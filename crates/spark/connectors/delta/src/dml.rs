@@ -44,6 +44,7 @@ pub(super) async fn open(
     session: &dyn ConnectorSession,
     target: &TargetTable,
 ) -> Result<(Table, WritePlan), SparkError> {
+    #[cfg(feature = "tested")]
     super::test_hook::pause().await;
     let table = log::open(&target.path, session.conf()).await?.ok_or_else(|| not_a_table(&target.path))?;
     let plan = WritePlan::unchanged(table.state()?.clone())?;

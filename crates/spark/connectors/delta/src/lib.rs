@@ -44,6 +44,7 @@ mod source;
 mod stats;
 mod table_format;
 mod target;
+#[cfg(feature = "tested")]
 pub mod test_hook;
 mod transaction;
 mod update;

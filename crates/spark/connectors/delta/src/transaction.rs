@@ -191,6 +191,7 @@ impl<'a> Transaction<'a> {
         operation: &Operation,
         changes: &FileChanges,
     ) -> Result<Option<Committed>, SparkError> {
+        #[cfg(feature = "tested")]
         super::test_hook::pause().await;
         if let Some(before) = plan.before.as_ref().filter(|_| !changes.removed.is_empty() && !changes.keeps_rows) {
             Properties::of(before).check_removable()?;

@@ -60,6 +60,7 @@ pub(super) async fn prepare_at<'a>(
     incoming: &StructType,
     write: &'a DeltaWrite,
 ) -> Result<Option<Prepared<'a>>, SparkError> {
+    #[cfg(feature = "tested")]
     super::test_hook::pause().await;
     let txn = write.txn.clone();
     let (transaction, plan, table, cached) = if let Some((cached, table)) = cached_table(log, write).await? {

@@ -10,7 +10,6 @@ use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
 
 use andiron_values::limits::CONCURRENT_SYNCS_MAX;
 use andiron_values::{Exception, SparkError};
@@ -29,13 +28,21 @@ pub enum Operation {
     Rename,
 }
 
+#[cfg(feature = "tested")]
 type Hook = fn(Operation, &Path) -> io::Result<()>;
 
 /// Set only by crash tests. It is called before each operation, and may make it fail.
-pub static TEST_HOOK: OnceLock<Hook> = OnceLock::new();
+#[cfg(feature = "tested")]
+pub static TEST_HOOK: std::sync::OnceLock<Hook> = std::sync::OnceLock::new();
 
+#[cfg(feature = "tested")]
 fn before(operation: Operation, path: &Path) -> io::Result<()> {
     TEST_HOOK.get().map_or(Ok(()), |hook| hook(operation, path))
+}
+
+#[cfg(not(feature = "tested"))]
+fn before(_operation: Operation, _path: &Path) -> io::Result<()> {
+    Ok(())
 }
 
 /// An I/O error as Spark reports it; `action` is a verb.

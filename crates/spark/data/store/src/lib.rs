@@ -28,7 +28,9 @@ use self::durable::io_error;
 pub use self::large::{NewFile, Reader};
 pub use self::listing::{Listing, StoredFile};
 pub use self::location::Location;
-pub use self::remote::{Remote, TEST_CLIENTS};
+pub use self::remote::Remote;
+#[cfg(feature = "tested")]
+pub use self::remote::TEST_CLIENTS;
 pub use self::removal::SUCCESS_MARKER;
 pub use self::serialized::Locations;
 

@@ -1,7 +1,7 @@
 //! A key in a bucket of an object store.
 
 use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
@@ -13,10 +13,12 @@ use crate::aliases::unaliased;
 use crate::settings::{self, ClientSettings, Service};
 
 /// Returns the client for the URL of a bucket; none for the real client.
+#[cfg(feature = "tested")]
 type TestClients = fn(&str, &Conf) -> Option<Arc<dyn ObjectStore>>;
 
 /// Only tests set it, to keep buckets in memory.
-pub static TEST_CLIENTS: OnceLock<TestClients> = OnceLock::new();
+#[cfg(feature = "tested")]
+pub static TEST_CLIENTS: std::sync::OnceLock<TestClients> = std::sync::OnceLock::new();
 
 /// An object, or the prefix of objects, with the client of its bucket.
 #[derive(Clone)]
@@ -67,10 +69,11 @@ impl Remote {
             ))
         })?;
 
-        let root = match TEST_CLIENTS.get().and_then(|clients| clients(bucket.as_str(), conf)) {
-            Some(client) => Self::new(bucket, client),
-            None => Self::with_settings(service, bucket.clone(), settings::resolve(service, &bucket, conf)?)?,
-        };
+        #[cfg(feature = "tested")]
+        if let Some(client) = TEST_CLIENTS.get().and_then(|clients| clients(bucket.as_str(), conf)) {
+            return Ok(Some(Self::new(bucket, client).join(key)));
+        }
+        let root = Self::with_settings(service, bucket.clone(), settings::resolve(service, &bucket, conf)?)?;
         Ok(Some(root.join(key)))
     }
 

@@ -3,6 +3,8 @@
 //! `andiron-streaming` decides when to write a checkpoint and how far a batch reads. This module supplies the files,
 //! plans and tasks.
 
+#[cfg(feature = "tested")]
+mod crash;
 mod driver;
 mod progress;
 mod sink;
@@ -10,4 +12,6 @@ mod start;
 mod supported;
 
 pub use crate::query_manager::{EventStream, ListenerBus, QueryFailure, QueryManager, StreamingQuery};
-pub use start::{Started, check_appended, run_until_crash, start, start_resolved};
+#[cfg(feature = "tested")]
+pub use crash::run_until_crash;
+pub use start::{Started, check_appended, start, start_resolved};

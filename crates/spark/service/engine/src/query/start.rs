@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use andiron_connector_api::checkpoint::CheckpointStore;
-use andiron_connector_api::connector::{Capability, Connector, MicroBatchSink, Pending};
+use andiron_connector_api::connector::{Capability, Connector, Pending};
 use andiron_delta::Journal;
 use andiron_jobs::endpoint::Endpoints;
 use andiron_kafka_connector::dead_letters::{self, Check, DeadLetters};
@@ -67,36 +67,6 @@ pub fn start_resolved<'a>(
     })
 }
 
-/// For tests: runs a query, perhaps into another sink, and leaves it without closing anything once `crashes` holds for the
-/// number of actions done. Returns false if the query ended first.
-pub fn run_until_crash<'a>(
-    session: &'a Arc<Session>,
-    start: &'a WriteStreamStart,
-    rows: Resolved,
-    sink: Option<Box<dyn MicroBatchSink>>,
-    crashes: &'a (dyn Fn(u32) -> bool + Sync),
-) -> Pending<'a, bool> {
-    Box::pin(async move {
-        let mut driver = prepare(session, start, rows).await?;
-        if let Some(sink) = sink {
-            driver.sink = sink;
-        }
-        let actions = async {
-            let (mut machine, mut done) = (driver.recover().await?, 0);
-            while !crashes(done) && driver.step(&mut machine).await?.is_continue() {
-                done += 1;
-            }
-            Ok(crashes(done))
-        };
-        let outcome = actions.await;
-
-        // A restarted process would not have the query in its session.
-        driver.query.end(None);
-        session.queries().ended(&driver.query);
-        outcome
-    })
-}
-
 /// The checks of [`start`] that need only the rows of a query in append mode.
 pub fn check_appended(session: &Session, rows: Resolved) -> Result<(), SparkError> {
     let (rows, _) = Check::extract(rows)?;
@@ -105,7 +75,11 @@ pub fn check_appended(session: &Session, rows: Resolved) -> Result<(), SparkErro
 }
 
 /// Validates and registers the query, and returns its driver without running it.
-async fn prepare(session: &Arc<Session>, start: &WriteStreamStart, rows: Resolved) -> Result<Driver, SparkError> {
+pub(super) async fn prepare(
+    session: &Arc<Session>,
+    start: &WriteStreamStart,
+    rows: Resolved,
+) -> Result<Driver, SparkError> {
     if !rows.is_streaming() {
         return Err(SparkError::analysis(
             "WRITE_STREAM_NOT_ALLOWED",
