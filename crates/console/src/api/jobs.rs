@@ -103,7 +103,9 @@ pub(super) struct JobQuery<'a> {
 
 impl<'a> JobQuery<'a> {
     fn of_run(run: &'a Query) -> Self {
-        let (sources, sinks, run_id) = (run.sources.clone(), run.sinks.clone(), Some(&*run.run_id));
+        let sources = run.sources.clone();
+        let sinks = run.sinks.clone();
+        let run_id = Some(&*run.run_id);
         JobQuery { id: &run.id, name: run.name.as_deref(), checkpoint: None, sources, sinks, run_id, run: Some(run) }
     }
 
@@ -226,7 +228,8 @@ pub(super) async fn rewind(call: &Call<'_>, NewRewind { job, to, execute }: NewR
     if execute {
         call.require_writable()?;
     }
-    let (name, to_ms) = (checked(call, &job)?, position("to", Some(to))?);
+    let name = checked(call, &job)?;
+    let to_ms = position("to", Some(to))?;
     if SystemTime::now().duration_since(UNIX_EPOCH).is_ok_and(|now| now.as_millis() < to_ms.unsigned_abs().into()) {
         return Err(ApiError::invalid("that time is in the future, by the clock of the node"));
     }

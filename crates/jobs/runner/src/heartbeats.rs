@@ -95,7 +95,9 @@ impl Runner {
                 }
                 Effect::Start(id, task) => {
                     let earlier = self.runs.remove(&id.job).map(|run| run.task);
-                    let ((stop, stopped), shared, run) = (oneshot::channel(), Arc::clone(&self.shared), id.clone());
+                    let (stop, stopped) = oneshot::channel();
+                    let shared = Arc::clone(&self.shared);
+                    let run = id.clone();
                     let task = self.shared.options.threads.spawn(async move {
                         futures::future::OptionFuture::from(earlier).await;
                         programs::run(shared, run, *task, stopped).await;

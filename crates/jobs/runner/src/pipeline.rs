@@ -30,7 +30,8 @@ pub fn check(file: &str, text: &str, conf: &Conf) -> Result<(), SparkError> {
 pub fn start<'a>(session: &'a Arc<Session>, job: &'a str, file: &'a str, text: &'a str) -> Pending<'a, Pipeline> {
     Box::pin(async move {
         session.conf().set_version(SparkVersion::V4_1);
-        let (graph, analyser) = (Graph::new(file, text, session.conf())?, Analyser::new(session, job));
+        let graph = Graph::new(file, text, session.conf())?;
+        let analyser = Analyser::new(session, job);
         let mut pipeline =
             Pipeline { session: Arc::clone(session), graph, analyser, ready: VecDeque::new(), last: None };
         pipeline.prepare().await?;
@@ -98,7 +99,8 @@ impl Pipeline {
 
     /// Whether an awaited topic has got a record. A pipeline that ends looks only once.
     async fn wait_for_record(&mut self) -> Result<bool, SparkError> {
-        let (awaited, since) = (self.analyser.awaited.clone(), Instant::now());
+        let awaited = self.analyser.awaited.clone();
+        let since = Instant::now();
         loop {
             for (context, read) in &awaited {
                 let has_types = self.analyser.sample(&self.session, &self.graph, context, read).await;

@@ -40,8 +40,9 @@ impl Run {
         let session_settings = session_settings(&definition.settings);
         let session_settings =
             session_settings.map_err(|error| JobError::Invalid(hide(&secrets, error.to_string())))?;
-        let (shared, user, is_closed) =
-            (Arc::clone(shared), session_user(&id.job, id.epoch), watch::Sender::new(false));
+        let shared = Arc::clone(shared);
+        let user = session_user(&id.job, id.epoch);
+        let is_closed = watch::Sender::new(false);
         Ok(Arc::new(Run { shared, id, user, definition, session_settings, secrets, is_closed }))
     }
 
@@ -118,7 +119,8 @@ impl JobLease for Run {
     }
 
     fn print(&self, text: &str) {
-        let (text, time_ms) = (self.without_secrets(text.to_owned()), now_ms());
+        let text = self.without_secrets(text.to_owned());
+        let time_ms = now_ms();
         let mut agent = self.shared.agent.lock();
         text.split('\n').for_each(|line| agent.print(&self.id, time_ms, line.to_owned()));
     }

@@ -74,7 +74,8 @@ impl ScriptProcess {
         let bridge =
             options.bridge.iter().map(|(name, text)| Ok((format!("{BRIDGE}/{name}"), text.as_bytes().to_vec())));
         let own = script.files.iter().map(|(name, content)| Ok((name.clone(), files::bytes(content)?)));
-        let (all, target) = (bridge.chain(own).collect::<std::io::Result<_>>()?, folder.clone());
+        let all = bridge.chain(own).collect::<std::io::Result<_>>()?;
+        let target = folder.clone();
         let written = tokio::task::spawn_blocking(move || files::replace(&target, &all)).await?;
         written.with_context(|| format!("cannot write the job's files to {} (andiron.jobs.dir)", folder.display()))?;
 
@@ -83,11 +84,14 @@ impl ScriptProcess {
         command.envs(variables(run, script, &folder)?).stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0);
         let mut child = command.spawn().context("cannot start the script")?;
 
-        let (mut reading, last_lines) = (JoinSet::new(), Arc::default());
+        let mut reading = JoinSet::new();
+        let last_lines = Arc::default();
         if let Some(output) = child.stdout.take() {
             reading.spawn(read_output(output, Arc::clone(run), Arc::clone(&last_lines)));
         }
-        let (name, node, guard) = (script.main.clone(), options.member.node, child.stdin.take());
+        let name = script.main.clone();
+        let node = options.member.node;
+        let guard = child.stdin.take();
         Ok(ScriptProcess { name, node, child, guard, reading, last_lines })
     }
 
@@ -165,7 +169,9 @@ fn variables(run: &Run, script: &Script, folder: &Path) -> anyhow::Result<BTreeM
 
 /// Copies the output to the job's log. A long line becomes several.
 async fn read_output(output: ChildStdout, run: Arc<Run>, last_lines: Arc<Mutex<VecDeque<String>>>) {
-    let (mut output, mut line, mut kept_bytes) = (BufReader::new(output), Vec::new(), 0);
+    let mut output = BufReader::new(output);
+    let mut line = Vec::new();
+    let mut kept_bytes = 0;
     for count in 1.. {
         line.clear();
         if !matches!((&mut output).take(LINE_BYTES_MAX as u64).read_until(b'\n', &mut line).await, Ok(1..)) {

@@ -74,7 +74,8 @@ impl<'a> QueryWatch<'a> {
         let mut failed_since = None;
         loop {
             self.pause().await;
-            let (queries, now) = (self.run.queries(), now_ms());
+            let queries = self.run.queries();
+            let now = now_ms();
             let newest_ms = queries.iter().map(|query| query.started_ms()).max();
             let is_complete = queries.iter().any(|query| query.is_awaited());
             self.check(&queries, is_complete || newest_ms.is_some_and(|newest_ms| now - newest_ms >= LAST_QUERY_MS));

@@ -1,11 +1,14 @@
-//! The delivery of one partition's records to one share group (KIP-932), at the partition's leader.
+//! The delivery of one partition's records to one share group (KIP-932), at the partition's leader. The invariants:
 //!
-//! The window has one entry for each offset from the start offset to the last one that was handed out. Ranges exist only
-//! in requests, responses and stored state. Acquisitions are not stored; every other change joins the next write to the
-//! share coordinator, and until that is committed its record is not handed out and the start offset does not pass it.
-//!
-//! No change is rolled back, because a write that failed may still be applied. It is repeated with the next one. The
-//! coordinator keeps the higher delivery count and then the higher state of an offset, so repetition and order do not matter.
+//! 1. The window has one entry for each offset from the start offset to the last one that was handed out. Ranges exist
+//!    only in requests, responses and stored state.
+//! 2. Acquisitions are not stored. Every other change joins the next write to the share coordinator, and one write is in
+//!    flight at a time.
+//! 3. Until a record's change is committed, it is not handed out, gets no dead letter, and the start offset passes it only
+//!    if the log no longer has it.
+//! 4. No change is rolled back, because a write that failed may still be applied. It is repeated with the next one. The
+//!    coordinator keeps the higher delivery count and then the higher state of an offset, so repetition and order do not
+//!    matter.
 
 mod acknowledge;
 mod acquire;
@@ -162,7 +165,9 @@ impl SharePartition {
     pub fn skip_below(&mut self, offset: i64) {
         if offset > self.start {
             self.window.drain(..self.index(offset));
-            (self.start, self.change_write, self.jump_write) = (offset, self.next_write, self.next_write);
+            self.start = offset;
+            self.change_write = self.next_write;
+            self.jump_write = self.next_write;
             self.advance();
         }
     }
@@ -190,7 +195,8 @@ impl SharePartition {
         }
         let mut batches: Vec<StateBatch> = Vec::new();
         for (offset, entry) in self.entries_from(self.start).filter(|(_, entry)| !self.is_committed(entry.write)) {
-            let (delivery_state, delivery_count) = (entry.state.stored(), entry.delivery_count);
+            let delivery_state = entry.state.stored();
+            let delivery_count = entry.delivery_count;
             match batches.last_mut() {
                 Some(last)
                     if (last.last_offset + 1, last.delivery_state, last.delivery_count)
@@ -236,7 +242,8 @@ impl SharePartition {
             if *write > self.committed_write || std::mem::replace(is_letter_taken, true) {
                 continue;
             }
-            let (delivery_count, was_rejected) = (*delivery_count, *was_rejected);
+            let delivery_count = *delivery_count;
+            let was_rejected = *was_rejected;
             match ranges.last_mut() {
                 Some(last)
                     if (last.offsets.end() + 1, last.delivery_count, last.was_rejected)
@@ -270,7 +277,9 @@ impl SharePartition {
 
     fn change(&mut self, index: usize, state: State) {
         let entry = &mut self.window[index];
-        (entry.state, entry.write, self.change_write) = (state, self.next_write, self.next_write);
+        entry.state = state;
+        entry.write = self.next_write;
+        self.change_write = self.next_write;
     }
 
     /// Adds the next offset to the window, unless that has its greatest size.
@@ -284,7 +293,8 @@ impl SharePartition {
         }
         let mut entry = Entry { state: State::Available, delivery_count: 0, unit: None, write: 0 };
         if let Some(stored) = self.ahead.front().filter(|batch| batch.first_offset <= offset) {
-            (entry.delivery_count, entry.unit) = (stored.delivery_count.max(0), Some(stored.first_offset));
+            entry.delivery_count = stored.delivery_count.max(0);
+            entry.unit = Some(stored.first_offset);
             entry.state = match stored.delivery_state {
                 ACKNOWLEDGED => State::Acknowledged,
                 ARCHIVED => State::Archived,

@@ -53,7 +53,9 @@ enum Step<'a> {
 
 impl Analyser {
     pub fn new(session: &Session, job: &str) -> Self {
-        let (job, job_settings, awaited) = (job.to_owned(), session.conf().all(), Vec::new());
+        let job = job.to_owned();
+        let job_settings = session.conf().all();
+        let awaited = Vec::new();
         Self {
             job,
             job_settings,
@@ -84,7 +86,9 @@ impl Analyser {
         self.awaited.clear();
         self.has_postponed = false;
         // `growing` has the nodes that may get rows from the flows that this call returns.
-        let (mut unknown, mut growing, mut steps) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        let mut unknown = BTreeSet::new();
+        let mut growing = BTreeSet::new();
+        let mut steps = Vec::new();
         for (node, target) in graph.nodes.iter().zip(&targets) {
             let mut edges = Vec::new();
             for edge in
@@ -308,7 +312,8 @@ async fn store(session: &Session, step: Step<'_>) -> Result<Vec<Prepared>, Spark
     match step {
         Step::View(create) => {
             if let [database, _] = &create.name[..] {
-                let (name, clauses) = (vec![database.clone()], Vec::new());
+                let name = vec![database.clone()];
+                let clauses = Vec::new();
                 run(session, Statement::CreateDatabase { name, clauses, if_not_exists: true }).await?;
                 run(session, Statement::CreateView(Box::new(create.clone()))).await?;
             }

@@ -137,15 +137,16 @@ fn edge(mut flow: Flow, target: &Dataset, names: &BTreeMap<Name, usize>, conf: &
 
 /// Keeps the order of the file where the dependencies allow it.
 fn sorted(mut rest: Vec<Node>) -> Result<Vec<Node>, SparkError> {
-    let (mut unsorted, mut sorted) =
-        (BTreeSet::from_iter(rest.iter().map(|node| node.dataset.name.clone())), Vec::new());
+    let mut unsorted = BTreeSet::from_iter(rest.iter().map(|node| node.dataset.name.clone()));
+    let mut sorted = Vec::new();
     while let Some(at) = rest.iter().position(|node| node.inputs().all(|name| !unsorted.contains(name))) {
         unsorted.remove(&rest[at].dataset.name);
         sorted.push(rest.remove(at));
     }
 
     // Each of the remaining nodes reads another of them, so a path through them ends in a cycle.
-    let (mut path, mut next) = (Vec::new(), rest.first());
+    let mut path = Vec::new();
+    let mut next = rest.first();
     while let Some(node) = next {
         let name = node.dataset.name.to_string();
         if let Some(start) = path.iter().position(|earlier| *earlier == name) {

@@ -55,7 +55,8 @@ impl FlowRecord {
 /// Names the streams of a query. Of a path only the last part counts, so that folders can move.
 pub(super) fn sources(rows: &Resolved) -> Vec<String> {
     let names = rows.streaming_sources().into_iter().map(|source| {
-        let (read, paths) = (&source.read, source.read.all_paths());
+        let read = &source.read;
+        let paths = source.read.all_paths();
         let folder = paths.first().and_then(|path| path.trim_end_matches('/').rsplit('/').next());
         format!("{}.{}", read.format.to_lowercase(), read.options.get("subscribe").or(folder).unwrap_or_default())
     });
@@ -132,13 +133,15 @@ impl History {
         let name = file_name(&flow.name.table);
         let folder = configured_folder(session, job, node)?.unwrap_or_else(|| self.folder.clone());
         let checkpoint = CheckpointStore::new(folder.join(&name));
-        let (earlier, path) = (self.records.get(&name), checkpoint.root().plain());
+        let earlier = self.records.get(&name);
+        let path = checkpoint.root().plain();
         let refused = |message: String| Err(SparkError::analysis("PIPELINE_CHECKPOINT_MISMATCH", "55000", message));
         let is_changed = earlier.is_some_and(|earlier| earlier.sources != record.sources);
 
         if checkpoint.offset_log().await?.is_some() {
             if let Some(earlier) = earlier.filter(|_| is_changed) {
-                let (old, new) = (earlier.sources.join(", "), record.sources.join(", "));
+                let old = earlier.sources.join(", ");
+                let new = record.sources.join(", ");
                 return refused(format!(
                     "The checkpoint of the flow {} has the offsets of {old}, but its query reads {new}. Other streams need \
                      a flow with another name.",

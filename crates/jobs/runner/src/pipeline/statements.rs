@@ -118,7 +118,8 @@ pub(super) struct Flow {
 
 impl Flow {
     fn of(dataset: &Dataset, query: Relation, reads: Vec<TableRead>) -> Self {
-        let (name, context) = (dataset.name.clone(), dataset.context.clone());
+        let name = dataset.name.clone();
+        let context = dataset.context.clone();
         Self {
             target: name.clone(),
             written_target: name.table.clone(),
@@ -205,7 +206,8 @@ impl Reader {
 
     fn add_table(&mut self, mut create: Box<CreateTable>, reads: Vec<TableRead>) -> Result<(), SparkError> {
         check_clauses(&create)?;
-        let (name, query) = (self.context.stored_name(&create.name)?, create.query.take());
+        let name = self.context.stored_name(&create.name)?;
+        let query = create.query.take();
         (create.name, create.provider) = (name.parts(), Some(andiron_delta::NAME.to_owned()));
         let dataset = Dataset { name, kind: Kind::Table(create), context: self.context.clone() };
         self.flows.extend(query.map(|query| Flow::of(&dataset, *query, reads)));
@@ -237,8 +239,9 @@ impl Reader {
             let message = format!("The name of a flow has one part, unlike `{}`.", name.join("."));
             return Err(SparkError::analysis("MULTIPART_FLOW_NAME_NOT_SUPPORTED", "0A000", message));
         }
-        let (name, target, context) =
-            (self.context.qualify(&name)?, self.context.qualify(&written)?, self.context.clone());
+        let name = self.context.qualify(&name)?;
+        let target = self.context.qualify(&written)?;
+        let context = self.context.clone();
         if let Some((key, _)) = options.iter().find(|(key, _)| !target.is_topic() || !key.starts_with("kafka.")) {
             return Err(SparkError::unsupported(format!("the option `{key}` for the target of a flow")));
         }
@@ -263,10 +266,8 @@ fn check_clauses(create: &CreateTable) -> Result<(), SparkError> {
         return Err(SparkError::unsupported(format!("a streaming table USING {provider}; it is always a Delta table")));
     }
     if !create.partitioning.is_empty() && !clustering::columns(&create.properties).is_empty() {
-        let (class, message) = (
-            "SPECIFY_CLUSTER_BY_WITH_PARTITIONED_BY_IS_NOT_ALLOWED",
-            "A table cannot have CLUSTER BY and PARTITIONED BY.",
-        );
+        let class = "SPECIFY_CLUSTER_BY_WITH_PARTITIONED_BY_IS_NOT_ALLOWED";
+        let message = "A table cannot have CLUSTER BY and PARTITIONED BY.";
         return Err(SparkError::new(Exception::Parse, class, "42908", message));
     }
     let clauses = [

@@ -34,7 +34,8 @@ impl<'a> Table<'a> {
     /// A table at a LOCATION may exist although this node's catalog lacks it.
     pub async fn find(session: &Session, create: &'a CreateTable) -> Result<Self, SparkError> {
         andiron_catalog::plugins::require_warehouse(session, &create.name, "a table of a pipeline")?;
-        let (name, entry) = (&create.name, tables::find(session, &create.name).await?);
+        let name = &create.name;
+        let entry = tables::find(session, &create.name).await?;
         if views::is_stored(session, name).await? {
             return Err(tables::exists(name).with_note("It is a view."));
         }
@@ -92,7 +93,8 @@ impl<'a> Table<'a> {
             }
         })?;
         if self.has_columns() && all != needed {
-            let (declared, found) = (to_ddl(&needed), to_ddl(&of_flow));
+            let declared = to_ddl(&needed);
+            let found = to_ddl(&of_flow);
             let message =
                 format!("The query has columns that {table} does not declare.\nDeclared: {declared}\nQuery: {found}");
             return Err(undeclared(message));
@@ -171,7 +173,8 @@ impl<'a> Table<'a> {
 
     /// Each step is atomic, and the next start does those that are missing.
     pub async fn store(&self, session: &Session, Change { columns, properties }: Change) -> Result<(), SparkError> {
-        let (name, provider) = (&self.create.name, andiron_delta::NAME.to_owned());
+        let name = &self.create.name;
+        let provider = andiron_delta::NAME.to_owned();
         let Some(existing) = &self.existing else {
             let location = self.create.location.clone().or_else(|| self.has_entry.then(|| self.location.clone()));
             if self.has_entry {

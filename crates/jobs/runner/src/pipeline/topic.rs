@@ -26,9 +26,11 @@ pub(super) async fn may_have_written(session: &Session, job: &str, flow: &Flow) 
 pub(super) fn records(session: &Session, flow: &Flow, columns: &StructType) -> Result<Relation, SparkError> {
     let invalid = |message: String| Err(SparkError::plain(Exception::Analysis, message));
     let has_value = columns.fields.iter().any(|field| field.name.eq_ignore_ascii_case("value"));
-    let (mut expressions, mut fields) = (Vec::new(), Vec::new());
+    let mut expressions = Vec::new();
+    let mut fields = Vec::new();
     for field in &columns.fields {
-        let (column, name) = (Expr::attribute([&field.name]), field.name.to_lowercase());
+        let column = Expr::attribute([&field.name]);
+        let name = field.name.to_lowercase();
         match &*name {
             "key" | "value" => expressions.push(serialized(field).alias(name)),
             "headers" => expressions.push(cast(column, andiron_plan::types::from_ddl(HEADERS)?).alias(name)),
@@ -45,7 +47,8 @@ pub(super) fn records(session: &Session, flow: &Flow, columns: &StructType) -> R
     }
 
     if !has_value {
-        let (topic, options) = (&flow.written_target, Options::new(flow.options.iter().cloned()));
+        let topic = &flow.written_target;
+        let options = Options::new(flow.options.iter().cloned());
         if fields.is_empty() {
             return invalid("The query has no column for the value of a record.".to_owned());
         }

@@ -134,7 +134,8 @@ impl DeltaSink {
         }
         if self.deleted.is_some() {
             // An append of no rows creates the table or adds columns, by the rules for streams.
-            let (empty, write) = (upserts::columns(batch).await?, DeltaWrite { txn: None, ..write.clone() });
+            let empty = upserts::columns(batch).await?;
+            let write = DeltaWrite { txn: None, ..write.clone() };
             if let Some(prepared) =
                 prepare_at(batch.session, &self.log, &empty.schema()?.without_udts(), &write).await?
             {
@@ -152,7 +153,8 @@ impl DeltaSink {
             Some(deleted) => Some(transaction::rerun_after_conflict(|| Changes::of(batch, deleted)).await?),
             None => None,
         };
-        let (sink, changes) = (&*self, changes.as_ref());
+        let sink = &*self;
+        let changes = changes.as_ref();
         let attempt = |known: Option<StructType>| async move {
             if let (Some(deleted), None) = (&sink.deleted, changes) {
                 // Here a column that the table has lost would be left out without an error.

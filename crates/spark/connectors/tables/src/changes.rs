@@ -89,7 +89,8 @@ pub fn current_rows(changes: Relation, columns: &StructType) -> Result<Relation,
     );
     let changes = with_columns(changes, [(&*place, order)])?;
 
-    let (is_delete, of_key) = ("_op IN ('d', 'tombstone')", "OVER (PARTITION BY _key)");
+    let is_delete = "_op IN ('d', 'tombstone')";
+    let of_key = "OVER (PARTITION BY _key)";
     let is_inserted_once = format!(
         "(_source.captured_ns IS NULL OR {place} = max({place}) OVER (PARTITION BY _key, _source.captured_ns)) \
         AND (_source.snapshot OR _source.position IS NULL OR {place} = max({place}) {of_key} \
@@ -101,7 +102,8 @@ pub fn current_rows(changes: Relation, columns: &StructType) -> Result<Relation,
     )];
     let mut unknown = vec!["CAST(NULL AS STRING)".to_owned()];
     for column in captured_columns(columns).filter(|column| may_be_unavailable(column)) {
-        let (name, text) = (quoted(&column.name), literal(&column.name));
+        let name = quoted(&column.name);
+        let text = literal(&column.name);
         let is_left_out = format!("array_contains(_unavailable, {text})");
         let last = format!(
             "max_by(if({is_delete}, NULL, {name}), if({is_left_out} AND NOT {is_delete}, NULL, {place})) {of_key}"

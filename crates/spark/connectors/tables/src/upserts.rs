@@ -89,11 +89,12 @@ impl Changes {
     /// Reads the batch, and stores its tombstones.
     pub async fn of(batch: &Batch<'_>, deleted: &dyn DeletedKeys) -> Result<Self, SparkError> {
         // Records and tables can have columns of any fixed name.
-        let (session, unique) = (batch.session, uuid::Uuid::new_v4().simple());
+        let session = batch.session;
+        let unique = uuid::Uuid::new_v4().simple();
         let [is_tombstone, is_absent, age] =
             ["is_tombstone", "is_absent", "age"].map(|name| format!("{name}_{unique}"));
-        let (flag, latest) =
-            (expression("raw_value IS NULL")?.alias(&is_tombstone), latest_per_key::by_column("raw_key", &age)?);
+        let flag = expression("raw_value IS NULL")?.alias(&is_tombstone);
+        let latest = latest_per_key::by_column("raw_key", &age)?;
         let latest = |rows| latest(with_stored_columns(rows, batch.rows, Some(flag)));
         let stored = store_source(session, &session.resolved_over(batch.rows.clone(), latest).await?).await?;
         let rows = deleted::apply(session, deleted, &stored.rows, [&is_tombstone, &is_absent]).await?;

@@ -58,7 +58,8 @@ fn wider(held: &DataType, incoming: &DataType) -> Option<DataType> {
         (Byte | Short | Integer | Long, Float | Double) | (Float, Double) => Some(Double),
         (Byte | Short | Integer, Short | Integer | Long) => (digits(incoming) > digits(held)).then(|| incoming.clone()),
         (_, Decimal { .. }) => {
-            let (held, incoming) = (digits(held)?, digits(incoming)?);
+            let held = digits(held)?;
+            let incoming = digits(incoming)?;
             let scale = held.1.max(incoming.1);
             let precision = u8::try_from(held.0.max(incoming.0) + scale).ok().filter(|precision| *precision <= 38)?;
             Some(Decimal { precision, scale: scale.try_into().ok()? })

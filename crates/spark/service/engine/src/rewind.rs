@@ -1,4 +1,11 @@
 //! Moves the queries of a job back in time. docs/development/decisions/0014-rewind-forward.md has the design and the files.
+//! The invariants:
+//!
+//! 1. Deciding changes nothing. A refused rewind leaves every checkpoint and table as it was.
+//! 2. Each checkpoint has the whole decision before the first change, and every later attempt follows that decision.
+//! 3. A rewind only adds entries to logs and lowers no number. A run that has lost its lease fails at its next write.
+//! 4. Each step can be repeated, and no query starts from a checkpoint whose rewind has begun and not ended.
+//! 5. No query keeps a batch that has read what another query of the job takes back.
 
 mod apply;
 mod decide;
@@ -119,7 +126,8 @@ async fn alternatives(session: &Session, histories: &[History<'_>], to_ms: i64) 
     let points = histories.iter().flat_map(|history| &history.points);
     let mut times = Vec::from_iter(points.map(|point| point.time_ms).filter(|time_ms| *time_ms > to_ms));
     times.sort_unstable();
-    let (mut low, mut high) = (0, times.len());
+    let mut low = 0;
+    let mut high = times.len();
     while low < high {
         let middle = low.midpoint(high);
         match decide::decide(session, histories, times[middle]).await {
@@ -140,9 +148,10 @@ pub(crate) fn check_complete<'a>(session: &'a Session, checkpoint: &'a Checkpoin
     Box::pin(async move {
         let folder = Folder::new(checkpoint.root().clone());
         let Some(id) = folder.incomplete(session.job().is_none()).await? else { return Ok(()) };
-        match folder.decision(&id).await?.filter(|_| session.conf().get(COMPLETE).as_deref() == Some("true")) {
-            Some(decided) => Steps::new(session, &id, false).apply(decided).await.map(drop),
-            None => Err(incomplete(&folder)),
+        let may_complete = session.conf().get(COMPLETE).as_deref() == Some("true");
+        match folder.decision(&id).await? {
+            Some(decided) if may_complete => Steps::new(session, &id, false).apply(decided).await.map(drop),
+            _ => Err(incomplete(&folder)),
         }
     })
 }

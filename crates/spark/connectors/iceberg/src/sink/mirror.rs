@@ -95,7 +95,8 @@ impl MirrorSink {
 
     /// The latest version. The first batch creates the table.
     async fn latest(&self, batch: &Batch<'_>, columns: &StructType) -> Result<Table, SparkError> {
-        let (session, reference) = (batch.session, &self.reference);
+        let session = batch.session;
+        let reference = &self.reference;
         if let Some(table) = self.find().await? {
             return Ok(table);
         }
@@ -143,7 +144,10 @@ impl MirrorSink {
             Some(deleted) => Some(Changes::of(batch, deleted).await?),
             None => None,
         };
-        let (sink, columns, deleted, changes) = (&*self, &columns, deleted.as_ref(), changes.as_ref());
+        let sink = &*self;
+        let columns = &columns;
+        let deleted = deleted.as_ref();
+        let changes = changes.as_ref();
         let attempt = |table| -> Pending<'_, _> {
             Box::pin(async move {
                 let table = columns::fit(session, table, columns, sink.growth).await?;

@@ -217,7 +217,8 @@ impl Fold {
             |it: &&Change| change.op != Op::Create || it.source.is_snapshot || it.source.position == position;
         if change.is_delete() {
             if let (Some(earlier), Some(position)) = (earlier, position) {
-                let (row, delete) = (earlier.row.clone(), change.row.place);
+                let row = earlier.row.clone();
+                let delete = change.row.place;
                 self.moves.insert(position, Move { row, delete, is_new: is_key_change });
             }
         } else if let Some(earlier) = earlier.filter(is_continued) {

@@ -40,7 +40,8 @@ impl<'a> Rows<'a> {
         let op = StructField::new(OP, SparkType::String, true);
         let columns = StructType::new(types::nullable_schema(table).fields.into_iter().chain([op]));
         let memory = MemoryConsumer::new("a batch of changes").register(&session.context().runtime_env().memory_pool);
-        let (schema, counter) = (types::arrow_schema(&columns)?, RecordBatchMemoryCounter::new());
+        let schema = types::arrow_schema(&columns)?;
+        let counter = RecordBatchMemoryCounter::new();
         Ok(Self { session, columns, schema, batches: Vec::new(), counter, memory })
     }
 
@@ -57,7 +58,8 @@ impl<'a> Rows<'a> {
         let schema = SparkType::Struct(self.columns.clone());
         let rows =
             self.session.resolved_over(rows, |rows| RelationNode::ToSchema { input: Box::new(rows), schema }.into());
-        let (mut batches, mut changes) = (self.session.run(&rows.await?).await?, Vec::new());
+        let mut batches = self.session.run(&rows.await?).await?;
+        let mut changes = Vec::new();
         while let Some(batch) = batches.try_next().await? {
             let batch = types::conformed(&batch, &self.schema)?;
             let bytes = self.counter.count_batch(&batch) + 2 * batch.num_rows() * size_of::<Change>();
@@ -74,7 +76,8 @@ impl<'a> Rows<'a> {
     fn parse(&self, batch: &RecordBatch, changes: &mut Vec<Change>) -> Result<(), SparkError> {
         let column = |name| self.position(name).map(|at| batch.column(at));
         let texts = |values: &ArrayRef| cast(values, &DataType::Utf8View).map(|texts| texts.as_string_view().clone());
-        let (ops, keys) = (texts(column(OP)?)?, texts(column(KEY)?)?);
+        let ops = texts(column(OP)?)?;
+        let keys = texts(column(KEY)?)?;
         let unavailable = column(UNAVAILABLE)?.as_list_opt::<i32>().ok_or_else(|| missing(UNAVAILABLE))?;
         let source = column(SOURCE)?.as_struct_opt().ok_or_else(|| missing(SOURCE))?;
         let field = |name| source.column_by_name(name).ok_or_else(|| missing(SOURCE));
@@ -83,8 +86,14 @@ impl<'a> Rows<'a> {
         let [position, committed, captured, snapshot, key_change, partition, offset, timestamp] =
             ["position", "committed_at", "captured_ns", "snapshot", "key_change", "partition", "offset", "timestamp"]
                 .map(numbers);
-        let (position, committed, captured, snapshot) = (position?, committed?, captured?, snapshot?);
-        let (key_change, partition, offset, timestamp) = (key_change?, partition?, offset?, timestamp?);
+        let position = position?;
+        let committed = committed?;
+        let captured = captured?;
+        let snapshot = snapshot?;
+        let key_change = key_change?;
+        let partition = partition?;
+        let offset = offset?;
+        let timestamp = timestamp?;
         let runs = texts(field("run")?)?;
 
         for row in 0..batch.num_rows() {

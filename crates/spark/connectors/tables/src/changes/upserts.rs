@@ -39,7 +39,8 @@ pub struct Upserts {
 impl Upserts {
     /// `table` has the rows before the batch, and `deleted` the deleted keys. None if the batch changes nothing.
     pub async fn of(batch: &Batch<'_>, table: Resolved, deleted: Option<Resolved>) -> Result<Option<Self>, SparkError> {
-        let (session, tag) = (batch.session, literal(&format!("{} {}", batch.query_id, batch.id)));
+        let session = batch.session;
+        let tag = literal(&format!("{} {}", batch.query_id, batch.id));
         let mut rows = Rows::new(session, &table.schema()?)?;
         let mut changes = rows.read(batch.rows.clone()).await?;
         if changes.is_empty() {
@@ -140,7 +141,8 @@ impl Stored<'_> {
 
     /// The deletes and rows of the batch's keys. With large values, also the rows that wait for those of their old key.
     async fn states(&self, has_large_values: bool) -> Result<Vec<Resolved>, SparkError> {
-        let (session, mut relations) = (self.session, Vec::new());
+        let session = self.session;
+        let mut relations = Vec::new();
         if let Some(deleted) = self.deleted.clone() {
             let joined =
                 join(session, [deleted, self.keys.clone()], JoinKind::Inner, &format!("key_hash = {KEY_HASH}")).await?;
@@ -196,7 +198,8 @@ type Output = Vec<(&'static str, Row)>;
 /// The source of the MERGE, in which `c` adds a row whatever its key, and the rows for the table of deleted keys.
 fn outcome(fold: Fold, marks: &[Change], source_column: usize) -> (Output, Output) {
     let mark = |it: &Change| (if it.op == Op::Truncate { "t" } else { "r" }, it.row.clone());
-    let (mut merged, mut deleted) = (Vec::new(), Vec::from_iter(marks.iter().map(mark)));
+    let mut merged = Vec::new();
+    let mut deleted = Vec::from_iter(marks.iter().map(mark));
     for Change { op, row, .. } in fold.keys.into_values().filter(|state| state.is_changed).map(|state| state.last) {
         if matches!(op, Op::Delete | Op::Tombstone) {
             deleted.push(("d", row.clone()));

@@ -45,7 +45,8 @@ pub(super) async fn apply(
         let [hash, place] = ["hash", "place"].map(|name| format!("{is_absent}_{name}"));
         let recent = expression(&format!("`timestamp` >= timestamp_micros({oldest_us}L)"))?;
         let own_place = "named_struct('t', `timestamp`, 'p', `partition`)";
-        let (grouping, kind) = (vec![Expr::attribute(["key_hash"]).alias(&hash)], GroupKind::GroupBy);
+        let grouping = vec![Expr::attribute(["key_hash"]).alias(&hash)];
+        let kind = GroupKind::GroupBy;
         let aggregates = vec![expression(&format!("max({own_place})"))?.alias(&place)];
         let criteria = JoinCriteria::On(expression(&format!("{hash} = {HASH}"))?);
         let join = |[left, right]: [_; 2]| {
@@ -84,7 +85,9 @@ async fn summary(
 ) -> Result<(Option<i64>, bool), SparkError> {
     let columns = vec![expression("unix_micros(`timestamp`)")?, Expr::attribute([is_tombstone])];
     let rows = session.resolved_over(changes.clone(), |rows| projected(rows, columns)).await?;
-    let (mut batches, mut oldest_us, mut has_tombstones) = (session.run(&rows).await?, None, false);
+    let mut batches = session.run(&rows).await?;
+    let mut oldest_us = None;
+    let mut has_tombstones = false;
     while let Some(batch) = batches.try_next().await? {
         oldest_us = oldest_us.into_iter().chain(min(batch.column(0).as_primitive::<Int64Type>())).min();
         has_tombstones |= batch.column(1).as_boolean().true_count() > 0;

@@ -24,7 +24,8 @@ pub fn run_until_crash<'a>(
             driver.sink = sink;
         }
         let actions = async {
-            let (mut machine, mut done) = (driver.recover().await?, 0);
+            let mut machine = driver.recover().await?;
+            let mut done = 0;
             while !crashes(done) && driver.step(&mut machine).await?.is_continue() {
                 done += 1;
             }

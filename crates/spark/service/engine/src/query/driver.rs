@@ -1,4 +1,13 @@
-//! One task per query: carries out each action of the micro-batch machine and passes it the outcome.
+//! One task per query: carries out each action of the micro-batch machine and passes it the outcome. The invariants,
+//! which the crash tests check:
+//!
+//! 1. The sink gets a batch only after `offsets/N` is durable, so a repeated batch has the same rows and the same time.
+//!    Only real-time mode sends rows earlier, and may therefore send them twice.
+//! 2. `commits/N` is published only after the sink and the state have stored the batch. State counts only up to the last
+//!    commit, so a batch that runs again starts from the same state.
+//! 3. Sources and the job learn of an offset only after its commit, because they may let the data below it expire.
+//! 4. A job's lease is checked before each action that reads or writes.
+//! 5. Any action can be cancelled at any point. The next run needs nothing but the checkpoint.
 
 mod batch;
 mod evolution;
@@ -75,7 +84,7 @@ pub(super) struct Driver {
     pub is_temporary: bool,
     /// The job that has registered the query.
     pub job: Option<Arc<dyn JobRun>>,
-    /// Set for the queries that are registered.
+    /// Stores what a rewind needs. Only a job's query with a lasting checkpoint has one.
     pub recorder: Option<Recorder>,
     pub progress: ProgressReporter,
     /// The batch that is running or was run last.
@@ -113,7 +122,10 @@ impl Driver {
             }
         }
 
-        let (name, id, run_id, batch) = (query.name(), query.id(), query.run_id(), self.batch);
+        let name = query.name();
+        let id = query.id();
+        let run_id = query.run_id();
+        let batch = self.batch;
         let failure = match outcome {
             Ok(()) => {
                 tracing::info!(name, id, run_id, batch, "streaming query stopped");
@@ -216,14 +228,17 @@ impl Driver {
     }
 
     fn log_start(&self, start: &Start) {
-        let (name, id, run_id) = (self.query.name(), self.query.id(), self.query.run_id());
+        let name = self.query.name();
+        let id = self.query.id();
+        let run_id = self.query.run_id();
         let (message, batch, rerun) = match start {
             Start::NewQuery => ("streaming query started", 0, None),
             Start::RunAgain { batch, .. } => ("streaming query restarted", *batch, Some(true)),
             Start::StartAfter { batch, .. } => ("streaming query restarted", batch.saturating_add(1), Some(false)),
         };
         let sources = self.sources.iter().map(|planned| planned.source.description()).collect::<Vec<_>>().join(",");
-        let (sink, checkpoint) = (self.sink.description(), self.store.root().plain());
+        let sink = self.sink.description();
+        let checkpoint = self.store.root().plain();
         tracing::info!(name, id, run_id, batch, rerun, sources, sink, checkpoint, "{message}");
     }
 
@@ -257,8 +272,8 @@ impl Driver {
             Action::RunBatch { batch, start, end, again } => {
                 let run = Journal::during(self.journal_at(batch), self.run_batch(batch, start, end, again));
                 let next_batch_ms = andiron_delta::track_reads(run).await?;
-                self.batch_due_ms =
-                    next_batch_ms.filter(|_| self.start_session.conf().value(settings::NO_DATA_BATCHES));
+                let runs_without_data = self.start_session.conf().value(settings::NO_DATA_BATCHES);
+                self.batch_due_ms = if runs_without_data { next_batch_ms } else { None };
                 if let Some(due) = self.batch_due_ms {
                     machine.request_batch(due);
                 }
@@ -283,7 +298,9 @@ impl Driver {
         if is_commit {
             self.report_committed(machine);
         }
-        if let Some(poll) = poll.filter(|_| machine.nothing_new()) {
+        if let Some(poll) = poll
+            && machine.nothing_new()
+        {
             let session = self.session()?;
             self.progress.no_data(session.queries().listeners());
             if !self.progress.has_reported() {
@@ -300,7 +317,8 @@ impl Driver {
 
     /// As in Spark, a run that finds no new data still has a `lastProgress`, with the id of the next batch.
     fn report_no_rows(&mut self, machine: &MicroBatch) {
-        let (start, input_rows) = (machine.committed().to_vec(), vec![0; self.sources.len()]);
+        let start = machine.committed().to_vec();
+        let input_rows = vec![0; self.sources.len()];
         let sink = SinkProgress { description: self.sink.description(), num_output_rows: 0 };
         self.progress.record_batch(BatchStats {
             end: start.clone(),

@@ -51,12 +51,13 @@ pub fn start_resolved<'a>(
     Box::pin(async move {
         let driver = prepare(session, start, rows).await?;
         let query = Arc::clone(&driver.query);
-        let (listeners, event) =
-            (session.queries().listeners(), events::started(query.id(), query.run_id(), query.name(), now_ms()));
+        let listeners = session.queries().listeners();
+        let event = events::started(query.id(), query.run_id(), query.name(), now_ms());
         let event_json = listeners.is_open().then(|| event.json.clone());
         listeners.post(event);
 
-        let (watched, session) = (Arc::clone(&query), Arc::downgrade(session));
+        let watched = Arc::clone(&query);
+        let session = Arc::downgrade(session);
         tokio::spawn(async move {
             // Waiters must see the query end even if closing its sources or its sink panics.
             if let Err(join_error) = tokio::spawn(driver.run()).await {
@@ -145,14 +146,14 @@ pub(super) async fn prepare(
     let query = StreamingQuery::new(metadata.id, name.clone(), descriptions, endpoints, recent_max);
     // Other queries with a real-time trigger run in micro-batches without a pause.
     let supports_real_time = state.supports_real_time() && sources.iter().all(|it| it.source.supports_real_time());
-    let real_time = match batch_duration.filter(|_| supports_real_time) {
-        Some(batch_duration) => {
+    let real_time = match batch_duration {
+        Some(batch_duration) if supports_real_time => {
             sink.real_time_writer(session.for_connectors())?.map(|writer| RealTime { batch_duration, writer })
         }
-        None => None,
+        _ => None,
     };
 
-    let job = session.job().filter(|_| !is_temporary).cloned();
+    let job = if is_temporary { None } else { session.job().cloned() };
     match (&job, session.conf().job()) {
         (Some(job), _) => crate::job::register(&**job, &query, store.root(), session.conf()).await?,
         (None, Some(job)) => job.print("WARNING: a query has no checkpointLocation, so it starts over at each restart"),

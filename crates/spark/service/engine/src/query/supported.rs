@@ -82,7 +82,8 @@ fn refuse(message: impl Into<String>) -> Result<(), SparkError> {
 
 /// The nodes that read a stream, each before its inputs.
 fn streaming_nodes(plan: &LogicalPlan) -> Vec<&LogicalPlan> {
-    let (mut nodes, mut pending) = (Vec::new(), vec![plan]);
+    let mut nodes = Vec::new();
+    let mut pending = vec![plan];
     while let Some(node) = pending.pop() {
         if is_stream(node) {
             nodes.push(node);
@@ -125,7 +126,8 @@ fn group_state(node: &LogicalPlan) -> Option<&PythonState> {
 /// Checks the output mode and the watermark of a Python function with state.
 fn check_python_state(node: &LogicalPlan, nodes: &[&LogicalPlan], mode: OutputMode) -> Result<(), SparkError> {
     let Some(state) = extension::<PythonState>(node) else { return Ok(()) };
-    let (own_mode, has_watermark) = (parse(&state.call.output_mode)?, state.event_time_column().is_some());
+    let own_mode = parse(&state.call.output_mode)?;
+    let has_watermark = state.event_time_column().is_some();
     let lacks_watermark = state.call.time == TimeMode::EventTime && !has_watermark;
     if group_state(node).is_none() {
         if state.call.event_time.is_some() && !has_watermark {

@@ -58,7 +58,8 @@ impl<'a> Steps<'a> {
             decision = folder.begin(self.id, decision).await?;
         }
 
-        let (mut results, mut is_applied) = (Vec::new(), false);
+        let mut results = Vec::new();
+        let mut is_applied = false;
         for (query, folder) in decision.queries.iter().zip(&folders) {
             let done = folder.rewound(self.id).await?;
             is_applied |= done.is_some();
@@ -67,7 +68,9 @@ impl<'a> Steps<'a> {
                 None => self.close(query, folder).await?,
             });
         }
-        for decided in decision.tables.iter().filter(|_| !is_applied) {
+        // The first result is stored after the commits to all tables.
+        let tables = if is_applied { &[][..] } else { &decision.tables };
+        for decided in tables {
             self.step(format!("the commit in {}", decided.table.path)).await?;
             let versions = decided.table.execute(self.session.for_connectors(), self.id).await?;
             for &(query, source) in &decided.readers {
@@ -97,7 +100,8 @@ impl<'a> Steps<'a> {
         let target = query.target.as_ref();
         if folder.logged_point(closing_batch).await?.is_none() {
             self.step(format!("the state in {}", folder.root())).await?;
-            let (earlier, context) = (target.map(|point| point.stored_batch), self.session.runner().context());
+            let earlier = target.map(|point| point.stored_batch);
+            let context = self.session.runner().context();
             state::restore(folder.root(), earlier, closing_batch, context).await?;
             self.step(format!("the commit in {}", folder.root())).await?;
             let commit = target.map(|point| point.commit()).transpose()?.unwrap_or_default();

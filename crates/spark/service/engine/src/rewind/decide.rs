@@ -42,7 +42,8 @@ async fn consistent_targets(
     let mut limits = Vec::new();
     // Each further round moves a query back, so the loop ends.
     loop {
-        let (mut targets, mut changes) = (Vec::new(), Vec::new());
+        let mut targets = Vec::new();
+        let mut changes = Vec::new();
         for (query, history) in histories.iter().enumerate() {
             targets.push(history.target(to_ms, &|offsets| is_within(&limits, query, offsets)).await?);
         }
@@ -72,9 +73,11 @@ pub(super) async fn decide(
     let (targets, changes) = consistent_targets(session, histories, &tables, to_ms).await?;
     tables.check_present(&targets)?;
 
-    let (mut queries, mut plan) = (Vec::new(), RewindPlan::default());
+    let mut queries = Vec::new();
+    let mut plan = RewindPlan::default();
     for (query, (history, target)) in histories.iter().zip(&targets).enumerate() {
-        let (mut shown, mut positions) = (outline(history, target)?, Vec::new());
+        let mut shown = outline(history, target)?;
+        let mut positions = Vec::new();
         for (index, source) in history.description.sources.iter().enumerate() {
             let read = tables.all.iter().position(|table| table.readers.contains(&(query, index)));
             let undone = read.map_or(&[][..], |table| &changes[table].undone);
@@ -83,7 +86,9 @@ pub(super) async fn decide(
             positions.extend(moved.positions);
         }
         for (table, change) in tables.all.iter().zip(&changes) {
-            shown.changes.extend(table.describe(change).filter(|_| table.writers.iter().any(|it| it.query == query)));
+            if table.writers.iter().any(|writer| writer.query == query) {
+                shown.changes.extend(table.describe(change));
+            }
         }
         let left = tables.left.iter().filter(|(writer, _)| *writer == query);
         shown
@@ -111,7 +116,8 @@ pub(super) async fn decide(
 
 /// The part of a query's plan that concerns neither its sources nor its tables.
 fn outline(history: &History<'_>, target: &Target) -> Result<QueryRewind, SparkError> {
-    let (query, tracked_from) = (history.query, history.description.tracked_from);
+    let query = history.query;
+    let tracked_from = history.description.tracked_from;
     let mut shown = QueryRewind {
         query: history.label().to_owned(),
         checkpoint: query.checkpoint.clone(),

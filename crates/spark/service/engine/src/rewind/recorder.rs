@@ -45,9 +45,11 @@ fn number(conf: &Conf, key: &str, default: i64, min: i64) -> Result<i64, SparkEr
 impl Recorder {
     pub fn open<'a>(conf: &'a Conf, checkpoint: &'a CheckpointStore, id: &'a str, upserts: bool) -> Pending<'a, Self> {
         Box::pin(async move {
-            let (hours, hour_ms) = (number(conf, HOURS, 0, 0)?, number(conf, HOUR_MS, HOUR_MS_DEFAULT, 1)?);
+            let hours = number(conf, HOURS, 0, 0)?;
+            let hour_ms = number(conf, HOUR_MS, HOUR_MS_DEFAULT, 1)?;
             let folder = Folder::new(checkpoint.root().clone());
-            let ((batch, is_planned), rewinds) = (checkpoint.next_batch().await?, folder.rewinds().await?);
+            let (batch, is_planned) = checkpoint.next_batch().await?;
+            let rewinds = folder.rewinds().await?;
             let earlier = folder.description().await?.filter(|earlier| earlier.id == id);
             let tracked_from = earlier.map_or(batch + i64::from(is_planned), |earlier| earlier.tracked_from);
             let description =
@@ -146,7 +148,8 @@ pub(crate) struct WorkerJournal {
 impl WorkerJournal {
     /// None unless the task works for the query of a job.
     pub fn of_task() -> Option<Self> {
-        let (journal, user_agent) = (Journal::current()?, format!("foreachBatch-{}", uuid::Uuid::new_v4()));
+        let journal = Journal::current()?;
+        let user_agent = format!("foreachBatch-{}", uuid::Uuid::new_v4());
         OF_WORKERS.lock().insert(user_agent.clone(), journal);
         Some(Self { user_agent })
     }

@@ -75,7 +75,8 @@ impl Source {
         target: &Target,
         undone: &[u64],
     ) -> Result<Move, SparkError> {
-        let (checkpoint, from) = (&history.folder.checkpoint, target.offset(index));
+        let checkpoint = &history.folder.checkpoint;
+        let from = target.offset(index);
         let until = history.end.get(index).and_then(Option::as_deref);
         if let Some(connection) = &self.kafka {
             let from = topics::position(checkpoint, index, from).await?;

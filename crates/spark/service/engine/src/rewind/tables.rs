@@ -61,7 +61,8 @@ impl Tables {
         };
         for records in history.tables.chunk_by(|one, other| one.path == other.path) {
             let [first, ..] = records else { continue };
-            let (path, found) = (&first.path, delta::find(session.for_connectors(), &first.path).await?);
+            let path = &first.path;
+            let found = delta::find(session.for_connectors(), &first.path).await?;
             let own = records.iter().find(|record| found.as_ref().is_some_and(|found| found.id == record.id));
             let is_under_way =
                 |record: &&WrittenTable| history.is_unfinished && history.last_batch == Some(record.batch);
@@ -130,9 +131,10 @@ impl Tables {
 impl Table {
     pub fn rewind(&self, histories: &[History<'_>], targets: &[Target]) -> TableRewind {
         let cut = |writer: &Writer| {
-            let (history, batch) = (&histories[writer.query], targets[writer.query].batch());
+            let history = &histories[writer.query];
+            let batch = targets[writer.query].batch();
             let is_tracked = batch.map_or(0, |batch| batch + 1) >= history.description.tracked_from;
-            let first_version = writer.first_version.filter(|_| is_tracked).unwrap_or(0);
+            let first_version = if is_tracked { writer.first_version.unwrap_or(0) } else { 0 };
             Cut {
                 query_id: history.query.id.clone(),
                 batch,
@@ -150,8 +152,11 @@ impl Table {
     /// None if no row or column changes.
     pub fn describe(&self, change: &TableChange) -> Option<String> {
         let TableChange { undone, kept_commits, removed_files, restored_files, changes_columns } = change;
-        let (path, first, commits) = (&self.path, undone.first()?, counted(undone.len(), "commit"));
-        let (removed, restored) = (counted(*removed_files, "file"), counted(*restored_files, "file"));
+        let path = &self.path;
+        let first = undone.first()?;
+        let commits = counted(undone.len(), "commit");
+        let removed = counted(*removed_files, "file");
+        let restored = counted(*restored_files, "file");
         let mut text =
             format!("The table {path} loses {commits} from version {first} on: {removed} removed, {restored} restored");
         if *changes_columns {

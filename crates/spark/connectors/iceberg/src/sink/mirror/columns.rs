@@ -85,7 +85,8 @@ fn wanted(held: &StructType, incoming: &StructType, growth: Option<Growth>) -> R
     for new in &incoming.fields {
         let column = wanted.fields.iter_mut().find(|column| same_name(&column.name, &new.name));
         let Some(column) = column.filter(|column| holds(&column.data_type, &new.data_type)) else {
-            let (name, of) = (&new.name, catalog_string(&new.data_type));
+            let name = &new.name;
+            let of = catalog_string(&new.data_type);
             return Err(SparkError::illegal_argument(format!(
                 "The table has no column that holds `{name}` of the type {of}."
             )));
@@ -118,7 +119,9 @@ fn holds(column: &DataType, values: &DataType) -> bool {
 /// Gives the table the columns `wanted`, of which the first are its own. Returns whether its files must be rewritten.
 fn evolve(draft: &mut Draft, wanted: &StructType) -> Result<bool, SparkError> {
     let before = draft.metadata().clone();
-    let (mut schema, mut last_id, mut new_ids) = (before.schema().clone(), before.last_column_id, HashMap::new());
+    let mut schema = before.schema().clone();
+    let mut last_id = before.last_column_id;
+    let mut new_ids = HashMap::new();
     for (at, column) in wanted.fields.iter().enumerate() {
         match schema.fields.get_mut(at) {
             None => schema.fields.push(new_field(column, &mut last_id)?),
@@ -143,7 +146,8 @@ fn evolve(draft: &mut Draft, wanted: &StructType) -> Result<bool, SparkError> {
     let applies = |id: i32, transform: &Transform| {
         !new_ids.contains_key(&id) || schema.field(new_id(id)).is_some_and(|field| transform.accepts(&field.field_type))
     };
-    let (mut spec, mut order) = (before.spec().fields.clone(), before.sort_order().fields.clone());
+    let mut spec = before.spec().fields.clone();
+    let mut order = before.sort_order().fields.clone();
     spec.retain(|field| applies(field.source_id, &field.transform));
     order.retain(|field| applies(field.source_id, &field.transform));
     let moved = spec.iter_mut().filter(|field| new_ids.contains_key(&field.source_id));
@@ -215,7 +219,8 @@ async fn rewrite(
     let (rows, mut rescued) = with_rescued(session, all_rows(session, table).await?, held, &wide).await?;
     wanted.fields.append(&mut rescued.fields);
 
-    let (edit, mut draft) = (|draft: &mut Draft| evolve(draft, &wanted).map(drop), table.draft());
+    let edit = |draft: &mut Draft| evolve(draft, &wanted).map(drop);
+    let mut draft = table.draft();
     edit(&mut draft)?;
     let converted = write::completed(session, draft.metadata(), &rows)?;
     let rows = WriteInput::new(session, &converted.unwrap_or(rows)).await?;

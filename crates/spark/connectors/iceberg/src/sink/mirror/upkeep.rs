@@ -155,7 +155,9 @@ async fn expire(table: &Table) -> Result<(), SparkError> {
 
 /// Deletes the files that expiries have freed long enough ago, and now and then those that killed runs have left.
 async fn delete(table: &Table) -> Result<(), SparkError> {
-    let (metadata, folder, now_ms) = (&table.metadata, folder(table)?, now_ms());
+    let metadata = &table.metadata;
+    let folder = folder(table)?;
+    let now_ms = now_ms();
     if !maintenance::is_deletable(metadata) {
         return Ok(());
     }

@@ -56,7 +56,8 @@ impl Driver {
         end: Vec<OffsetText>,
         prune_below: Option<i64>,
     ) -> Result<(), SparkError> {
-        let (store, started) = (self.store.clone(), Instant::now());
+        let store = self.store.clone();
+        let started = Instant::now();
         if let Some(recorder) = &self.recorder {
             recorder.planned(batch, self.batch_time_ms).await?;
         }
@@ -196,7 +197,8 @@ impl Driver {
         };
 
         // The new state counts only once the batch is committed, so it need not wait for the sink.
-        let (session, query_id) = (&self.start_session, self.query.id());
+        let session = &self.start_session;
+        let query_id = self.query.id();
         let request =
             Batch { id: batch, timestamp_ms: self.batch_time_ms, again, rows: &rows, planned, session, query_id };
         let writes = futures::future::join3(self.sink.add_batch(&request), self.state.save(), stage);

@@ -32,7 +32,8 @@ impl Driver {
         batch: i64,
         start: Vec<OffsetText>,
     ) -> Result<Vec<OffsetText>, SparkError> {
-        let (started, mut sent) = (Instant::now(), start);
+        let started = Instant::now();
+        let mut sent = start;
         loop {
             let latest = self.latest_offsets(&sent).await?;
             if latest == sent && self.batch != Some(batch) && self.batch_due_ms.is_none() {

@@ -28,8 +28,9 @@ impl Driver {
         if starts_over || matches!(start, Start::NewQuery | Start::RunAgain { start: None, .. }) {
             return;
         }
-        let fresh_since_ms = self.start_session.conf().get(FRESH_SINCE_MS).and_then(|text| text.parse().ok());
-        let reason = if fresh_since_ms > Some(self.batch_time_ms) {
+        let fresh_since_ms: Option<i64> =
+            self.start_session.conf().get(FRESH_SINCE_MS).and_then(|text| text.parse().ok());
+        let reason = if fresh_since_ms.is_some_and(|since_ms| since_ms > self.batch_time_ms) {
             "ran before this fresh server was started".to_owned()
         // An output that cannot be read fails the first batch.
         } else if self.sink.has_output(self.query.id()).await == Ok(false) {

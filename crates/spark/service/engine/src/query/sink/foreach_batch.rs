@@ -51,8 +51,8 @@ impl ForeachBatchSink {
     ) -> Result<Self, SparkError> {
         let function =
             start.foreach_batch.as_ref().ok_or_else(|| SparkError::internal("foreachBatch without function"))?;
-        let (mut setup, journal) =
-            (session.worker_setup(&function.command, &function.python_version)?, WorkerJournal::of_task());
+        let mut setup = session.worker_setup(&function.command, &function.python_version)?;
+        let journal = WorkerJournal::of_task();
         if let Some(WorkerJournal { user_agent }) = &journal {
             let separator = if setup.connect_url.contains("/;") { ";" } else { "/;" };
             setup.connect_url += &format!("{separator}user_agent={user_agent}");

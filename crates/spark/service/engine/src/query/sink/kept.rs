@@ -77,7 +77,9 @@ impl KeptRows {
         let bytes = Arc::new(AtomicUsize::new(0));
         let mut tasks = JoinSet::new();
         for (partition, mut stream) in execute_stream_partitioned(plan, context)?.into_iter().enumerate() {
-            let (bytes, schema, limit) = (Arc::clone(&bytes), Arc::clone(&self.schema), self.limit_bytes);
+            let bytes = Arc::clone(&bytes);
+            let schema = Arc::clone(&self.schema);
+            let limit = self.limit_bytes;
             tasks.spawn(async move {
                 let mut batches: Vec<RecordBatch> = Vec::new();
                 while let Some(batch) = stream.next().await {
@@ -149,7 +151,8 @@ impl KeptRows {
             drop(state);
 
             // Project before planning, so that unused columns are not computed.
-            let (columns, all) = (self.plan.schema().columns(), Vec::from_iter(0..self.schema.fields().len()));
+            let columns = self.plan.schema().columns();
+            let all = Vec::from_iter(0..self.schema.fields().len());
             let projected = projection.unwrap_or(&all);
             let mut exprs = Vec::from_iter(projected.iter().filter_map(|i| columns.get(*i).cloned()).map(Expr::Column));
             if exprs.is_empty() {
