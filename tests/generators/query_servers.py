@@ -150,6 +150,8 @@ class Server:
             stack.callback(self.spark.stop)
             stop_retrying(self.spark)
             self.spark.client.disable_reattachable_execute()
+            # PySpark prints each request for its log, with all its local rows, also if nothing is logged.
+            self.spark.client._proto_to_string = lambda *_: ""
             self.spark.conf.set("spark.sql.session.timeZone", "UTC")
             self.stores = Stores(self.spark, self.folder / "tables", node.bootstrap)
             self.is_optimized: bool | None = None
