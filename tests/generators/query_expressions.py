@@ -12,6 +12,9 @@ T = TypeVar("T")
 
 CONDITIONS = ("equal", "equal", "compare", "columns", "null", "list", "lists", "key", "between", "bounds", "logic", "logic")
 FUNCTIONS = ("count", "sum", "min", "max", "count distinct", "sum distinct")
+# Around a column. The result is that column, because a query has one time, also in a lambda.
+LAMBDA_START = "transform(array(current_timestamp()), t -> IF(t = current_timestamp(), "
+LAMBDA_END = ", NULL) /* lambda */)[0]"
 
 
 class Expressions(random.Random):

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import duckdb
+from query_expressions import LAMBDA_END, LAMBDA_START
 from query_operators import Dialect, Explode, Join, JoinChain, Operator, Page, Table
 from query_roots import Rows
 from query_tables import KEY_RANK, Dataset, write_files
@@ -90,6 +91,9 @@ class DuckDBDialect(Dialect):
 
     def table(self, table: Table) -> str:
         return f"{self.prefix}_{table.number}"
+
+    def query(self, operator: Operator) -> str:
+        return super().query(operator).replace(LAMBDA_START, "(").replace(LAMBDA_END, ")")
 
 
 class DuckDB:

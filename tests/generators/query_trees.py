@@ -7,7 +7,7 @@ import random
 from dataclasses import dataclass
 
 import query_operators as operators
-from query_expressions import Expressions
+from query_expressions import LAMBDA_END, LAMBDA_START, Expressions
 from query_operators import COLUMNS, KEY, NUMBERS, UNCHANGED, Bounds, Operator, Page, SortKey, Table, with_value
 from query_roots import WRITES, Rows, Totals, Write
 from query_tables import HUGE_STORES, KEY_TYPES, STORES, STREAM_STORES, Dataset
@@ -95,6 +95,8 @@ class Trees(Expressions):
 
     def project(self, tree: Operator) -> Operator:
         values = [self.one(f"l.{name}", self.value(), self.computed()) for name in NUMBERS]
+        if self.chance(0.05):
+            values[self.randrange(len(values))] = LAMBDA_START + self.column() + LAMBDA_END
         key = self.one("l.s", "l.s", "l.s", f"coalesce(l.s, {KEY})", f"CASE WHEN {self.condition()} THEN l.s END")
         return operators.Project((tree,), (*values, key))
 
