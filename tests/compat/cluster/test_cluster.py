@@ -6,33 +6,14 @@ import subprocess
 import time
 
 import pytest
-from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from cluster_records import VALUES, read, refusal, write
+from confluent_kafka import KafkaError
 from load import create
 from nodes import wait_for
 from peers import tool
 from server import free_ports
 
 pytestmark = pytest.mark.kafka
-
-VALUES = [b"%04d" % number + bytes(996) for number in range(300)]
-
-
-def write(bootstrap, topic, values=VALUES, **settings):
-    """Returns the error codes of the records that failed."""
-    errors = set()
-    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "batch.size": 20_000, "log_level": 0, **settings})
-    for value in values:
-        producer.produce(topic, value, partition=0, on_delivery=lambda error, _: error and errors.add(error.code()))
-    assert producer.flush(120) == 0
-    return errors
-
-
-def read(bootstrap, topic, count=300, **settings):
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused", "enable.auto.commit": False, "log_level": 0, **settings})
-    consumer.assign([TopicPartition(topic, 0, 0)])
-    records = consumer.consume(count, 90)
-    consumer.close()
-    return [record.error() or record.value() for record in records]
 
 
 def test_three_brokers_in_one_process_keep_their_data(binary, tmp_path):
@@ -212,12 +193,6 @@ def test_apache_kafkas_tools_read_the_quorum(java, new_cluster):
     dumped = tool("org.apache.kafka.tools.DumpLogSegments", "--cluster-metadata-decoder", "--files", log)
     assert set(re.findall(r'REGISTER_BROKER_RECORD.*?"brokerId":(\d)', dumped)) == set("1234")
     assert '"name":"orders"' in dumped
-
-
-def refusal(node):
-    node.start()
-    assert node.process.wait(90) == 1
-    return node.output().rsplit("andiron: ", 1)[1]
 
 
 def test_a_misconfigured_node_is_refused_and_the_cluster_goes_on(new_cluster):

@@ -2,8 +2,8 @@
 import socket
 
 import pytest
+from cluster_records import VALUES, read, write
 from nodes import free_ports, wait_for
-from test_cluster import VALUES, read, write
 
 pytestmark = pytest.mark.kafka
 

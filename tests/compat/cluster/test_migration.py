@@ -3,12 +3,12 @@ import itertools
 import re
 
 import pytest
+from cluster_load import checked_load
+from cluster_users import Users
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartition
 from group_members import SETTINGS, TOPIC, Groups
 from nodes import wait_for
 from secured import SecuredCluster
-from test_cluster_faults import checked_load
-from test_cluster_security import Users
 
 pytestmark = [pytest.mark.kafka, pytest.mark.wide, pytest.mark.usefixtures("java")]
 

@@ -4,8 +4,8 @@ import shutil
 import subprocess
 
 import pytest
+from cluster_records import VALUES, read, refusal, write
 from nodes import wait_for
-from test_cluster import VALUES, read, refusal, write
 
 pytestmark = pytest.mark.kafka
 

@@ -2,9 +2,9 @@
 import socket
 
 import pytest
+from cluster_records import VALUES, read, write
 from namespaces import run_or_skip
 from nodes import wait_for
-from test_cluster import VALUES, read, write
 
 pytestmark = pytest.mark.kafka
 

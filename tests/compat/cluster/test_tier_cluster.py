@@ -8,7 +8,7 @@ from load import PARTITIONS, Idempotent, Reader, Transactional, at_work, nothing
 from nodes import wait_for
 from secured import SecuredCluster, add_scram, prefixed, scram_login
 from stores import Proxy
-from test_tier import EARLIEST_LOCAL, RECORDS, TOPIC, await_tier, list_offset, read, write
+from tiered_topic import EARLIEST_LOCAL, RECORDS, TOPIC, await_tier, list_offset, read, write
 
 pytestmark = [pytest.mark.kafka, pytest.mark.usefixtures("java", "no_cloud")]
 

@@ -11,15 +11,16 @@ import time
 import uuid
 
 import pytest
+from checkpoints import newest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from demo import HERE
+from event_streams import ORIGIN, send, stream
 from load import create
 from pyspark.sql import SparkSession
 from pyspark.sql import functions as F
 from server import free_port
 from stores import Minio, Proxy
-from test_stateful_recovery import ORIGIN, send, stream
 
 pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("no_cloud")]
 
@@ -59,10 +60,6 @@ def column(minio, folder, name):
 
     table = DeltaTable(f"s3://{Minio.BUCKET}/{folder}/table", storage_options={**minio.variables(), "AWS_ALLOW_HTTP": "true"})
     return sorted(table.to_pyarrow_table(columns=[name])[name].to_pylist())
-
-
-def newest(minio, folder, log):
-    return max((int(key) for key in minio.keys(f"{folder}/checkpoint/{log}/") if key.isdigit()), default=-1)
 
 
 @pytest.fixture

@@ -10,9 +10,9 @@ import tempfile
 import uuid
 
 import pytest
+from case_files import assert_answers, evaluated
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
-from test_dataframes import assert_answers, evaluated
 
 pytestmark = pytest.mark.spark
 

@@ -6,11 +6,12 @@ import subprocess
 
 import busy_groups as busy
 import pytest
+from console_api import Api, column, logged_in
+from console_records import ORDER, fill, register
+from monitoring import LISTENERS, commit, get, new_url, on_all_addresses, with_http
 from nodes import wait_for
 from secured import AUTHORIZER, Broker, SecuredCluster, password, sasl_settings
 from server import free_port
-from test_console_api import ORDER, Api, column, fill, register
-from test_monitoring import LISTENERS, commit, get, new_url, with_http
 
 pytestmark = pytest.mark.kafka
 
@@ -37,16 +38,6 @@ def responses(api, routes):
 
 def outcomes(api, routes):
     return {response if isinstance(response, str) else "ok" for response in responses(api, routes)}
-
-
-def logged_in(url, user, context=None):
-    api = Api(url, context)
-    assert api.post("login", user=user, password=password(user))["user"] == user
-    return api
-
-
-def on_all_addresses(url):
-    return url.replace("127.0.0.1", "0.0.0.0")
 
 
 def add_secrets(bootstrap, registry):

@@ -11,65 +11,15 @@ import urllib.request
 import pytest
 from busy_groups import DEAD, OVERRIDES, SHARE, STREAMS, TOPIC, busy_groups
 from confluent_kafka import Consumer, Producer
-from confluent_kafka.admin import AdminClient, NewTopic
+from console_api import Api, column
+from console_records import ORDER, fill, register
+from monitoring import LISTENERS, ODD_GROUP, commit, new_url
 from nodes import wait_for
 from server import Andiron, engine_pid
-from test_monitoring import LISTENERS, ODD_GROUP, commit, get, new_url
 
 pytestmark = pytest.mark.kafka
 
 BIG = 2**63 - 1
-ORDER = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]}
-
-
-class Api:
-    """A client with cookies. A failed request returns the error's code; `status` and `headers` are those of the last response."""
-
-    def __init__(self, url, context=None):
-        self.url = url
-        self.opener = urllib.request.build_opener(urllib.request.HTTPCookieProcessor(), urllib.request.HTTPSHandler(context=context))
-
-    def send(self, route, **options):
-        try:
-            response = self.opener.open(urllib.request.Request(f"{self.url}/api/v1/{route}", **options), timeout=90)
-        except urllib.error.HTTPError as error:
-            response = error
-        with response:
-            self.status, self.headers, text = response.status, response.headers, response.read().decode()
-        if self.headers["content-type"] != "application/json":
-            return text
-        return json.loads(text) if self.status == 200 else json.loads(text)["error"]["code"]
-
-    def get(self, route, **parameters):
-        return self.send(f"{route}?{urllib.parse.urlencode({name.rstrip('_'): value for name, value in parameters.items()})}")
-
-    def post(self, route, **body):
-        return self.send(route, data=json.dumps(body).encode(), headers={"Content-Type": "application/json"})
-
-    def read_all(self, **parameters):
-        pages = [self.get("records", **parameters)]
-        while pages[-1]["stop"] != "end":
-            pages.append(self.get("records", **{**parameters, "cursor": pages[-1]["cursor"]}))
-        return [record for page in pages for record in page["records"]]
-
-
-def fill(bootstrap, topic, values, partitions=1, **options):
-    """Creates the topic. Value N goes to partition N modulo their number, with the timestamp 1000 + N."""
-    admin, producer = AdminClient({"bootstrap.servers": bootstrap}), Producer({"bootstrap.servers": bootstrap, "compression.type": "lz4"})
-    admin.create_topics([NewTopic(topic, partitions, config={"retention.ms": "-1"})])[topic].result()
-    producer.list_topics(topic)
-    for number, value in enumerate(values):
-        producer.produce(topic, value, partition=number % partitions, timestamp=1000 + number, **options)
-    assert producer.flush(60) == 0
-
-
-def register(registry, subject, schema, kind="AVRO"):
-    body = json.dumps({"schema": schema if isinstance(schema, str) else json.dumps(schema), "schemaType": kind}).encode()
-    return json.loads(get(f"{registry}/subjects/{subject}/versions", data=body, headers={"Content-Type": "application/json"})[1])["id"]
-
-
-def column(rows, *names):
-    return [tuple(row[name] for name in names) if names[1:] else row[names[0]] for row in rows]
 
 
 def numbers(records):

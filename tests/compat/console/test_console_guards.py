@@ -5,14 +5,14 @@ import uuid
 
 import pytest
 from confluent_kafka import Producer
+from console_api import Api, column, logged_in
+from console_records import fill, register
+from monitoring import LISTENERS, get, new_url, on_all_addresses
 from namespaces import only_loopback
 from nodes import wait_for
 from secured import AUTHORIZER, Broker, jaas, password, sasl_settings, scram_login
+from secured_settings import login as registry_login
 from server import free_port
-from test_console_access import logged_in, on_all_addresses
-from test_console_api import Api, column, fill, register
-from test_monitoring import LISTENERS, get, new_url
-from test_registry_security import login as registry_login
 
 pytestmark = pytest.mark.kafka
 

@@ -5,17 +5,16 @@ import subprocess
 import time
 
 import pytest
-from confluent_kafka import Producer
+from console_api import Api, column, flows, logged_in
+from console_records import add_letters, values, wait_for_values
 from job_commands import Jobs, produce
+from job_login import login
 from load import QUICK_CLEANER
+from monitoring import LISTENERS, new_url, with_http
 from nodes import free_ports, wait_for
 from secured import AUTHORIZER, Broker, sasl_settings
 from server import Andiron, engine_pid, free_port
 from test_cleaning import alter
-from test_console_access import logged_in
-from test_console_api import Api, column
-from test_job_rights import login
-from test_monitoring import LISTENERS, new_url, with_http
 
 pytestmark = pytest.mark.spark
 
@@ -54,34 +53,6 @@ def mirror(jobs, topic):
 
 def wait_for_state(api, job, state):
     return wait_for(f"{job} to be {state}", lambda: (found := api.get("job", job=job))["job"]["state"] == state and found, 120)
-
-
-def flows(api):
-    """The edges of the graph, with the kind and name of their nodes."""
-    graph = api.get("graph")
-    names = {node["id"]: f"{node['kind']} {node['name']}" for node in graph["nodes"]}
-    return sorted((names[edge["from"]], names[edge["to"]], edge["lag"]) for edge in graph["edges"] if "group" not in names[edge["to"]])
-
-
-def add_letters(bootstrap, topic, *letters):
-    """Each is the topic, partition and offset of a record, and its reason."""
-    producer = Producer({"bootstrap.servers": bootstrap})
-    for origin, partition, offset, reason in letters:
-        fields = {"topic": origin, "partition": partition, "offset": offset, "timestamp": -1, "reason": reason, "message": "why", "query.id": "q",
-                  "batch.id": 0}
-        headers = {"own": "1", **{f"andiron.dead.letter.{name}": str(value) for name, value in fields.items()}}
-        producer.produce(topic, f"record {offset}", str(offset), headers=headers)
-    assert producer.flush(60) == 0
-
-
-def values(api, topic):
-    return [record["value"]["text"] for record in api.read_all(topic=topic, from_="oldest")]
-
-
-def wait_for_values(api, topic, *offsets):
-    """Records show a moment after their transaction is committed."""
-    wait_for(f"the records of {topic}", lambda: len(values(api, topic)) >= len(offsets))
-    assert values(api, topic) == [f"record {offset}" for offset in offsets]
 
 
 def create(api, topic, **parameters):

@@ -13,12 +13,12 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.serialization import SerializationContext
+from console_api import Api
+from console_records import add_letters, wait_for_values
 from job_commands import Jobs
 from nodes import wait_for
+from secured_settings import sasl_listener
 from server import Andiron, free_port
-from test_console_api import Api
-from test_console_jobs import add_letters, wait_for_values
-from test_registry_security import sasl_listener
 
 pytestmark = pytest.mark.kafka
 

@@ -2,7 +2,7 @@
 import textwrap
 
 import pytest
-from test_programs import run
+from pyspark_programs import run
 
 pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("kafka_port")]
 

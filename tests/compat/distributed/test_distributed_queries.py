@@ -8,18 +8,18 @@ import os
 import random
 import re
 
+import generated_joins
 import golden_client
 import pyspark
 import pytest
-import test_generated_joins
-import test_tpc
 import tpc
+import tpc_cases
 from golden_client import CORPUS, Case, outer_order
 
 pytestmark = [pytest.mark.spark, pytest.mark.skipif(not pyspark.__version__.startswith("3."), reason="the client's version changes no plan")]
 
 FILES = [CORPUS / f"{name.removesuffix('.txt')}.txt" for name in os.environ.get("GOLDEN", "").split(",") if name] or sorted(CORPUS.glob("*.txt"))
-GOLDEN_SAMPLE, TPC_SAMPLE = int(os.environ.get("GOLDEN_SAMPLE", 5)), random.Random(0).sample(test_tpc.CASES, 6)
+GOLDEN_SAMPLE, TPC_SAMPLE = int(os.environ.get("GOLDEN_SAMPLE", 5)), random.Random(0).sample(tpc_cases.CASES, 6)
 # This estimate depends on the order in which sketches are merged: one process has 448, workers and Spark 449.
 ORDER_DEPENDENT = "hll_union(hll_sketch_agg(int(id % 1000), 12), hll_sketch_agg(int(nullif(id * 2, 4)), 12)) s FROM range(300)"
 
@@ -113,16 +113,16 @@ def test_joins_planned_by_cost_have_the_rows_of_one_process(spark, three_workers
 @pytest.mark.parametrize("seeds", [range(4), pytest.param(range(4, 60), marks=pytest.mark.wide)])
 def test_generated_joins_have_the_rows_of_a_nested_loop(three_workers, tmp_path, seeds):
     spread, fallbacks = three_workers.session(), three_workers.fallbacks()
-    tables = test_generated_joins.create_tables(spread, tmp_path, 3000)
+    tables = generated_joins.create_tables(spread, tmp_path, 3000)
     for seed in seeds:
-        test_generated_joins.check_join(spread, tables, seed, False)
+        generated_joins.check_join(spread, tables, seed, False)
     assert three_workers.fallbacks() == fallbacks
 
 
 @pytest.fixture(scope="module")
 def suites(andiron, three_workers):
-    opened = {suite: (test_tpc.session(andiron, suite), test_tpc.session(three_workers.driver, suite), tpc.queries(suite))
-              for suite in test_tpc.SCALES}
+    opened = {suite: (tpc_cases.session(andiron, suite), tpc_cases.session(three_workers.driver, suite), tpc.queries(suite))
+              for suite in tpc_cases.SCALES}
     yield opened
     for one, three, _ in opened.values():
         one.stop()
@@ -138,7 +138,7 @@ def sort_columns(query, columns):
 
 
 @pytest.mark.parametrize("suite, query, checksum", [
-    pytest.param(*case[:3], id="-".join(case[:2]), marks=[] if case in TPC_SAMPLE else pytest.mark.wide) for case in test_tpc.CASES])
+    pytest.param(*case[:3], id="-".join(case[:2]), marks=[] if case in TPC_SAMPLE else pytest.mark.wide) for case in tpc_cases.CASES])
 def test_a_tpc_query_has_sparks_rows_in_the_order_of_one_process(suites, three_workers, suite, query, checksum):
     one, three, texts = suites[suite]
     plans, fallbacks, frame = three_workers.plans(), three_workers.fallbacks(), three.sql(texts[query])

@@ -6,12 +6,13 @@ import random
 
 import pyspark
 import pytest
+import stateful_cases
 from confluent_kafka import Producer
 from load import create
 from nodes import wait_for
 from pyspark.sql import functions as F
 from samples import sample
-from test_stateful import FAMILIES, replay, stateful_cases
+from stateful_replay import FAMILIES, replay
 from workers import THRESHOLD
 
 pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("no_cloud")]

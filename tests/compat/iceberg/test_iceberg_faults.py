@@ -10,6 +10,7 @@ import time
 import uuid
 
 import pytest
+from checkpoints import newest
 from demo import flights, send
 from iceberg_tables import add_catalog, missing_files, pyiceberg_rows, session
 from load import create
@@ -17,7 +18,6 @@ from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 from server import free_port
 from stores import Minio, Proxy
-from test_object_store_faults import newest
 from workers import stop_retrying
 
 pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("no_cloud")]

@@ -12,20 +12,18 @@ import uuid
 import iceberg_tables
 import mirror_histories
 import pytest
+from console_api import Api, flows
 from debezium_changes import PARTITIONS
+from debezium_topics import GENERATED, expected_rows, flush, generated, ordered, recorded
+from debezium_topics import rows as captured_rows
 from iceberg_rest import ReferenceCatalog
 from job_commands import Jobs
 from letters import Topic
+from mirror_commands import avro, mirroring, optional, unchecked
+from monitoring import LISTENERS, new_url
 from nodes import wait_for
 from samples import sample
 from server import engine_pid, free_port
-from test_console_api import Api
-from test_console_jobs import flows
-from test_debezium import GENERATED, expected_rows, flush, generated, ordered, recorded
-from test_debezium import rows as captured_rows
-from test_mirror import mirroring, optional
-from test_mirror_promise import avro, unchecked
-from test_monitoring import LISTENERS, new_url
 
 pytestmark = pytest.mark.spark
 

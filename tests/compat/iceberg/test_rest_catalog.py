@@ -8,6 +8,7 @@ from iceberg_rest import write_empty_table
 from iceberg_tables import duckdb_connection, pyiceberg_properties, session
 from nodes import wait_for
 from pyspark.errors import PySparkException
+from rest_catalogs import add_rest_catalog, pyiceberg_catalog
 from secured import AUTHORIZER, Broker, password, sasl_settings
 from server import free_port
 from stores import exchange
@@ -28,22 +29,10 @@ def fill(remote, folder):
             spark.sql(f"CREATE TABLE iceberg.{table} USING iceberg AS SELECT id FROM range(0, 3, 1, 1)")
 
 
-def pyiceberg_catalog(port, **properties):
-    from pyiceberg.catalog.rest import RestCatalog
-
-    return RestCatalog("andiron", uri=f"http://127.0.0.1:{port}", **properties)
-
-
 def duckdb_catalog(port, login="AUTHORIZATION_TYPE 'none'"):
     connection = duckdb_connection("httpfs")
     connection.execute(f"ATTACH 'andiron' AS andiron (TYPE iceberg, ENDPOINT 'http://127.0.0.1:{port}', {login})")
     return connection
-
-
-def add_rest_catalog(spark, port, **properties):
-    for key, value in {"": "org.apache.iceberg.spark.SparkCatalog", "type": "rest", "uri": f"http://127.0.0.1:{port}", **properties}.items():
-        spark.conf.set(f"spark.sql.catalog.rest.{key}".rstrip("."), value)
-    return spark
 
 
 def start_open(start, folder, *overrides):

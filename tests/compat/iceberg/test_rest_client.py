@@ -8,8 +8,8 @@ from bucket import Bucket
 from iceberg_rest import CatalogProxy, ReferenceCatalog, Response, error, write_empty_table
 from iceberg_tables import session
 from pyspark.errors import PySparkException
+from rest_catalogs import add_rest_catalog, pyiceberg_catalog
 from server import Andiron, free_port
-from test_rest_catalog import add_rest_catalog, pyiceberg_catalog
 
 QUICK_RETRIES = {"commit.retry.num-retries": "1", "commit.retry.min-wait-ms": "1", "commit.retry.max-wait-ms": "1"}
 

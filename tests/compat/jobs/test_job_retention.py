@@ -11,10 +11,10 @@ from confluent_kafka.admin import ConfigResource, NewPartitions
 from fetch import debian_packages
 from job_commands import Jobs, produce
 from load import QUICK_CLEANER
+from monitoring import SHIPPED, get, scrape, with_http
 from nodes import Cluster, wait_for
 from server import free_port
 from test_cleaning import alter, read, watermarks
-from test_monitoring import SHIPPED, get, scrape, with_http
 
 pytestmark = pytest.mark.spark
 

@@ -5,7 +5,8 @@ import struct
 
 import pytest
 from job_commands import Jobs, produce
-from nodes import wait_for, write_properties
+from job_login import login
+from nodes import wait_for
 from secured import AUTHORIZER, Broker, jaas, password, sasl_settings
 from server import free_port
 
@@ -45,13 +46,6 @@ def broker(binary, tmp_path_factory):
 @pytest.fixture
 def jobs(binary, broker, tmp_path):
     return Jobs(binary, f"{broker.remote}/;token={TOKEN}", tmp_path)
-
-
-def login(folder, user, text=None):
-    secrets = write_properties(folder / "secrets.properties", {user: password(user)})
-    module = jaas("PLAIN", username=user, password=text or f"${{file:{secrets}:{user}}}")
-    properties = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.jaas.config": module}
-    return "--job-config", write_properties(folder / "job.properties", properties)
 
 
 def test_the_commands_need_the_token_of_spark_connect(binary, broker, tmp_path):

@@ -7,6 +7,7 @@ import shutil
 import subprocess
 
 import pytest
+from checkpoints import last_batch_ms, last_entry
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from job_cluster import JobCluster
@@ -71,15 +72,6 @@ def jobs(binary, andiron, tmp_path):
     commands = RewoundJobs(binary, andiron, tmp_path)
     yield commands
     commands.remove_all()
-
-
-def last_entry(log):
-    return max((path for path in log.iterdir() if path.name.isdigit()), key=lambda path: int(path.name))
-
-
-def last_batch_ms(job):
-    entries = [last_entry(pathlib.Path(query["checkpoint"]) / "offsets") for query in job["queries"]]
-    return max(json.loads(entry.read_text().splitlines()[1])["batchTimestampMs"] for entry in entries)
 
 
 def checkpoint_of(jobs, name):

@@ -5,20 +5,17 @@ import re
 import subprocess
 
 import pytest
-from confluent_kafka import AcknowledgeType, Producer, ShareConsumer
-from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, ResourceType
+from confluent_kafka import AcknowledgeType, Producer
+from confluent_kafka.admin import AdminClient, NewTopic
 from nodes import wait_for
 from peers import ApacheKafka, jars, needs
 from server import Andiron, free_port
+from share_consumers import QUICK, consumer, start_at_earliest
 from test_other_languages import franz_go, ran  # noqa: F401
 
 pytestmark = pytest.mark.kafka
 
 HERE = pathlib.Path(__file__).resolve().parent
-QUICK = {"group.share.heartbeat.interval.ms": 100, "group.share.min.heartbeat.interval.ms": 100, "group.share.assignment.interval.ms": 0,
-         "group.share.min.record.lock.duration.ms": 1000, "group.share.record.lock.duration.ms": 60_000,
-         "offsets.topic.num.partitions": 3, "share.coordinator.state.topic.num.partitions": 3, "transaction.state.log.num.partitions": 1,
-         "auto.create.topics.enable": "false"}
 ACCEPT, RELEASE, REJECT = AcknowledgeType.ACCEPT, AcknowledgeType.RELEASE, AcknowledgeType.REJECT
 
 
@@ -41,14 +38,6 @@ def java(tmp_path_factory):
             "-cp", f"{classes}:{path}", "ShareGroups"]
 
 
-def start_at_earliest(bootstrap, group):
-    admin, key = AdminClient({"bootstrap.servers": bootstrap}), "share.auto.offset.reset"
-    change = ConfigEntry(key, "earliest", incremental_operation=AlterConfigOpType.SET)
-    resource = ConfigResource(ResourceType.GROUP, group, incremental_configs=[change])
-    admin.incremental_alter_configs([resource])[resource].result()
-    wait_for("the group's setting", lambda: admin.describe_configs([resource])[resource].result()[key].value == "earliest")
-
-
 def create_queue(bootstrap, name, values):
     """A topic and a group of one name."""
     admin = AdminClient({"bootstrap.servers": bootstrap})
@@ -62,12 +51,6 @@ def send(bootstrap, topic, values):
     for value in values:
         producer.produce(topic, value)
     assert producer.flush(60) == 0
-
-
-def consumer(bootstrap, name, mode="explicit"):
-    one = ShareConsumer({"bootstrap.servers": bootstrap, "group.id": name, "share.acknowledgement.mode": mode, "fetch.wait.max.ms": 50})
-    one.subscribe([name])
-    return one
 
 
 def expect(one, expected, verdict=None):

@@ -9,7 +9,7 @@ import textwrap
 from collections.abc import Iterable
 
 from markdown_pages import ROOT
-from test_settings import TABLES, kind_of
+from spark_settings import TABLES, kind_of
 
 KINDS = ("honoured", "harmless", "refused")
 

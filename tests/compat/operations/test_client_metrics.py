@@ -4,9 +4,9 @@ import subprocess
 import pytest
 from confluent_kafka import Producer
 from fetch import debian_packages
+from monitoring import LISTENERS, ODD_GROUP, get, new_url, scrape, subscribe
 from nodes import wait_for
 from peers import tool_command
-from test_monitoring import LISTENERS, ODD_GROUP, get, new_url, scrape, subscribe
 from test_other_languages import franz_go, ran  # noqa: F401
 
 pytestmark = pytest.mark.kafka

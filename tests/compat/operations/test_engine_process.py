@@ -3,60 +3,16 @@ import json
 import os
 import pathlib
 import resource
-import select
-import signal
 import socket
 import subprocess
 import sys
 import threading
 
 import pytest
-from confluent_kafka import Producer
+from engine_process import ends, kill_engine, produce
 from server import engine_pid
 
 pytestmark = [pytest.mark.spark, pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
-
-
-@pytest.fixture
-def connect(start):
-    """connect(server) -> a new session of PySpark, which is stopped before its server."""
-    from pyspark.sql import SparkSession
-
-    main = sys.modules["__main__"]
-    main.__file__ = getattr(main, "__file__", __file__)
-    sessions = []
-
-    def create(server):
-        sessions.append(SparkSession.builder.remote(server.remote).create())
-        return sessions[-1]
-
-    yield create
-    for session in sessions:
-        if not session.is_stopped:
-            session.stop()
-
-
-def ends(pid, action):
-    """Whether a process ends after `action`."""
-    descriptor = os.pidfd_open(pid)
-    action()
-    try:
-        return bool(select.select([descriptor], [], [], 30)[0])
-    finally:
-        os.close(descriptor)
-
-
-def kill_engine(server, sign=signal.SIGKILL):
-    pid = engine_pid(server.process.pid)
-    assert ends(pid, lambda: os.kill(pid, sign))
-
-
-def produce(server, topic, values):
-    errors = []
-    producer = Producer({"bootstrap.servers": server.bootstrap, "compression.type": "zstd"})
-    for value in values:
-        producer.produce(topic, value, on_delivery=lambda error, _: error and errors.append(error))
-    assert producer.flush(60) == 0 and not errors
 
 
 def test_the_engine_starts_at_the_first_call_and_is_first_for_the_oom_killer(start, connect):

@@ -3,9 +3,9 @@ import socket
 import urllib.parse
 
 import pytest
+from monitoring import LISTENERS, get, new_url
+from secured_settings import login, sasl_listener
 from server import Andiron
-from test_monitoring import LISTENERS, get, new_url
-from test_registry_security import login, sasl_listener
 
 pytestmark = pytest.mark.kafka
 

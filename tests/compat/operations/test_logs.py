@@ -3,10 +3,10 @@ import json
 import os
 import re
 import subprocess
-import time
 
 import pytest
 from confluent_kafka import Producer
+from monitoring import await_line
 from server import Andiron, free_port
 
 pytestmark = [pytest.mark.kafka, pytest.mark.skipif("ANDIRON_BROKER_ONLY" in os.environ, reason="a binary without Spark Connect")]
@@ -25,13 +25,6 @@ def tool(server, line):
 
 def run(server, line, stdin=""):
     subprocess.run(tool(server, line), input=stdin, text=True, check=True, stdout=subprocess.DEVNULL, timeout=60)
-
-
-def await_line(server, pattern):
-    deadline = time.monotonic() + 60
-    while not re.search(pattern, server.said()):
-        assert time.monotonic() < deadline, f"no line matches {pattern}:\n{server.said()}"
-        time.sleep(0.05)
 
 
 def topics(server):

@@ -2,7 +2,6 @@
 import contextlib
 import json
 import os
-import pathlib
 import re
 import socket
 import subprocess
@@ -17,44 +16,13 @@ from certificates import Authority
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from fetch import debian_packages
+from monitoring import LISTENERS, ODD_GROUP, SHIPPED, commit, get, new_url, scrape, subscribe, with_http
 from nodes import wait_for
 from server import free_port, free_ports
 
 pytestmark = pytest.mark.kafka
 
-SHIPPED = pathlib.Path(__file__).parents[3] / "deploy/prometheus"
-LISTENERS = "andiron.http.listeners"
 HOUR = 3600
-ODD_GROUP = 'a "b"\\c\nd{é}'
-
-
-def get(url, context=None, **options):
-    """Status and body; (None, "") without a connection."""
-    try:
-        with urllib.request.urlopen(urllib.request.Request(url, **options), timeout=30, context=context) as response:
-            return response.status, response.read().decode()
-    except urllib.error.HTTPError as error:
-        return error.code, error.read().decode()
-    except OSError:
-        return None, ""
-
-
-def scrape(*urls):
-    """Returns a function from a name and labels to the values of the matching series of these nodes."""
-    lines = [line for url in urls for line in get(f"{url}/metrics")[1].splitlines() if not line.startswith("#")]
-    series = [re.fullmatch(r"(\w+)(.*) (\S+)", line).groups() for line in lines]
-    return lambda name, **labels: [float(value) for found, text, value in series
-                                   if found == name and all(f'{key}="{label}"' in text for key, label in labels.items())]
-
-
-def new_url():
-    return f"http://127.0.0.1:{free_port()}"
-
-
-def with_http(cluster):
-    for node in cluster.nodes.values():
-        node.properties[LISTENERS] = new_url()
-    return [node.properties[LISTENERS] for node in cluster.nodes.values()]
 
 
 def write_hourly(bootstrap, topic, partitions=1, **settings):
@@ -71,19 +39,6 @@ def write_hourly(bootstrap, topic, partitions=1, **settings):
     assert producer.flush(60) == 0
     if "transactional.id" in settings:
         producer.commit_transaction()
-
-
-def commit(bootstrap, group, topic, *offsets):
-    """Commits one offset for each of the first partitions."""
-    with contextlib.closing(Consumer({"bootstrap.servers": bootstrap, "group.id": group})) as consumer:
-        commits = [TopicPartition(topic, partition, offset) for partition, offset in enumerate(offsets)]
-        wait_for("the commit", lambda: consumer.commit(offsets=commits, asynchronous=False))
-
-
-def subscribe(binary, bootstrap):
-    """Asks every client for all its metrics."""
-    words = ["--bootstrap-server", bootstrap, "--alter", "--name", "all", "--metrics", "org.apache.kafka.", "--interval", "200"]
-    subprocess.run([binary, "kafka-client-metrics", *words], check=True)
 
 
 def lag_hours(values, **labels):

@@ -4,15 +4,15 @@ import signal
 import sys
 
 import pytest
+from engine_process import kill_engine, produce
+from monitoring import LISTENERS, new_url, scrape
 from nodes import wait_for
 from server import engine_pid
-from test_engine_process import connect, kill_engine, produce  # noqa: F401
-from test_monitoring import LISTENERS, new_url, scrape
 
 pytestmark = [pytest.mark.spark, pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
 
 
-def test_metrics_follow_a_query_and_start_no_engine(start, connect, tmp_path):  # noqa: F811
+def test_metrics_follow_a_query_and_start_no_engine(start, connect, tmp_path):
     url = new_url()
     server = start(overrides=[f"{LISTENERS}={url}"])
     assert (scrape(url)("andiron_engine_running"), engine_pid(server.process.pid)) == ([0], None)

@@ -1,6 +1,6 @@
 """What earlier builds ran with a right result keeps working, although Apache Spark refuses it."""
 import pytest
-from test_programs import run
+from pyspark_programs import run
 
 pytestmark = pytest.mark.spark
 

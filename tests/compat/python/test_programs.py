@@ -5,6 +5,7 @@ import sys
 
 import pyspark
 import pytest
+from pyspark_programs import run
 from samples import sample
 
 pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("kafka_port")]
@@ -421,11 +422,6 @@ if __name__ == "__main__":
 
 # Without `--full`, PySpark 3.5 runs the programs that depend most on its version.
 QUICK_3_5 = ["random_keys", "spark_conf", "foreach_batch", "listener", "classes_and_results", "early_binding"]
-
-
-def run(binary, folder, *words, seconds=120, **environment):
-    return subprocess.run([binary, "run", *words], cwd=folder, capture_output=True, text=True, timeout=seconds,
-                          env={**os.environ, "PYSPARK_PYTHON": sys.executable, **environment})
 
 
 @pytest.mark.parametrize("name", sample(PROGRAMS, QUICK_3_5) if pyspark.__version__ < "4" else PROGRAMS)

@@ -13,22 +13,13 @@ import pandas as pd
 import pyarrow as pa
 import pyspark
 import pytest
+from monitoring import await_line
 from pyspark.errors import AnalysisException, ParseException, PySparkException, PythonException
 from pyspark.sql import Window
 from pyspark.sql import functions as F
-from test_logs import await_line
+from pyspark_programs import VERSION, rows, since
 
 pytestmark = [pytest.mark.spark, pytest.mark.filterwarnings("ignore::UserWarning")]
-
-VERSION = tuple(map(int, pyspark.__version__.split(".")[:2]))
-
-
-def since(*version):
-    return pytest.mark.skipif(VERSION < version, reason="needs a later PySpark")
-
-
-def rows(frame):
-    return sorted(map(tuple, frame.collect()), key=repr)
 
 
 def aggregate(function, returns):

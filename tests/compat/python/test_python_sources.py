@@ -7,7 +7,7 @@ import sys
 import pytest
 from pyspark import TaskContext, cloudpickle
 from pyspark.errors import AnalysisException, PySparkException
-from test_python_functions import rows
+from pyspark_programs import rows
 
 api = pytest.importorskip("pyspark.sql.datasource", reason="needs PySpark 4")
 pytestmark = pytest.mark.spark

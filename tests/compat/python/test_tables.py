@@ -4,7 +4,7 @@ import pathlib
 
 import pytest
 from pyspark.errors import PySparkException
-from test_programs import run
+from pyspark_programs import run
 
 pytestmark = pytest.mark.spark
 

@@ -11,9 +11,8 @@ import grpc
 import pyspark
 import pytest
 from certificates import Authority
+from secured_settings import PLAIN, https, login, sasl_listener
 from server import engine_pid, free_port
-from test_engine_process import connect  # noqa: F401
-from test_registry_security import PLAIN, https, login, sasl_listener
 
 pytestmark = pytest.mark.spark
 
@@ -166,7 +165,7 @@ def test_the_engine_inherits_no_secret_of_the_node(start, binary, run, monkeypat
     assert (process / "cmdline").read_text() == "andiron\0engine\0"
 
 
-def test_a_query_has_only_its_own_credentials_and_shows_none(start, connect, tmp_path, monkeypatch, capsys):  # noqa: F811
+def test_a_query_has_only_its_own_credentials_and_shows_none(start, connect, tmp_path, monkeypatch, capsys):
     from pyspark.sql.avro.functions import from_avro
 
     ca, port, registry_login = Authority(tmp_path / "ca"), free_port(), login(tmp_path)[1:]

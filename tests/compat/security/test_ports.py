@@ -20,8 +20,8 @@ from iceberg_rest import write_empty_table
 from nodes import wait_for
 from pyspark.sql import SparkSession
 from secured import AUTHORIZER, Broker, jaas, password, prefixed
+from secured_settings import login as registry_login
 from server import free_port
-from test_registry_security import login as registry_login
 
 pytestmark = pytest.mark.kafka
 

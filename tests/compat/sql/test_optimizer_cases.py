@@ -9,8 +9,8 @@ import tempfile
 import pyarrow
 import pyarrow.parquet
 import pytest
+from case_files import assert_answers, evaluated
 from pyspark.sql import SparkSession, functions
-from test_dataframes import assert_answers, evaluated
 
 pytestmark = [pytest.mark.spark, pytest.mark.filterwarnings("ignore:WARN WindowExpression")]
 

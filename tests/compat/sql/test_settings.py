@@ -1,9 +1,7 @@
 """Settings pass through one table, however they are set."""
-import collections
 import datetime
 import json
 import os
-import pathlib
 import re
 import subprocess
 import sys
@@ -17,20 +15,11 @@ import pytest
 from fetch import fetched
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
+from spark_settings import ROOT, TABLES
 
 pytestmark = pytest.mark.spark
 
-ROOT = pathlib.Path(__file__).resolve().parents[3]
 SQL, DELTA = "spark.sql.", "spark.databricks.delta."
-Setting = collections.namedtuple("Setting", "key type defaults scope other_key support operations")
-
-
-def table(name):
-    lines = (ROOT / f"crates/spark/data/values/src/settings/{name}.tsv").read_text().splitlines()
-    return {setting.key: setting for setting in (Setting(*line.split("\t")) for line in lines[1:])}
-
-
-TABLES = {"Spark": table("spark"), "Delta": table("delta"), "Iceberg": table("iceberg"), "other": table("own")}
 
 
 @pytest.fixture
@@ -230,10 +219,6 @@ def test_settings_of_progress_and_of_the_sinks_log(session, tmp_path):
     assert session.read.json(out).count() == 3
     session.conf.set(f"{SQL}streaming.fileStreamSink.ignoreMetadata", "true")
     assert session.read.json(out).count() == 4
-
-
-def kind_of(setting):
-    return "refused" if setting.support.startswith("only ") else setting.support
 
 
 # The table's type is not the one that the original's converter shows.

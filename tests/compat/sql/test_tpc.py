@@ -3,28 +3,18 @@
 `UPDATE=1 cargo xtask compat --full test_tpc` records tpc.txt again.
 """
 import os
-import pathlib
 import re
 
 import pyspark
 import pytest
 import tpc
 from peers import ApacheSpark
-from pyspark.sql import SparkSession
 from server import IS_UNOPTIMIZED
+from tpc_cases import CASES, RECORDED, SCALES, session
 
 pytestmark = [pytest.mark.spark, pytest.mark.skipif(not pyspark.__version__.startswith("3."), reason="the client's version changes no plan")]
 
-RECORDED = pathlib.Path(__file__).with_name("tpc.txt")
 HEADER = "# Recorded from Apache Spark 3.5 by test_tpc.py: suite, query, rows and their hash, joins without keys.\n"
-SCALES = {"tpch": 0.01, "tpcds": 0.1}
-CASES = [line.split() for line in RECORDED.read_text().splitlines()[1:]]
-
-
-def session(server, suite):
-    spark = SparkSession.builder.remote(server.remote).create()
-    tpc.create_views(spark, tpc.tables(suite, SCALES[suite]))
-    return spark
 
 
 def joins_without_keys(frame):

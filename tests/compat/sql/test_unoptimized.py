@@ -1,10 +1,9 @@
 """Samples of other tests have the same answers without the optimizer. With UNOPTIMIZED=1, all tests run so: docs/development/generators.md."""
 import pyspark
 import pytest
-import test_generated
-import test_sql_suite
-import test_tpc
 import tpc
+import tpc_cases
+from recorded_answers import check_generated, check_sql_file
 from server import OPTIMIZER, Andiron
 
 pytestmark = [pytest.mark.spark, pytest.mark.skipif(not pyspark.__version__.startswith("3.5"), reason="the client's version changes no plan")]
@@ -32,19 +31,19 @@ def test_the_servers_setting_changes_the_plans_of_its_sessions(spark):
 
 @pytest.mark.parametrize("name", ["nested_nulls", "caches", "delta_histories"])
 def test_generated_cases_have_sparks_answers(spark, name):
-    test_generated.test_answers_are_those_of_apache_spark(spark, name, step=20)
+    check_generated(spark, name, step=20)
 
 
 @pytest.mark.parametrize("name", SQL_FILES)
 def test_sparks_sql_tests_do_as_listed(andiron, tmp_path, name):
-    test_sql_suite.test_file(andiron, tmp_path, name, step=2)
+    check_sql_file(andiron, tmp_path, name, step=2)
 
 
 @pytest.mark.parametrize("suite", TPC_QUERIES)
 def test_tpc_queries_have_sparks_rows(andiron, suite):
-    recorded = {query: checksum for other, query, checksum, _ in test_tpc.CASES if other == suite and query in TPC_QUERIES[suite]}
+    recorded = {query: checksum for other, query, checksum, _ in tpc_cases.CASES if other == suite and query in TPC_QUERIES[suite]}
     texts = tpc.queries(suite)
-    spark = test_tpc.session(andiron, suite)
+    spark = tpc_cases.session(andiron, suite)
     try:
         assert {query: tpc.checksum(spark.sql(texts[query]).collect()) for query in TPC_QUERIES[suite]} == recorded
     finally:

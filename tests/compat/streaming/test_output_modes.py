@@ -4,9 +4,9 @@ import subprocess
 import uuid
 
 import pytest
+from monitoring import await_line
 from pyspark.errors import PySparkException
 from pyspark.sql import functions as F
-from test_logs import await_line
 
 pytestmark = pytest.mark.spark
 

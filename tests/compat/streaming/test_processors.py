@@ -10,11 +10,11 @@ import tempfile
 
 import pandas as pd
 import pytest
+from case_files import assert_answers, evaluated
 from pyspark import cloudpickle
 from pyspark.errors import PySparkException
 from pyspark.sql import Row, SparkSession
-from test_dataframes import assert_answers, evaluated
-from test_python_functions import since
+from pyspark_programs import since
 
 pytestmark = [pytest.mark.spark, since(4, 1)]
 

@@ -11,17 +11,17 @@ import time
 
 import pandas as pd
 import pytest
+import stateful_cases
 from deltalake import DeltaTable
+from event_streams import ORIGIN, send, stream
 from load import create
 from pyspark import cloudpickle
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 from pyspark.sql import functions as F
+from pyspark_programs import since
 from server import free_port
 from stateful_python import RICH, Example, Processor, example, note, rich, shown
-from test_python_functions import since
-from test_stateful import stateful_cases
-from test_stateful_recovery import ORIGIN, send, stream
 
 pytestmark = pytest.mark.spark
 

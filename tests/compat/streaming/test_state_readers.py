@@ -11,12 +11,12 @@ import tempfile
 import uuid
 
 import pytest
+from case_files import assert_answers, evaluated
+from event_streams import send, stream
 from load import create
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 from pyspark.sql import functions as F
-from test_dataframes import assert_answers, evaluated
-from test_stateful_recovery import send, stream
 
 pytestmark = pytest.mark.spark
 

@@ -3,12 +3,12 @@ import itertools
 import random
 
 import pytest
+from event_streams import ORIGIN, send, stream
 from load import create
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 from pyspark.sql import functions as F
 from samples import sample
-from test_stateful_recovery import ORIGIN, send, stream
 
 pytestmark = pytest.mark.spark
 

@@ -1,4 +1,4 @@
-"""A plugin of pytest that prints how long each file took, with its fixtures, and marks tests by their names."""
+"""A plugin of pytest that prints how long each file took, with its fixtures, marks tests by their names, and has the fixture `connect`."""
 from __future__ import annotations
 
 import collections
@@ -10,6 +10,9 @@ import pytest
 # Cases that need `--full`. The first also run against Andiron; without the second, Kafka's console tools still produce and consume.
 WIDE = re.compile(r"test_limits\.py::.*\[Apache Kafka\]|test_apache_tools\.py::test_perf_tools_")
 SECONDS: dict[str, float] = collections.defaultdict(float)
+
+# A failed assertion in a shared helper shows its values, as one in a test does.
+pytest.register_assert_rewrite(*(path.stem for path in pathlib.Path(__file__).parent.glob("*.py") if path.stem != __name__))
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -33,3 +36,20 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
         terminalreporter.write_sep("=", "seconds by file")
         terminalreporter.write(text)
         path.write_text(text)
+
+
+@pytest.fixture
+def connect(start):
+    """connect(server) -> a new session of PySpark, which is stopped before its server."""
+    from pyspark.sql import SparkSession
+
+    sessions = []
+
+    def create(server):
+        sessions.append(SparkSession.builder.remote(server.remote).create())
+        return sessions[-1]
+
+    yield create
+    for session in sessions:
+        if not session.is_stopped:
+            session.stop()

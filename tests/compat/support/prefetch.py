@@ -19,7 +19,7 @@ import tpc
 from fetch import Missing, debian_packages
 from peers import jars
 from sql_suite import files
-from test_tpc import SCALES
+from tpc_cases import SCALES
 
 
 class Folders:

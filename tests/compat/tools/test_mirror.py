@@ -1,53 +1,23 @@
 """`andiron mirror`."""
 import base64
-import contextlib
 import itertools
 import json
 import os
 import random
 import signal
-import subprocess
 import time
 
 import fastavro
 import pytest
 from demo import flights
 from letters import Topic, framed, origin
+from mirror_commands import catch_up, mirroring, optional, rows, wait_for_records
 from nodes import wait_for, write_properties
 from pyspark.errors import PySparkException
 from schema_samples import record, rest
 from server import free_port
 
 pytestmark = pytest.mark.spark
-
-
-def optional(name, **fields):
-    return {"type": "record", "name": name, "fields": [{"name": field, "type": ["null", of], "default": None} for field, of in fields.items()]}
-
-
-@contextlib.contextmanager
-def mirroring(topic, path, *words):
-    command = topic.command("mirror", topic.name, path, "--interval", "0s", *words)
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
-
-
-def wait_for_records(process, count):
-    while count > 0:
-        line = process.stdout.readline()
-        assert line and not line.startswith("andiron:"), line
-        count -= int(line.split()[2]) if line.startswith("Batch") else 0
-
-
-def catch_up(topic, path, *words, code=0):
-    return topic.run("mirror", topic.name, path, "--available-now", *words, code=code)
-
-
-def rows(spark, path, *columns):
-    return sorted(map(tuple, spark.read.load(str(path), "delta").select(*columns).collect()), key=str)
 
 
 @pytest.mark.parametrize("count, kills", [(4_000, 1), pytest.param(336_776, 12, marks=pytest.mark.wide)])

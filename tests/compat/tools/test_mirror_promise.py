@@ -6,21 +6,11 @@ import signal
 
 import mirror_histories
 import pytest
-from letters import Topic, framed
+from letters import Topic
+from mirror_commands import avro, catch_up, mirroring, optional, rows, unchecked, wait_for_records
 from schema_samples import record, rest
-from test_mirror import catch_up, mirroring, optional, rows, wait_for_records
 
 pytestmark = pytest.mark.spark
-
-
-def unchecked(andiron, **options):
-    topic = Topic(andiron, **options)
-    rest(andiron.registry, f"/config/{topic.name}-value", {"compatibility": "NONE"}, "PUT")
-    return topic
-
-
-def avro(topic, schema, **value):
-    return framed(topic.register(schema), schema, value)
 
 
 def types(spark, path):
