@@ -24,7 +24,7 @@ LARGE = str(1 << 30)
 EXPIRED = {"retention.ms": "1"}
 
 
-class JobCluster(Cluster):
+class RetentionCluster(Cluster):
     """Only node 1 has Spark Connect."""
 
     def __init__(self, binary, folder, brokers=1):
@@ -64,7 +64,7 @@ class JobCluster(Cluster):
 
 @pytest.fixture(scope="module")
 def single(binary, tmp_path_factory):
-    cluster = JobCluster(binary, tmp_path_factory.mktemp("retention"))
+    cluster = RetentionCluster(binary, tmp_path_factory.mktemp("retention"))
     try:
         yield cluster.start()
     finally:
@@ -73,7 +73,7 @@ def single(binary, tmp_path_factory):
 
 
 def test_a_stopped_job_loses_nothing_on_any_replica_or_without_its_coordinator(new_cluster):
-    cluster = new_cluster(JobCluster, brokers=3).start()
+    cluster = new_cluster(RetentionCluster, brokers=3).start()
     first, *others = cluster.nodes.values()
     cluster.create("kept", replica_assignment=[[2, 3, 1]], config={LIMIT: LARGE})
     cluster.send("kept", range(3))
