@@ -10,8 +10,8 @@ from certificates import STORE_PASSWORD, Authority
 from confluent_kafka.admin import NewTopic
 from login import clients
 from login.exchange import Exchange, bearer, plain, scram
-from login.proxy import Proxy
 from nodes import wait_for, write_properties
+from proxies import chunks, kafka_requests, tcp_proxy
 from secured import LOGIN_MODULES, Broker, jaas, password, sasl_settings
 from tokens import UNTRUSTED_CLIENT, TokenIssuer
 
@@ -61,11 +61,18 @@ def broker(binary, apache, issuer, tmp_path_factory):
         broker.listen("EXPIRING", "SASL_PLAINTEXT", {**sasl_settings(), "connections.max.reauth.ms": 2500})
         listen_with_external_secrets(broker)
 
-        with Proxy(broker.addresses["EXPIRING"]) as broker.proxy:
-            broker.addresses["EXPIRING"] = broker.proxy.address
+        # Each connection to the listener EXPIRING adds a list of its requests.
+        broker.api_keys = []
+
+        def relay(client, server):
+            keys = []
+            broker.api_keys.append(keys)
+            return kafka_requests(client, keys), chunks(server)
+
+        with tcp_proxy(broker.addresses["EXPIRING"], relay) as port:
+            broker.addresses["EXPIRING"] = f"127.0.0.1:{port}"
             broker.set("advertised.listeners", ",".join(f"{name}://{address}" for name, address in broker.addresses.items()))
             yield broker.start()
-            broker.proxy.shutdown()
 
     # Apache Kafka logs the tokens that it refuses.
     secrets = "|".join([password(r"\w"), STORE_PASSWORD, "PRIVATE KEY", *(token[-40:] for token in issuer.issued if not apache)])
@@ -103,13 +110,13 @@ def test_only_valid_credentials_write_and_read(broker, issuer, tmp_path, client)
     admin, topics = broker.admin(), [login.topic for login in logins]
     admin.create_topics([NewTopic(topic, 1) for topic in topics])
     broker.wait_until_in_sync(*topics)
-    broker.proxy.api_keys.clear()
+    broker.api_keys.clear()
 
     results = zip(logins, patterns, getattr(clients, client)(logins, issuer, tmp_path), strict=True)
     wrong = [f"{login.topic} {login.mechanism} {login.user}: {result}" for login, pattern, result in results if not re.search(pattern, result)]
     assert not wrong, "\n".join(wrong)
 
-    phases = [[key for key, _ in itertools.groupby(key for key in keys if key in (SASL_HANDSHAKE, PRODUCE))][:4] for keys in broker.proxy.api_keys]
+    phases = [[key for key, _ in itertools.groupby(key for key in keys if key in (SASL_HANDSHAKE, PRODUCE))][:4] for keys in broker.api_keys]
     assert [SASL_HANDSHAKE, PRODUCE] * 2 in phases, "no producer went on after a re-authentication on the same connection"
 
 

@@ -2,22 +2,22 @@
 import base64
 import contextlib
 import http.client
-import http.server
 import json
 import pathlib
 import re
 import socket
 import ssl
 import struct
-import threading
 import urllib.parse
 
 import grpc
 import pytest
+import stores
 from certificates import Authority
 from confluent_kafka import Consumer, Producer, TopicPartition
 from iceberg_rest import write_empty_table
 from nodes import wait_for
+from proxies import https_proxy
 from pyspark.sql import SparkSession
 from secured import AUTHORIZER, Broker, jaas, password, prefixed
 from secured_settings import login as registry_login
@@ -52,23 +52,6 @@ def sign(is_refused, text=""):
 
 def string(text):
     return struct.pack(">h", len(text)) + text.encode()
-
-
-class Forwarder(http.server.BaseHTTPRequestHandler):
-    """A proxy that ends TLS before the HTTP port."""
-
-    def do_GET(self):
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.server.target)) as node:
-            headers = {**self.headers, "X-Forwarded-For": "192.0.2.1", "X-Forwarded-Proto": "https"}
-            node.request(self.command, self.path, self.rfile.read(int(self.headers.get("Content-Length", 0))), headers)
-            response = node.getresponse()
-            self.send_response_only(response.status)
-            for header in response.getheaders():
-                self.send_header(*header)
-            self.end_headers()
-            self.wfile.write(response.read())
-
-    do_POST = do_GET
 
 
 class Setup(Broker):
@@ -159,13 +142,11 @@ class Setup(Broker):
         query.processAllAvailable()
 
     def add_proxy(self, resources):
-        proxy = resources.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Forwarder))
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(self.certificate.pem)
-        proxy.socket, proxy.target = context.wrap_socket(proxy.socket, server_side=True), self.ports["monitoring"]
-        threading.Thread(target=proxy.serve_forever, args=[0.01], daemon=True).start()
-        resources.callback(proxy.shutdown)
-        self.http_port = proxy.server_port
+        def forward(method, target, headers, body):
+            added = {"x-forwarded-for": "192.0.2.1", "x-forwarded-proto": "https"}
+            return stores.exchange(self.ports["monitoring"], method, target, headers | added, body)
+
+        self.http_port = resources.enter_context(https_proxy(self.certificate.pem, forward))
 
     def connection(self, port, context):
         plain = socket.create_connection(("127.0.0.1", port), 60)

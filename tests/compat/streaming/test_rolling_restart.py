@@ -4,8 +4,6 @@ import concurrent.futures
 import contextlib
 import os
 import random
-import socket
-import struct
 import subprocess
 import threading
 import time
@@ -15,6 +13,7 @@ from clusters import kraft_cluster
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from deltalake import DeltaTable
+from proxies import frames, kafka_requests, tcp_proxy
 from pyspark.sql import SparkSession
 from server import free_port
 from test_flights import read_all
@@ -26,45 +25,34 @@ RESTARTS = max(3, SECONDS // 100)
 FETCH = 1
 
 
-def frames(connection):
-    with connection.makefile("rb") as stream:
-        while size := stream.read(4):
-            yield size + stream.read(int.from_bytes(size, "big"))
-
-
-class Proxy:
+class FaultyLink:
     """Forwards to one broker, counts throttled Fetch responses, and closes the connection in the middle of one response in fifty."""
 
-    def __init__(self, seed):
-        self.listener, self.target = socket.create_server(("127.0.0.1", 0)), free_port()
-        self.port, self.random, self.counts = self.listener.getsockname()[1], random.Random(seed), collections.Counter()
-        threading.Thread(target=self.accept, daemon=True).start()
+    def __init__(self, seed, resources):
+        self.random = random.Random(seed)
+        self.counts = collections.Counter()
+        self.target = free_port()
+        self.port = resources.enter_context(tcp_proxy(f"127.0.0.1:{self.target}", self.relay))
 
-    def accept(self):
-        while True:
-            threading.Thread(target=self.forward_responses, args=[self.listener.accept()[0]], daemon=True).start()
+    def relay(self, client, broker):
+        api_keys = []
+        return kafka_requests(client, api_keys), self.responses(broker, api_keys)
 
-    def forward_requests(self, client, broker, apis):
-        with contextlib.suppress(OSError, struct.error):
-            for frame in frames(client):
-                apis.append(struct.unpack_from(">h", frame, 4)[0])
-                broker.sendall(frame)
-            broker.shutdown(socket.SHUT_RDWR)
+    def responses(self, broker, api_keys):
+        for frame in frames(broker):
+            # The throttle time follows the size, the correlation id and the header's tagged fields.
+            self.counts["throttled"] += api_keys.pop(0) == FETCH and any(frame[9:13])
+            if self.random.randrange(50) == 0:
+                self.counts["cut"] += 1
+                yield frame[:len(frame) // 2]
+                return
+            yield frame
 
-    def forward_responses(self, client):
-        apis = collections.deque()
-        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.target)) as broker:
-            threading.Thread(target=self.forward_requests, args=[client, broker, apis], daemon=True).start()
-            for frame in frames(broker):
-                # The throttle time follows the size, the correlation id and the header's tagged fields.
-                self.counts["throttled"] += apis.popleft() == FETCH and any(frame[9:13])
-                if self.random.randrange(50) == 0:
-                    self.counts["cut"] += 1
-                    client.sendall(frame[:len(frame) // 2])
-                    break
-                client.sendall(frame)
-        with contextlib.suppress(OSError), client:
-            client.shutdown(socket.SHUT_RDWR)
+
+@pytest.fixture
+def proxies():
+    with contextlib.ExitStack() as resources:
+        yield [FaultyLink(seed, resources) for seed in range(3)]
 
 
 def produce(bootstrap, stop):
@@ -103,8 +91,7 @@ def restart_in_turn(brokers, queries):
             await_all_in_sync(broker)
 
 
-def test_no_record_is_lost_or_repeated(binary, start, tmp_path):
-    proxies = [Proxy(seed) for seed in range(3)]
+def test_no_record_is_lost_or_repeated(binary, start, tmp_path, proxies):
     with kraft_cluster(tmp_path / "kafka", [(proxy.target, proxy.port) for proxy in proxies]) as brokers:
         direct = ",".join(broker.bootstrap for broker in brokers)
         admin = AdminClient({"bootstrap.servers": direct, "log_level": 0})

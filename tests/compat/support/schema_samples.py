@@ -4,14 +4,14 @@ import base64
 import contextlib
 import datetime
 import decimal
-import http.client
-import http.server
 import json
 import pathlib
-import ssl
-import threading
+import urllib.parse
 import urllib.request
 import uuid
+
+from proxies import https_proxy
+from stores import exchange
 
 STORES = pathlib.Path(__file__).resolve().parents[3] / "crates/kafka/security/testdata/stores"
 NOON = datetime.datetime(2024, 2, 29, 12, 0, 1, 250_000)
@@ -127,36 +127,18 @@ def consume(andiron, topic, count):
 def secured(registry):
     """Yields the properties for an HTTPS address of the registry that wants me:secret, or the token t0ken for the cluster lsrc-1."""
 
-    class Proxy(http.server.BaseHTTPRequestHandler):
-        def forward(self):
-            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-            status, answer = 401, b'{"error_code": 401, "message": "Unauthorized"}'
-            allowed = [("Basic " + base64.b64encode(b"me:secret").decode(), None), ("Bearer t0ken", "lsrc-1")]
-            if (self.headers["Authorization"], self.headers["target-sr-cluster"]) in allowed and self.path.startswith("/base/"):
-                with contextlib.closing(http.client.HTTPConnection(registry.removeprefix("http://"))) as connection:
-                    connection.request(self.command, self.path.removeprefix("/base"), body, dict(self.headers))
-                    response = connection.getresponse()
-                    status, answer = response.status, response.read()
-            self.send_response(status)
-            self.send_header("Content-Length", str(len(answer)))
-            self.end_headers()
-            self.wfile.write(answer)
+    def answer(method, target, headers, body):
+        allowed = [("Basic " + base64.b64encode(b"me:secret").decode(), None), ("Bearer t0ken", "lsrc-1")]
+        if (headers.get("authorization"), headers.get("target-sr-cluster")) in allowed and target.startswith("/base/"):
+            return exchange(urllib.parse.urlsplit(registry).port, method, target.removeprefix("/base"), headers, body)
+        return 401, [], b'{"error_code": 401, "message": "Unauthorized"}'
 
-        do_GET = do_POST = do_PUT = do_DELETE = forward
-
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Proxy) as server:
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(STORES / "broker.pem")
-        server.socket = context.wrap_socket(server.socket, server_side=True)
-        threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
-        try:
-            yield {
-                "schema.registry.url": f"https://localhost:{server.server_port}/base",
-                "schema.registry.ssl.truststore.type": "PEM",
-                "schema.registry.ssl.truststore.location": str(STORES / "ca.pem"),
-            }
-        finally:
-            server.shutdown()
+    with https_proxy(STORES / "broker.pem", answer) as port:
+        yield {
+            "schema.registry.url": f"https://localhost:{port}/base",
+            "schema.registry.ssl.truststore.type": "PEM",
+            "schema.registry.ssl.truststore.location": str(STORES / "ca.pem"),
+        }
 
 
 CREDENTIALS = [{"basic.auth.user.info": "me:secret"}, {"schema.registry.bearer.auth.token": "t0ken", "bearer.auth.logical.cluster": "lsrc-1"}]
