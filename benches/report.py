@@ -24,6 +24,8 @@ from fetch import CACHE
 from peers import KAFKA
 
 SPARK = "Apache Spark 3.5"
+# Only root can cut a node off the network.
+JOB_FAULTS = "" if os.geteuid() == 0 else "--faults kill kill-and-start kill-engine pause pause-engine rolling-restart"
 
 
 class Figure(NamedTuple):
@@ -43,7 +45,9 @@ class Benchmark(NamedTuple):
     command: str
     trial: str
     peers: list[str]
+    # Without figures, the page gets the tables as the script prints them, and the chart gets nothing.
     figures: list[Figure]
+    needs_spark_4: bool = False
 
 
 BENCHMARKS = {
@@ -77,22 +81,30 @@ BENCHMARKS = {
                           "--seconds 1 --spark-warm-up 2", ["Apache Spark 4.3.0"], [
         Figure("record to record, micro-batches: p50, ms", "micro-batches: median latency", "ms"),
         Figure("record to record, micro-batches: p99, ms", "micro-batches: p99 latency", "ms", False),
-        Figure("record to record, real-time: p50, ms", "real-time mode: median latency", "ms")]),
-    "tpch": Benchmark("tpc_queries.py tpch BINARY --systems andiron sail", "--rounds 1 --queries q1 q15", ["Sail 0.7.2"], [
+        Figure("record to record, real-time: p50, ms", "real-time mode: median latency", "ms")], needs_spark_4=True),
+    "tpch": Benchmark("tpc_queries.py tpch BINARY --systems andiron duckdb sail", "--rounds 1 --queries q1 q15", ["DuckDB 2.0.1", "Sail 0.7.2"], [
         Figure("CPU seconds", "TPC-H: CPU time of all queries", "s"),
         Figure("peak resident, MB", "TPC-H: peak memory", "MB")]),
+    "share": Benchmark("share.py BINARY", "--records 20000", [], []),
+    "tier": Benchmark("tier.py BINARY", "--megabytes 500 --rounds 1", [], []),
+    "ml": Benchmark("ml.py BINARY", "--records 2000 --seconds 1", [], []),
+    "ml-4": Benchmark("ml.py BINARY", "--records 2000 --seconds 1", [], [], needs_spark_4=True),
+    "jobs": Benchmark(f"jobs.py BINARY --minutes 10 {JOB_FAULTS}", "--minutes 0.2 --parts faults --faults kill", [], []),
+    "iceberg-mirror": Benchmark("iceberg_mirror.py BINARY", "--batches 2000", [], []),
 }
 
+# The cells of each row, beginning with the names of the columns.
+Table = list[list[str]]
 # Row -> column -> value
 Rows = dict[str, dict[str, float]]
 
 
-def run(name: str, binary: str, is_trial: bool, timeout: float) -> Rows:
-    """The numbers in the tables that a benchmark prints. No process and no file of it is left behind."""
+def run(name: str, binary: str, is_trial: bool, timeout: float) -> list[Table]:
+    """The tables that a benchmark prints. No process and no file of it is left behind."""
     benchmark = BENCHMARKS[name]
     script, *words = benchmark.command.split() + (benchmark.trial.split() if is_trial else [])
     words = [binary if word == "BINARY" else word for word in words]
-    python = os.environ["ANDIRON_PIPELINE_PYTHON"] if name == "pipeline" else sys.executable
+    python = os.environ["ANDIRON_PIPELINE_PYTHON"] if benchmark.needs_spark_4 else sys.executable
     with tempfile.TemporaryDirectory(prefix="andiron-report-", ignore_cleanup_errors=True) as folder:
         tables = pathlib.Path(folder, "tables")
         variables = {key: value for key, value in os.environ.items() if key != "ROWS"} | ({"ROWS": "90000"} if is_trial else {})
@@ -105,8 +117,10 @@ def run(name: str, binary: str, is_trial: bool, timeout: float) -> Rows:
             finally:
                 with contextlib.suppress(ProcessLookupError):
                     os.killpg(process.pid, signal.SIGKILL)
-        printed = [json.loads(line) for line in tables.read_text().splitlines()]
+        return [json.loads(line) for line in tables.read_text().splitlines()]
 
+
+def numbers(printed: list[Table]) -> Rows:
     return {row[0]: {column: float(cell.replace(",", "")) for column, cell in zip(columns, row) if re.fullmatch(r"[\d,.]+", cell)}
             for columns, *rows in printed for row in rows}
 
@@ -132,6 +146,17 @@ def table(benchmark: Benchmark, rows: Rows) -> str:
         lines.append([f"{figure.label}, {figure.unit}", number(values["Andiron"])])
         for theirs in map(values.get, benchmark.peers):
             lines[-1] += [number(theirs), chart.verdict(figure.ratio(values["Andiron"], theirs))] if theirs else ["", ""]
+    return markdown(lines)
+
+
+def whole_table(printed: Table) -> str:
+    """An indented row continues the name of the one above it, so it keeps its indentation."""
+    columns, *rows = printed
+    indented = [[re.sub("^ +", "&emsp;", name), *cells] for name, *cells in rows]
+    return markdown([columns, ["---", *["--:"] * (len(columns) - 1)], *indented])
+
+
+def markdown(lines: Table) -> str:
     return "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
 
 
@@ -140,8 +165,9 @@ def write(page: pathlib.Path, saved: dict[str, Any]) -> None:
     blocks = dict.fromkeys(["chart", *BENCHMARKS], "Not measured.")
     groups: dict[str, list[tuple[str, float]]] = {}
     for name, benchmark in BENCHMARKS.items():
-        if (rows := saved["results"].get(name)) and not lacking(name, rows):
-            blocks[name] = table(benchmark, rows)
+        printed = saved["results"].get(name, [])
+        if (rows := numbers(printed)) and not lacking(name, rows):
+            blocks[name] = table(benchmark, rows) if benchmark.figures else "\n\n".join(map(whole_table, printed))
             for figure in benchmark.figures:
                 for peer in benchmark.peers:
                     if figure.is_charted and (theirs := rows[figure.row].get(peer)):
@@ -161,7 +187,7 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="cargo xtask bench report", description=__doc__)
     parser.add_argument("binary", type=os.path.abspath, help=argparse.SUPPRESS)
     parser.add_argument("--only", nargs="*", choices=BENCHMARKS, help="run these again, or with no name only write the page (default: run all)")
-    parser.add_argument("--minutes", type=float, default=30, help="stop after this time; one benchmark may take a third of it (default: 30)")
+    parser.add_argument("--minutes", type=float, default=90, help="stop after this time; one benchmark may take a third of it (default: 90)")
     parser.add_argument("--page", type=pathlib.Path, help="the page to write into (default: docs/reference/benchmarks.md)")
     parser.add_argument("--trial", action="store_true", help="try every step with tiny sizes; needs --page with a copy of the page")
     options = parser.parse_args()
@@ -176,7 +202,7 @@ def parse_options() -> argparse.Namespace:
 def main() -> None:
     options = parse_options()
     deadline = time.monotonic() + 60 * options.minutes
-    path = CACHE.parent / ("report-trial.json" if options.trial else "report.json")
+    path = CACHE.parent / ("report-trial-tables.json" if options.trial else "report-tables.json")
     origin = {"build": hashlib.sha256(pathlib.Path(options.binary).read_bytes()).hexdigest(), "machine": measure.machine()}
     saved: dict[str, Any] = {**origin, "date": str(datetime.date.today()), "results": {}}
     if options.only is not None and path.exists():
@@ -188,10 +214,10 @@ def main() -> None:
     for name in BENCHMARKS if options.only is None else options.only:
         began = time.monotonic()
         try:
-            rows = saved["results"][name] = run(name, options.binary, options.trial, min(deadline - began, 20 * options.minutes))
+            printed = saved["results"][name] = run(name, options.binary, options.trial, min(deadline - began, 20 * options.minutes))
             path.write_text(json.dumps(saved, indent=1))
             write(options.page, saved)
-            error = f"no comparison for {missing}" if (missing := lacking(name, rows)) else None
+            error = f"no comparison for {missing}" if (missing := lacking(name, numbers(printed))) else None
         except subprocess.SubprocessError as failure:
             error = str(failure)
         print(f"== {name}: {time.monotonic() - began:.0f} s: {error or 'saved'}", flush=True)

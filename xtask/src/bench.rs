@@ -21,7 +21,7 @@ pub struct Bench {
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 enum Benchmark {
-    /// Short forms of eight of the others, in 14 minutes; writes the tables and the chart of docs/reference/benchmarks.md
+    /// Runs the published benchmarks, and writes the tables and the chart of docs/reference/benchmarks.md
     Report,
     /// From exec to answers on both ports, memory idle and after a first query; beside Apache Kafka and Spark Connect
     Start,

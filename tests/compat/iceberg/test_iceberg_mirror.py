@@ -241,7 +241,7 @@ def test_mistakes_are_refused(andiron, new_lake, tmp_path):
 
 @pytest.mark.wide
 def test_a_batch_costs_as_much_after_many_as_after_a_tenth_of_them(start, tmp_path):
-    """The batches follow each other at once, so freed files do not stay for an hour. Run with -s for the figures."""
+    """The batches follow each other at once, so freed files do not stay for an hour. benches/iceberg_mirror.py shows the figures."""
     total, server = int(os.environ.get("BATCHES", 20_000)), start()
     topic, window, samples = Topic(server), total // 20, []
     with iceberg_tables.session(server.remote, tmp_path) as spark:
@@ -265,6 +265,9 @@ def test_a_batch_costs_as_much_after_many_as_after_a_tenth_of_them(start, tmp_pa
             print(samples[-1], flush=True)
         query.stop()
         assert tuple(spark.sql("SELECT count(*), count(DISTINCT n) FROM ice.db.year").first()) == (total * 10 + 1,) * 2
+    if path := os.environ.get("SAMPLES_FILE"):
+        with open(path, "w") as file:
+            json.dump(samples, file)
     for measure in ["CPU ms", "MB of memory", "kB of metadata", "metadata files", "data files"]:
         assert min(it[measure] for it in samples[-2:]) <= max(it[measure] for it in samples[:2]) * 1.25, measure
 
