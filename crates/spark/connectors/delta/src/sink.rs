@@ -10,7 +10,7 @@ use andiron_connector_api::connector::{
 };
 use andiron_plan::spec::{DataType, SaveMode, StructField, StructType};
 use andiron_planner::Resolved;
-use andiron_tables::upserts::{self, Changes};
+use andiron_tables::mirror::upserts::{self, Changes};
 use andiron_values::{Exception, Options, SparkError};
 
 use self::upsert::DeletedTable;

@@ -7,11 +7,11 @@ pub mod assignments;
 pub mod changes;
 pub mod latest_per_key;
 pub mod merge;
+pub mod mirror;
 pub mod relations;
 pub mod results;
 pub mod rewrite;
 pub mod target;
-pub mod upserts;
 pub mod widening;
 
 use andiron_planner::Resolved;

@@ -4,7 +4,7 @@ use andiron_connector_api::connector::{Batch, ConnectorSession, Pending, WriteIn
 use andiron_plan::spec::{MergeIntoTable, StructType};
 use andiron_planner::Resolved;
 use andiron_tables::changes::Upserts;
-use andiron_tables::upserts::{self, Changes, DeletedKeys};
+use andiron_tables::mirror::upserts::{self, Changes, DeletedKeys};
 use andiron_values::{Options, SparkError};
 
 use crate::log::Log;

@@ -14,7 +14,7 @@ use andiron_plan::spec::{CreateTable, SaveMode, StructType, Transform};
 use andiron_plan::sql;
 use andiron_planner::Resolved;
 use andiron_tables::changes::Upserts;
-use andiron_tables::upserts::{self, Changes, DeletedKeys as _};
+use andiron_tables::mirror::upserts::{self, Changes, DeletedKeys as _};
 use andiron_tables::widening::Growth;
 use andiron_values::conf::Conf;
 use andiron_values::types::nullable_schema;

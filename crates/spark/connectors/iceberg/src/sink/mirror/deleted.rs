@@ -7,7 +7,7 @@ use andiron_iceberg_metadata::catalog::{Catalog, Identifier, Table};
 use andiron_iceberg_metadata::commit::Change;
 use andiron_iceberg_metadata::evolution::Definition;
 use andiron_planner::Resolved;
-use andiron_tables::upserts::{DELETED_KEYS, DeletedKeys};
+use andiron_tables::mirror::upserts::{DELETED_KEYS, DeletedKeys};
 use andiron_values::types::nullable_schema;
 use andiron_values::{Options, SparkError};
 use parking_lot::Mutex;

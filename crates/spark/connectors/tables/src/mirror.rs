@@ -1,0 +1,3 @@
+//! The sink of a mirror.
+
+pub mod upserts;
