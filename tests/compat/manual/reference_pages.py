@@ -106,6 +106,7 @@ OPTION_SECTIONS = {
     "Iceberg": {
         "Reading Iceberg": "connectors/iceberg/scan/options READ", "Streams from Iceberg": "connectors/iceberg/source/options OPTIONS",
         "Writing Iceberg": "connectors/iceberg/files/settings WRITE"},
+    "Mirrors": {"Streams into Delta and Iceberg": "connectors/tables/mirror/options OPTIONS"},
     "Databases": {
         "JDBC": "connectors/jdbc/options OPTIONS", "Connections to PostgreSQL": "connectors/jdbc/postgres PROPERTIES",
         "Connections to MySQL and MariaDB": "connectors/jdbc/mysql/properties PROPERTIES", "Cassandra": "connectors/nosql/cassandra/options OPTIONS",

@@ -217,12 +217,7 @@ impl Connector for Delta {
         session: &'a dyn ConnectorSession,
         request: StreamWrite<'a>,
     ) -> Pending<'a, Box<dyn MicroBatchSink>> {
-        Box::pin(async move {
-            let rows = request.rows;
-            let sink = sink::DeltaSink::new(session, request)?;
-            Box::pin(sink.redefine(session, rows)).await?;
-            Ok(Box::new(sink) as _)
-        })
+        Box::pin(sink::open(session, request))
     }
 
     fn with_file_property<'a>(

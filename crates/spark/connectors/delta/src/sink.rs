@@ -1,19 +1,18 @@
 //! The streaming sink. Each batch is one commit with the query id and batch id, so a batch that runs again after a
 //! crash is recognised and skipped. In complete mode that commit also removes all earlier rows.
 
-mod upsert;
+mod mirror;
 mod widen;
 
 use andiron_connector_api::connector::{
-    Batch, ConnectorSession, Endpoint, MicroBatchSink, OutputMode, Pending, StreamWrite, TableWrite, WriteInput,
-    path_missing,
+    Batch, ConnectorSession, Endpoint, MicroBatchSink, OutputMode, Pending, StreamWrite, TableWrite, path_missing,
 };
 use andiron_plan::spec::{DataType, SaveMode, StructField, StructType};
 use andiron_planner::Resolved;
-use andiron_tables::mirror::upserts::{self, Changes};
-use andiron_values::{Exception, Options, SparkError};
+use andiron_tables::mirror::{MirrorOptions, MirrorSink};
+use andiron_values::{Options, SparkError};
 
-use self::upsert::DeletedTable;
+use self::mirror::DeltaMirror;
 use super::commit::{Operation, TableState};
 use super::log::Log;
 use super::plan::WritePlan;
@@ -22,7 +21,27 @@ use super::transaction::{FileChanges, Transaction};
 use super::write::prepare_at;
 use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, change_feed, journal, options, transaction};
 
-pub(super) struct DeltaSink {
+/// Opens the sink of one query.
+pub(super) async fn open(
+    session: &dyn ConnectorSession,
+    request: StreamWrite<'_>,
+) -> Result<Box<dyn MicroBatchSink>, SparkError> {
+    let sink = DeltaSink::new(session, &request)?;
+    let mut options = MirrorOptions::parse(&request.options)?;
+    // Without `mergeSchema` the table keeps its columns, so only the query evolves.
+    options.schema_evolution &= sink.merge_schema;
+    if options.is_mirror() {
+        // A mirror takes its columns from its table, so it does not redefine them.
+        let description = sink.description();
+        let endpoint = sink.endpoint();
+        let table = Box::new(DeltaMirror::new(session, sink, options)?);
+        return Ok(Box::new(MirrorSink::new(&request, options, table, description, endpoint)?));
+    }
+    Box::pin(sink.redefine(session, request.rows)).await?;
+    Ok(Box::new(sink))
+}
+
+struct DeltaSink {
     path: String,
     /// On an object store it holds the files of the log that earlier batches fetched.
     log: Log,
@@ -32,21 +51,17 @@ pub(super) struct DeltaSink {
     merge_schema: bool,
     overwrite_schema: bool,
     user_metadata: Option<String>,
-    /// Set for upserts.
-    deleted: Option<DeletedTable>,
-    widens: bool,
-    /// The columns of the last batch for which the table was changed to fit, and those of the table then.
-    fitted: Option<(StructType, StructType)>,
 }
 
 impl DeltaSink {
-    pub(super) fn new(session: &dyn ConnectorSession, request: StreamWrite) -> Result<Self, SparkError> {
-        let StreamWrite { path, options, partition_by, mode, rows, .. } = request;
-        let path = path.ok_or_else(path_missing)?;
-        let mode = match mode {
+    fn new(session: &dyn ConnectorSession, request: &StreamWrite) -> Result<Self, SparkError> {
+        let path = request.path.clone().ok_or_else(path_missing)?;
+        let options = request.options.clone();
+        let partition_by = request.partition_by.clone();
+        let mode = match request.mode {
             OutputMode::Append => SaveMode::Append,
             OutputMode::Complete => SaveMode::Overwrite,
-            OutputMode::Update => {
+            mode @ OutputMode::Update => {
                 let message = format!(
                     "Data source org.apache.spark.sql.delta.sources.DeltaDataSource does not support {mode} output mode"
                 );
@@ -58,25 +73,7 @@ impl DeltaSink {
         let merge_schema = options::merge_schema(session, &options)?;
         let overwrite_schema = mode == SaveMode::Overwrite && options.bool("overwriteSchema")?.unwrap_or(false);
         let user_metadata = options::user_metadata(session, &options);
-        let upserts = options.bool(upserts::OPTION)?.unwrap_or(false);
-        if upserts {
-            upserts::check(rows, mode == SaveMode::Append)?;
-        }
-        let deleted = upserts.then(|| DeletedTable::new(session, &path, &options)).transpose()?;
-        let widens = merge_schema && options.bool("schemaEvolution")?.unwrap_or(false);
-        Ok(Self {
-            path,
-            log,
-            options,
-            partition_by,
-            mode,
-            merge_schema,
-            overwrite_schema,
-            user_metadata,
-            deleted,
-            widens,
-            fitted: None,
-        })
+        Ok(Self { path, log, options, partition_by, mode, merge_schema, overwrite_schema, user_metadata })
     }
 
     async fn state(&self) -> Result<Option<TableState>, SparkError> {
@@ -84,10 +81,8 @@ impl DeltaSink {
     }
 
     /// After a rewind to its start, a query gives the empty table that it has created the columns that it has now.
-    pub(super) async fn redefine(&self, session: &dyn ConnectorSession, rows: &Resolved) -> Result<(), SparkError> {
-        // A mirror takes its columns from its table.
-        let is_mirror = self.widens || self.deleted.is_some();
-        let Some(journal) = journal::Journal::current().filter(|it| it.starts_over() && !is_mirror) else {
+    async fn redefine(&self, session: &dyn ConnectorSession, rows: &Resolved) -> Result<(), SparkError> {
+        let Some(journal) = journal::Journal::current().filter(|it| it.starts_over()) else {
             return Ok(());
         };
         let Some(table) = self.log.open().await?.filter(|table| journal.has_created(table)) else { return Ok(()) };
@@ -109,86 +104,42 @@ impl DeltaSink {
         transaction.commit(&plan, &operation, &FileChanges::default()).await.map(drop)
     }
 
-    async fn append(
-        &self,
-        batch: &Batch<'_>,
-        write: &DeltaWrite,
-        planned: impl Future<Output = Result<WriteInput, SparkError>>,
-    ) -> Result<Option<i64>, SparkError> {
-        let Some(prepared) = prepare_at(batch.session, &self.log, &batch.rows.schema()?.without_udts(), write).await?
-        else {
-            return Ok(None);
-        };
-        match prepared.write(batch.rows, planned).await? {
+    /// Whether an earlier run has committed the batch, which is then logged.
+    async fn is_written(&self, batch: &Batch<'_>) -> Result<bool, SparkError> {
+        let is_written = batch.again && transaction::has_txn(&self.log, &txn_of(batch)).await?;
+        if is_written {
+            tracing::info!("batch {} of query {} is in {} already", batch.id, batch.query_id, self.path);
+        }
+        Ok(is_written)
+    }
+
+    fn write_of(&self, batch: &Batch<'_>) -> DeltaWrite {
+        DeltaWrite {
+            mode: self.mode,
+            txn: Some(txn_of(batch)),
+            partition_by: self.partition_by.clone(),
+            merge_schema: self.merge_schema,
+            overwrite_schema: self.overwrite_schema,
+            streaming: Some((batch.query_id.to_owned(), batch.id)),
+            user_metadata: self.user_metadata.clone(),
+            options: self.options.clone(),
+            ..append(&self.path)
+        }
+    }
+
+    async fn write(&self, batch: &Batch<'_>) -> Result<Option<i64>, SparkError> {
+        let write = self.write_of(batch);
+        let columns = batch.rows.schema()?.without_udts();
+        let Some(prepared) = prepare_at(batch.session, &self.log, &columns, &write).await? else { return Ok(None) };
+        match prepared.write(batch.rows, batch.input()).await? {
             DeltaOutcome::Committed { rows, .. } => Ok(i64::try_from(rows).ok()),
             DeltaOutcome::Skipped => Ok(None),
         }
     }
+}
 
-    /// Changes the table so that the batch fits, as far as writing it would not. Returns the table's columns.
-    async fn fit(&self, batch: &Batch<'_>, write: &DeltaWrite) -> Result<StructType, SparkError> {
-        if self.widens {
-            let incoming = batch.rows.schema()?;
-            // The scan of the old files is no read of the batch's own transaction.
-            super::track_reads(widen::widen(batch.session, &self.log, &self.path, &incoming)).await?;
-        }
-        if self.deleted.is_some() {
-            // An append of no rows creates the table or adds columns, by the rules for streams.
-            let empty = upserts::columns(batch).await?;
-            let write = DeltaWrite { txn: None, ..write.clone() };
-            if let Some(prepared) =
-                prepare_at(batch.session, &self.log, &empty.schema()?.without_udts(), &write).await?
-            {
-                prepared.run(WriteInput::new(batch.session, &empty).await?).await?;
-            }
-        }
-        self.state().await?.map_or_else(|| Ok(StructType::default()), |state| state.schema())
-    }
-
-    /// Writes a batch of a mirror, whose table other writers may maintain and alter at any time.
-    async fn mirror(&mut self, batch: &Batch<'_>, write: &DeltaWrite) -> Result<Option<i64>, SparkError> {
-        let incoming = batch.rows.schema()?;
-        let mut known = self.fitted.take().filter(|(last, _)| *last == incoming).map(|(_, table)| table);
-        let changes = match self.deleted.as_ref().filter(|_| !upserts::is_captured(batch.rows)) {
-            Some(deleted) => Some(transaction::rerun_after_conflict(|| Changes::of(batch, deleted)).await?),
-            None => None,
-        };
-        let sink = &*self;
-        let changes = changes.as_ref();
-        let attempt = |known: Option<StructType>| async move {
-            if let (Some(deleted), None) = (&sink.deleted, changes) {
-                // Here a column that the table has lost would be left out without an error.
-                let now = sink.state().await?.map(|state| state.schema()).transpose()?;
-                let table = match known.filter(|known| Some(known) == now.as_ref()) {
-                    Some(table) => table,
-                    None => Box::pin(sink.fit(batch, write)).await?,
-                };
-                let rows = upsert::write_captured(batch, (&sink.log, &sink.path), deleted, write.txn.clone());
-                return Ok((Box::pin(rows).await?, table));
-            }
-            if let Some(table) = known {
-                let written = match changes {
-                    Some(changes) => {
-                        upsert::write(batch.session, changes, (&sink.path, &table), write.txn.clone()).await
-                    }
-                    None => sink.append(batch, write, batch.input()).await,
-                };
-                // Such an error shows that the table has other columns by now.
-                if !written.as_ref().is_err_and(|error| error.exception() == Exception::Analysis) {
-                    return Ok((written?, table));
-                }
-            }
-            let table = Box::pin(sink.fit(batch, write)).await?;
-            let rows = match changes {
-                Some(changes) => upsert::write(batch.session, changes, (&sink.path, &table), write.txn.clone()).await,
-                None => sink.append(batch, write, WriteInput::new(batch.session, batch.rows)).await,
-            };
-            Ok((rows?, table))
-        };
-        let (rows, table) = transaction::rerun_after_conflict(|| Box::pin(attempt(known.take()))).await?;
-        self.fitted = Some((incoming, table));
-        Ok(rows)
-    }
+fn txn_of(batch: &Batch<'_>) -> Txn {
+    Txn { app_id: batch.query_id.to_owned(), version: batch.id }
 }
 
 /// A plain append.
@@ -221,44 +172,29 @@ impl MicroBatchSink for DeltaSink {
 
     fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {
         Box::pin(async move {
-            // Upserts that change no row make no commit.
             let first = Txn { app_id: query_id.to_owned(), version: 0 };
-            Ok(self.deleted.is_some() || transaction::has_txn(&self.log, &first).await?)
+            transaction::has_txn(&self.log, &first).await
         })
     }
 
     fn stored_schema(&self) -> Pending<'_, StructType> {
         Box::pin(async move {
             let Some(state) = self.state().await? else { return Ok(StructType::default()) };
-            let reserved = change_feed::fields().into_iter().filter(|_| state.has_feed());
-            let reserved = reserved.map(|field| StructField { data_type: DataType::Null, ..field });
-            Ok(StructType::new(state.schema()?.fields.into_iter().chain(reserved)))
+            let mut columns = state.schema()?;
+            if state.has_feed() {
+                let reserved = change_feed::fields().into_iter();
+                columns.fields.extend(reserved.map(|field| StructField { data_type: DataType::Null, ..field }));
+            }
+            Ok(columns)
         })
     }
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
-            let txn = Txn { app_id: batch.query_id.to_owned(), version: batch.id };
-            if batch.again && transaction::has_txn(&self.log, &txn).await? {
-                tracing::info!("batch {} of query {} is in {} already", batch.id, batch.query_id, self.path);
+            if self.is_written(batch).await? {
                 return Ok(None);
             }
-
-            let write = DeltaWrite {
-                mode: self.mode,
-                txn: Some(txn),
-                partition_by: self.partition_by.clone(),
-                merge_schema: self.merge_schema,
-                overwrite_schema: self.overwrite_schema,
-                streaming: Some((batch.query_id.to_owned(), batch.id)),
-                user_metadata: self.user_metadata.clone(),
-                options: self.options.clone(),
-                ..append(&self.path)
-            };
-            if self.widens || self.deleted.is_some() {
-                return Box::pin(self.mirror(batch, &write)).await;
-            }
-            self.append(batch, &write, batch.input()).await
+            self.write(batch).await
         })
     }
 }

@@ -102,15 +102,22 @@ pub(super) async fn rerun_after_conflict<T, F: Future<Output = Result<T, SparkEr
     let (earlier_scans, mut reruns) = (reads::scan_count(), 0);
     loop {
         match statement().await {
-            Err(error) if reruns < RERUNS_MAX && is_transient(&error) => {
-                tracing::info!(conflict = error.class(), "a statement on a Delta table runs again");
-            }
+            Err(error) => wait_for_rerun(error, reruns).await?,
             result => return result,
         }
         reads::keep_scans(earlier_scans);
-        tokio::time::sleep(backoff(reruns)).await;
         reruns += 1;
     }
+}
+
+/// Waits before a statement runs again. Returns the error if it is no conflict, or if the statement has run too often.
+pub(super) async fn wait_for_rerun(error: SparkError, reruns: u32) -> Result<(), SparkError> {
+    if reruns >= RERUNS_MAX || !is_transient(&error) {
+        return Err(error);
+    }
+    tracing::info!(conflict = error.class(), "a statement on a Delta table runs again");
+    tokio::time::sleep(backoff(reruns)).await;
+    Ok(())
 }
 
 impl<'a> Transaction<'a> {

@@ -19,7 +19,7 @@ use andiron_values::SparkError;
 use self::dialect::V2Dialect;
 pub(crate) use self::merge::{merge, merge_rows};
 use self::new_rows::new_rows;
-pub(crate) use self::rewrite::with_reruns;
+pub(crate) use self::rewrite::version_for_rerun;
 use self::rewrite::{Rewrite, rerun_after_conflict};
 use crate::files::commit;
 use crate::scan;

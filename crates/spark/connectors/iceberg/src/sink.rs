@@ -10,6 +10,7 @@ use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::commit::{Change, Epoch, Removal, last_epoch};
 use andiron_iceberg_metadata::predicate::Predicate;
 use andiron_planner::Resolved;
+use andiron_tables::mirror::MirrorOptions;
 use andiron_values::{Options, SparkError};
 
 use crate::files::settings::Settings;
@@ -22,8 +23,9 @@ pub(crate) async fn open(
 ) -> Result<Box<dyn MicroBatchSink>, SparkError> {
     let path =
         request.path.clone().ok_or_else(|| SparkError::illegal_argument("Cannot open table: path is not set"))?;
-    if mirror::is_mirror(&request.options)? {
-        return Ok(Box::new(mirror::MirrorSink::open(session, path, request).await?));
+    let mirror = MirrorOptions::parse(&request.options)?;
+    if mirror.is_mirror() {
+        return Ok(Box::new(mirror::open(session, path, &request, mirror).await?));
     }
     let StreamWrite { options, mode, .. } = request;
     let table = reference::open(session.conf(), &path).await?;

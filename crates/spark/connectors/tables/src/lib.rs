@@ -1,6 +1,6 @@
 //! What DELETE, UPDATE and MERGE have in common in all table formats: their analysis, and the queries that find the
 //! files to rewrite and compute the new rows. A format scans its files, casts and writes the values, and commits.
-//! The upserts of mirrors and the rewrites of files are built from the same parts. The changes of a database table and the
+//! The sink of mirrors and the rewrites of files are built from the same parts. The changes of a database table and the
 //! growth of a schema are here too.
 
 pub mod assignments;

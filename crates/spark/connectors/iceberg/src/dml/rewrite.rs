@@ -28,34 +28,28 @@ pub(super) async fn rerun_after_conflict<'a>(
     command: &str,
     statement: &(dyn Fn(Rewrite<'a>) -> Pending<'a, Table> + Sync),
 ) -> Result<(), SparkError> {
-    let attempt = |table| -> Pending<'a, Table> {
-        match Rewrite::new(session, table, target, command) {
-            Ok(rewrite) => statement(rewrite),
-            Err(error) => Box::pin(std::future::ready(Err(error))),
-        }
-    };
-    with_reruns(reference::open(session.conf(), &target.path).await?, &attempt).await.map(drop)
+    let mut table = reference::open(session.conf(), &target.path).await?;
+    let mut reruns = 0;
+    while let Err(error) = statement(Rewrite::new(session, table.clone(), target, command)?).await {
+        table = version_for_rerun(&table, error, reruns).await?;
+        reruns += 1;
+    }
+    Ok(())
 }
 
-/// Makes an attempt on a version of a table, and after a conflict on the latest one.
-pub(crate) async fn with_reruns<'a, T>(
-    mut table: Table,
-    attempt: &(dyn Fn(Table) -> Pending<'a, T> + Sync),
-) -> Result<T, SparkError> {
-    let mut reruns = 0;
-    loop {
-        let error = match attempt(table.clone()).await {
-            Err(error) if reruns < DML_RERUNS_MAX && is_validation(&error) => error,
-            outcome => return outcome,
-        };
-        tokio::time::sleep(Backoff::new(DML_WAIT_MS_MIN, DML_WAIT_MS_MAX).jittered(reruns)).await;
-        let latest = table.refresh().await?;
-        if latest.metadata_file == table.metadata_file {
-            return Err(error);
-        }
-        tracing::info!(table = table.name(), "a statement on an Iceberg table runs again");
-        (table, reruns) = (latest, reruns + 1);
+/// Waits, and returns the version on which a statement that has failed on `table` runs again. Returns the error if it is no
+/// conflict, or if the statement has run too often.
+pub(crate) async fn version_for_rerun(table: &Table, error: SparkError, reruns: u32) -> Result<Table, SparkError> {
+    if reruns >= DML_RERUNS_MAX || !is_validation(&error) {
+        return Err(error);
     }
+    tokio::time::sleep(Backoff::new(DML_WAIT_MS_MIN, DML_WAIT_MS_MAX).jittered(reruns)).await;
+    let latest = table.refresh().await?;
+    if latest.metadata_file == table.metadata_file {
+        return Err(error);
+    }
+    tracing::info!(table = table.name(), "a statement on an Iceberg table runs again");
+    Ok(latest)
 }
 
 /// One run of a statement.

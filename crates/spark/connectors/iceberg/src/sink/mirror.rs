@@ -1,89 +1,94 @@
-//! The sink of a mirror, for the options `schemaEvolution` and `latestPerKey`. It creates its table, changes the columns
-//! to fit each batch, and maintains the table. Other writers may maintain and alter it at any time.
+//! An Iceberg table as the table of a mirror. Unlike the plain sink, a mirror creates and maintains its table.
 
 mod columns;
 mod deleted;
 mod upkeep;
 
 use andiron_connector_api::connector::{
-    Batch, ConnectorSession, Endpoint, MicroBatchSink, OutputMode, Pending, SinkWrite, StreamWrite, TableWrite,
+    Batch, ConnectorSession, OutputMode, Pending, SinkWrite, StreamWrite, TableWrite,
 };
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::commit::{Removal, last_epoch};
-use andiron_plan::spec::{CreateTable, SaveMode, StructType, Transform};
+use andiron_plan::spec::{CreateTable, MergeIntoTable, SaveMode, StructType, Transform};
 use andiron_plan::sql;
 use andiron_planner::Resolved;
-use andiron_tables::changes::Upserts;
-use andiron_tables::mirror::upserts::{self, Changes, DeletedKeys as _};
+use andiron_tables::mirror::{LATEST_PER_KEY, MirrorOptions, MirrorSink, MirrorTable, SCHEMA_EVOLUTION, merge_target};
 use andiron_tables::widening::Growth;
 use andiron_values::conf::Conf;
 use andiron_values::types::nullable_schema;
 use andiron_values::{Options, SparkError};
+use futures::future::BoxFuture;
 
 use self::deleted::DeletedTable;
 use self::upkeep::Upkeep;
-use super::{Written, epoch, is_written, write_batch};
+use super::{epoch, is_written, write_batch};
 use crate::files::settings::Settings;
 use crate::{create, dml, reference, scan, types, write};
 
-const EVOLUTION: &str = "schemaEvolution";
-
-pub(super) fn is_mirror(options: &Options) -> Result<bool, SparkError> {
-    Ok(options.bool(EVOLUTION)? == Some(true) || options.bool(upserts::OPTION)? == Some(true))
+pub(super) async fn open(
+    session: &dyn ConnectorSession,
+    reference: String,
+    request: &StreamWrite<'_>,
+    mirror: MirrorOptions,
+) -> Result<MirrorSink, SparkError> {
+    let StreamWrite { options, partition_by, mode, .. } = request;
+    if *mode != OutputMode::Append {
+        let what = format!("the options `{SCHEMA_EVOLUTION}` and `{LATEST_PER_KEY}` for Iceberg in {mode} mode");
+        return Err(SparkError::unsupported(what));
+    }
+    let table = reference::find(session.conf(), &reference).await?;
+    if let Some(table) = &table {
+        Settings { options, conf: session.conf(), metadata: &table.metadata }.check()?;
+    }
+    let endpoint = match &table {
+        Some(table) => reference::endpoint_of(table),
+        None => reference::future_endpoint(session.conf(), &reference)?,
+    };
+    let description = format!("IcebergSink[{reference}]");
+    let table = IcebergMirror {
+        conf: session.conf().clone(),
+        reference,
+        options: options.clone(),
+        partition_by: partition_by.clone(),
+        growth: write::merges_schema(session.conf(), options).then_some(mirror.growth()),
+        upserts: mirror.latest_per_key,
+        table,
+        attempted: None,
+        reruns: 0,
+        deleted: None,
+        upkeep: Upkeep::default(),
+        deleted_upkeep: Upkeep::default(),
+    };
+    MirrorSink::new(request, mirror, Box::new(table), description, endpoint)
 }
 
-pub(super) struct MirrorSink {
+struct IcebergMirror {
     conf: Conf,
     reference: String,
-    endpoint: Endpoint,
     options: Options,
     partition_by: Vec<String>,
-    /// None without `mergeSchema`.
+    /// The columns grow only with `mergeSchema`.
     growth: Option<Growth>,
     upserts: bool,
-    /// The latest version that the sink has seen. None until the table exists.
+    /// The latest version that the sink has seen, once the table exists.
     table: Option<Table>,
-    /// Of the table, and of that of its deleted keys.
-    upkeep: [Upkeep; 2],
+    /// The version on which the current attempt began.
+    attempted: Option<Table>,
+    /// The number of conflicts of the current batch.
+    reruns: u32,
+    /// Each batch of upserts opens it again, since the table's credentials may have been renewed.
+    deleted: Option<DeletedTable>,
+    upkeep: Upkeep,
+    deleted_upkeep: Upkeep,
 }
 
-impl MirrorSink {
-    pub(super) async fn open(
-        session: &dyn ConnectorSession,
-        reference: String,
-        request: StreamWrite<'_>,
-    ) -> Result<Self, SparkError> {
-        let StreamWrite { options, partition_by, mode, rows, .. } = request;
-        if mode != OutputMode::Append {
-            let what = format!("the options `{EVOLUTION}` and `{}` for Iceberg in {mode} mode", upserts::OPTION);
-            return Err(SparkError::unsupported(what));
-        }
-        let upserts = options.bool(upserts::OPTION)?.unwrap_or(false);
-        if upserts {
-            upserts::check(rows, true)?;
-        }
-        let growth = if options.bool(EVOLUTION)? == Some(true) { Growth::FieldsAndNumbers } else { Growth::Fields };
-        let growth = write::merges_schema(session.conf(), &options).then_some(growth);
+fn not_begun() -> SparkError {
+    SparkError::internal("the table of a mirror is used before its batch has begun")
+}
 
-        let table = reference::find(session.conf(), &reference).await?;
-        if let Some(table) = &table {
-            Settings { options: &options, conf: session.conf(), metadata: &table.metadata }.check()?;
-        }
-        let endpoint = match &table {
-            Some(table) => reference::endpoint_of(table),
-            None => reference::future_endpoint(session.conf(), &reference)?,
-        };
-        Ok(Self {
-            conf: session.conf().clone(),
-            reference,
-            endpoint,
-            options,
-            partition_by,
-            growth,
-            upserts,
-            table,
-            upkeep: Default::default(),
-        })
+impl IcebergMirror {
+    fn table(&self) -> Result<&Table, SparkError> {
+        self.table.as_ref().ok_or_else(not_begun)
     }
 
     async fn find(&self) -> Result<Option<Table>, SparkError> {
@@ -105,9 +110,12 @@ impl MirrorSink {
                 "The table {reference} is gone, and the query has written to it before. Delete the checkpoint to start over."
             )));
         }
-        let transform = |text: &String| match columns.fields.iter().any(|it| it.name.eq_ignore_ascii_case(text)) {
-            true => Ok(Transform::identity(vec![text.clone()])),
-            false => Transform::of_expression(&sql::expression(text)?),
+        let transform = |text: &String| {
+            if columns.fields.iter().any(|it| it.name.eq_ignore_ascii_case(text)) {
+                Ok(Transform::identity(vec![text.clone()]))
+            } else {
+                Transform::of_expression(&sql::expression(text)?)
+            }
         };
         let statement = CreateTable {
             schema: Some(nullable_schema(columns)),
@@ -125,98 +133,104 @@ impl MirrorSink {
         create::create(session, &statement, None, &request).await?;
         reference::open(session.conf(), reference).await
     }
-
-    async fn write(&mut self, batch: &Batch<'_>) -> Result<Option<i64>, SparkError> {
-        let session = batch.session;
-        let columns =
-            if self.upserts { upserts::stored_columns(batch.rows)? } else { batch.rows.schema()? }.without_udts();
-        let table = self.latest(batch, &columns).await?;
-        self.table = Some(table.clone());
-        if is_written(batch, &table) {
-            return Ok(None);
-        }
-
-        let deleted = self.upserts.then(|| DeletedTable::of(&table)).transpose()?;
-        if let Some(deleted) = deleted.as_ref().filter(|_| batch.id == 0 && table.metadata.snapshots.is_empty()) {
-            deleted.clear().await?;
-        }
-        let changes = match deleted.as_ref().filter(|_| !upserts::is_captured(batch.rows)) {
-            Some(deleted) => Some(Changes::of(batch, deleted).await?),
-            None => None,
-        };
-        let sink = &*self;
-        let columns = &columns;
-        let deleted = deleted.as_ref();
-        let changes = changes.as_ref();
-        let attempt = |table| -> Pending<'_, _> {
-            Box::pin(async move {
-                let table = columns::fit(session, table, columns, sink.growth).await?;
-                match (changes, deleted) {
-                    (Some(changes), _) => upsert(batch, &table, changes).await,
-                    (None, Some(deleted)) => write_captured(batch, table, deleted).await,
-                    (None, None) => append(batch, &table, &sink.options).await,
-                }
-            })
-        };
-        let (table, rows) = dml::with_reruns(table, &attempt).await?;
-
-        let [of_table, of_deleted] = &mut self.upkeep;
-        of_table.after_batch(session, &table).await;
-        if let Some(table) = deleted.and_then(DeletedTable::changed) {
-            of_deleted.after_batch(session, &table).await;
-        }
-        self.table = Some(table);
-        Ok(Some(rows.cast_signed()))
-    }
 }
 
-impl MicroBatchSink for MirrorSink {
-    fn description(&self) -> String {
-        format!("IcebergSink[{}]", self.reference)
-    }
-
-    fn endpoint(&self) -> Endpoint {
-        self.endpoint.clone()
-    }
-
-    fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {
-        // Changes that leave all rows as they are make no commit.
-        let has_output = |table: &Table| self.upserts || last_epoch(&table.metadata, query_id).is_some();
-        Box::pin(std::future::ready(Ok(self.table.as_ref().is_some_and(has_output))))
-    }
-
-    fn stored_schema(&self) -> Pending<'_, StructType> {
+impl MirrorTable for IcebergMirror {
+    fn columns(&self) -> Pending<'_, StructType> {
         Box::pin(async move {
             let stored = self.find().await?.map(|table| columns::stored(&table.metadata)).transpose()?;
             Ok(columns::with_reserved(stored.unwrap_or_default()))
         })
     }
 
-    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
-        Box::pin(self.write(batch))
+    fn begin<'a>(&'a mut self, batch: &'a Batch<'a>, columns: &'a StructType) -> Pending<'a, bool> {
+        Box::pin(async move {
+            let latest = self.latest(batch, columns).await?;
+            let table = self.table.insert(latest);
+            if is_written(batch, table) {
+                return Ok(false);
+            }
+            if self.upserts {
+                let deleted = self.deleted.insert(DeletedTable::of(table)?);
+                if batch.id == 0 && table.metadata.snapshots.is_empty() {
+                    deleted.clear().await?;
+                }
+            }
+            self.reruns = 0;
+            Ok(true)
+        })
     }
-}
 
-async fn append(batch: &Batch<'_>, table: &Table, options: &Options) -> Result<Written, SparkError> {
-    let converted = write::completed(batch.session, &table.metadata, batch.rows)?;
-    write_batch(batch, table, converted, &Removal::Nothing, options).await
-}
-
-async fn upsert(batch: &Batch<'_>, table: &Table, changes: &Changes) -> Result<Written, SparkError> {
-    let (statement, rows) = changes.merge(batch.session, &types::to_spark(table.metadata.schema())?).await?;
-    dml::merge_rows(batch.session, table, &upserts::target(&table.name()), &statement, rows, epoch(batch)).await
-}
-
-/// Applies the changes of a database table.
-async fn write_captured(batch: &Batch<'_>, table: Table, deleted: &DeletedTable) -> Result<Written, SparkError> {
-    let session = batch.session;
-    let planned = Upserts::of(batch, all_rows(session, &table).await?, deleted.rows(session).await?);
-    let Some(planned) = Box::pin(planned).await? else { return Ok((table, 0)) };
-    if let Some(rows) = &planned.deleted {
-        deleted.append(session, rows).await?;
+    fn fit<'a>(&'a mut self, batch: &'a Batch<'a>, columns: &'a StructType) -> Pending<'a, StructType> {
+        Box::pin(async move {
+            self.attempted = self.table.clone();
+            let fitted = columns::fit(batch.session, self.table()?.clone(), columns, self.growth).await?;
+            let table = self.table.insert(fitted);
+            types::to_spark(table.metadata.schema())
+        })
     }
-    let target = upserts::target(&table.name());
-    dml::merge_rows(session, &table, &target, &planned.statement, planned.rows.clone(), epoch(batch)).await
+
+    fn append<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
+        Box::pin(async move {
+            let table = self.table()?;
+            let converted = write::completed(batch.session, &table.metadata, batch.rows)?;
+            let (table, rows) = write_batch(batch, table, converted, &Removal::Nothing, &self.options).await?;
+            self.table = Some(table);
+            Ok(Some(rows.cast_signed()))
+        })
+    }
+
+    fn merge<'a>(
+        &'a mut self,
+        batch: &'a Batch<'a>,
+        statement: &'a MergeIntoTable,
+        source: Resolved,
+    ) -> Pending<'a, Option<i64>> {
+        Box::pin(async move {
+            let table = self.table()?;
+            let target = merge_target(&table.name());
+            let (table, rows) = dml::merge_rows(batch.session, table, &target, statement, source, epoch(batch)).await?;
+            self.table = Some(table);
+            Ok(Some(rows.cast_signed()))
+        })
+    }
+
+    fn rows<'a>(&'a self, session: &'a dyn ConnectorSession) -> Pending<'a, Resolved> {
+        Box::pin(async move { all_rows(session, self.table()?).await })
+    }
+
+    fn deleted_keys<'a>(&'a self, session: &'a dyn ConnectorSession) -> Pending<'a, Option<Resolved>> {
+        Box::pin(async move { self.deleted.as_ref().ok_or_else(not_begun)?.rows(session).await })
+    }
+
+    fn add_deleted_keys<'a>(&'a mut self, session: &'a dyn ConnectorSession, keys: &'a Resolved) -> Pending<'a, ()> {
+        Box::pin(async move { self.deleted.as_mut().ok_or_else(not_begun)?.append(session, keys).await })
+    }
+
+    fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {
+        let has_output = |table: &Table| self.upserts || last_epoch(&table.metadata, query_id).is_some();
+        Box::pin(std::future::ready(Ok(self.table.as_ref().is_some_and(has_output))))
+    }
+
+    fn recover(&mut self, error: SparkError) -> Pending<'_, ()> {
+        Box::pin(async move {
+            let attempted = self.attempted.take().ok_or_else(not_begun)?;
+            self.table = Some(dml::version_for_rerun(&attempted, error, self.reruns).await?);
+            self.reruns += 1;
+            Ok(())
+        })
+    }
+
+    fn maintain<'a>(&'a mut self, session: &'a dyn ConnectorSession) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if let Some(table) = &self.table {
+                self.upkeep.after_batch(session, table).await;
+            }
+            if let Some(table) = self.deleted.take().and_then(|deleted| deleted.changed) {
+                self.deleted_upkeep.after_batch(session, &table).await;
+            }
+        })
+    }
 }
 
 async fn all_rows(session: &dyn ConnectorSession, table: &Table) -> Result<Resolved, SparkError> {

@@ -21,7 +21,7 @@ pub enum When {
 impl When {
     pub const ALL: [Self; 3] = [Self::Matched, Self::NotMatched, Self::NotMatchedBySource];
 
-    fn clauses(self, merge: &MergeIntoTable) -> &[MergeAction] {
+    pub(crate) fn clauses(self, merge: &MergeIntoTable) -> &[MergeAction] {
         match self {
             Self::Matched => &merge.matched,
             Self::NotMatched => &merge.not_matched,

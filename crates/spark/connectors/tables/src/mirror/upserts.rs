@@ -2,7 +2,7 @@
 
 mod deleted;
 
-use andiron_connector_api::connector::{Batch, ConnectorSession, RowCounts, TargetTable};
+use andiron_connector_api::connector::{Batch, ConnectorSession, OutputMode};
 use andiron_plan::spec::{
     ChangedTable, DataType, Expr, Literal, MergeAction, MergeActionKind, MergeIntoTable, Relation, RelationNode,
     StructField, StructType,
@@ -11,29 +11,29 @@ use andiron_plan::sql::expression;
 use andiron_planner::Resolved;
 use andiron_values::{SparkError, types};
 
-pub use self::deleted::{DIRECTORY as DELETED_KEYS, DeletedKeys};
+use super::options::LATEST_PER_KEY;
+use super::table::MirrorTable;
 use crate::merge::{StoredSource, store_source};
 use crate::relations::filtered;
 use crate::{changes, latest_per_key};
 
-pub const OPTION: &str = "latestPerKey";
-
-/// Null for a tombstone. It is not stored.
+/// This column is null for a tombstone. It is not stored.
 const RAW_VALUE: &str = "raw_value";
 
-pub fn check(rows: &Resolved, is_append: bool) -> Result<(), SparkError> {
-    if !is_append {
-        return Err(SparkError::unsupported(format!("the option `{OPTION}` in complete mode")));
+pub(super) fn check(rows: &Resolved, mode: OutputMode) -> Result<(), SparkError> {
+    if mode != OutputMode::Append {
+        return Err(SparkError::unsupported(format!("the option `{LATEST_PER_KEY}` in complete mode")));
     }
     let columns = rows.schema()?;
-    let needed: &[&str] = match is_captured(rows) {
-        true => &[changes::OP, "_key", "_unavailable"],
-        false => &["raw_key", RAW_VALUE, "partition", "offset", "timestamp"],
+    let needed: &[&str] = if is_captured(rows) {
+        &[changes::OP, "_key", "_unavailable"]
+    } else {
+        &["raw_key", RAW_VALUE, "partition", "offset", "timestamp"]
     };
     match needed.iter().find(|name| columns.field(name).is_none()) {
         None => Ok(()),
         Some(name) => Err(SparkError::illegal_argument(format!(
-            "the option `{OPTION}` needs the column {name}; read the table of a topic with `includeRaw` or `debezium`"
+            "the option `{LATEST_PER_KEY}` needs the column {name}; read the table of a topic with `includeRaw` or `debezium`"
         ))),
     }
 }
@@ -48,35 +48,25 @@ fn stored_names(rows: &Resolved) -> impl Iterator<Item = &String> {
     rows.columns.iter().map(|column| &column.name).filter(move |name| *name != omitted)
 }
 
-/// The target of the MERGE of a batch.
-pub fn target(path: &str) -> TargetTable {
-    TargetTable { path: path.to_owned(), alias: "t".to_owned(), ..TargetTable::default() }
-}
-
-/// What a sink reports for that MERGE.
-pub fn changed_rows(counts: RowCounts) -> Option<i64> {
-    i64::try_from(counts.inserted + counts.updated + counts.deleted).ok()
-}
-
 fn with_stored_columns(input: Relation, rows: &Resolved, others: Option<Expr>) -> Relation {
     let expressions = stored_names(rows).map(|name| Expr::attribute([name])).chain(others).collect();
     RelationNode::Project { input: Box::new(input), expressions }.into()
 }
 
 /// The columns that the table needs for such rows.
-pub fn stored_columns(rows: &Resolved) -> Result<StructType, SparkError> {
+pub(super) fn stored_columns(rows: &Resolved) -> Result<StructType, SparkError> {
     let names = Vec::from_iter(stored_names(rows));
     Ok(StructType::new(rows.schema()?.fields.into_iter().filter(|column| names.contains(&&column.name))))
 }
 
-/// No rows, with the columns that the table needs for a batch.
-pub async fn columns(batch: &Batch<'_>) -> Result<Resolved, SparkError> {
+/// Returns no rows, with the columns that the table needs for a batch of upserts.
+pub async fn no_rows(batch: &Batch<'_>) -> Result<Resolved, SparkError> {
     let none = |rows| filtered(with_stored_columns(rows, batch.rows, None), Expr::Literal(Literal::Boolean(false)));
     batch.session.resolved_over(batch.rows.clone(), none).await
 }
 
 /// The last record of each key in a batch, and all records without a key.
-pub struct Changes {
+pub(super) struct LatestRecords {
     rows: Resolved,
     /// The name of the column that tells a tombstone.
     is_tombstone: String,
@@ -85,24 +75,25 @@ pub struct Changes {
     _stored: StoredSource,
 }
 
-impl Changes {
+impl LatestRecords {
     /// Reads the batch, and stores its tombstones.
-    pub async fn of(batch: &Batch<'_>, deleted: &dyn DeletedKeys) -> Result<Self, SparkError> {
-        // Records and tables can have columns of any fixed name.
+    pub(super) async fn of(batch: &Batch<'_>, table: &mut dyn MirrorTable) -> Result<Self, SparkError> {
         let session = batch.session;
+        // Records and tables can have columns of any fixed name.
         let unique = uuid::Uuid::new_v4().simple();
-        let [is_tombstone, is_absent, age] =
-            ["is_tombstone", "is_absent", "age"].map(|name| format!("{name}_{unique}"));
+        let is_tombstone = format!("is_tombstone_{unique}");
+        let is_absent = format!("is_absent_{unique}");
+        let age = format!("age_{unique}");
         let flag = expression("raw_value IS NULL")?.alias(&is_tombstone);
         let latest = latest_per_key::by_column("raw_key", &age)?;
         let latest = |rows| latest(with_stored_columns(rows, batch.rows, Some(flag)));
         let stored = store_source(session, &session.resolved_over(batch.rows.clone(), latest).await?).await?;
-        let rows = deleted::apply(session, deleted, &stored.rows, [&is_tombstone, &is_absent]).await?;
+        let rows = deleted::apply(session, table, &stored.rows, &is_tombstone, &is_absent).await?;
         Ok(Self { rows, is_tombstone, is_absent, _stored: stored })
     }
 
     /// The statement and the source that merge them into a table that has their columns.
-    pub async fn merge(
+    pub(super) async fn merge(
         &self,
         session: &dyn ConnectorSession,
         table: &StructType,

@@ -69,9 +69,11 @@ pub(super) async fn fit(
         return Ok(table);
     }
     if !evolve(&mut table.draft(), &wanted)? {
-        let edit = |draft: &mut Draft| match draft.metadata().schema() == table.metadata.schema() {
-            true => evolve(draft, &wanted).map(drop),
-            false => Err(validation("The schema has changed during the write")),
+        let edit = |draft: &mut Draft| {
+            if draft.metadata().schema() != table.metadata.schema() {
+                return Err(validation("The schema has changed during the write"));
+            }
+            evolve(draft, &wanted).map(drop)
         };
         return Ok(commit::update(&table, &edit).await?);
     }
@@ -152,7 +154,8 @@ fn evolve(draft: &mut Draft, wanted: &StructType) -> Result<bool, SparkError> {
     order.retain(|field| applies(field.source_id, &field.transform));
     let moved = spec.iter_mut().filter(|field| new_ids.contains_key(&field.source_id));
     for (field, id) in moved.zip(before.last_partition_id + 1..) {
-        (field.source_id, field.field_id) = (new_id(field.source_id), id);
+        field.source_id = new_id(field.source_id);
+        field.field_id = id;
     }
     order.iter_mut().for_each(|field| field.source_id = new_id(field.source_id));
     draft.set_schema(schema);

@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
-use andiron_connector_api::connector::{ConnectorSession, Pending, WriteInput};
+use andiron_connector_api::connector::{ConnectorSession, WriteInput};
 use andiron_iceberg_metadata::catalog::{Catalog, Identifier, Table};
 use andiron_iceberg_metadata::commit::Change;
 use andiron_iceberg_metadata::evolution::Definition;
 use andiron_planner::Resolved;
-use andiron_tables::mirror::upserts::{DELETED_KEYS, DeletedKeys};
+use andiron_tables::mirror::DELETED_KEYS;
 use andiron_values::types::nullable_schema;
 use andiron_values::{Options, SparkError};
-use parking_lot::Mutex;
 
 use super::{all_rows, upkeep};
 use crate::{files, types, write};
@@ -18,8 +17,8 @@ use crate::{files, types, write};
 pub(super) struct DeletedTable {
     catalog: Arc<dyn Catalog>,
     identifier: Identifier,
-    /// The version after the last append.
-    changed: Mutex<Option<Table>>,
+    /// The version after the last append, if there was one.
+    pub(super) changed: Option<Table>,
 }
 
 impl DeletedTable {
@@ -27,12 +26,7 @@ impl DeletedTable {
     pub(super) fn of(table: &Table) -> Result<Self, SparkError> {
         let path = format!("{}/{DELETED_KEYS}", table.metadata.location.trim_end_matches('/'));
         let (catalog, identifier) = andiron_iceberg_metadata::catalogs::at_path(table.io.conf(), &path)?;
-        Ok(Self { catalog, identifier, changed: Mutex::default() })
-    }
-
-    /// None if nothing was appended.
-    pub(super) fn changed(&self) -> Option<Table> {
-        self.changed.lock().clone()
+        Ok(Self { catalog, identifier, changed: None })
     }
 
     /// A REST catalog keeps the files of a dropped table, and may give its folder to the next one of that name.
@@ -50,30 +44,23 @@ impl DeletedTable {
             Definition { fields, properties: upkeep::table_properties().collect(), ..Definition::default() };
         Arc::clone(&self.catalog).stage(&self.identifier, definition.metadata()?).await
     }
-}
 
-impl DeletedKeys for DeletedTable {
-    fn rows<'a>(&'a self, session: &'a dyn ConnectorSession) -> Pending<'a, Option<Resolved>> {
-        Box::pin(async move {
-            match self.load().await? {
-                Some(table) => all_rows(session, &table).await.map(Some),
-                None => Ok(None),
-            }
-        })
+    pub(super) async fn rows(&self, session: &dyn ConnectorSession) -> Result<Option<Resolved>, SparkError> {
+        match self.load().await? {
+            Some(table) => all_rows(session, &table).await.map(Some),
+            None => Ok(None),
+        }
     }
 
-    fn append<'a>(&'a self, session: &'a dyn ConnectorSession, rows: &'a Resolved) -> Pending<'a, ()> {
-        Box::pin(async move {
-            let table = match self.load().await? {
-                Some(table) => table,
-                None => self.stage(rows).await?,
-            };
-            let rows =
-                WriteInput::new(session, &write::assigned(session, &table.metadata, rows.clone()).await?).await?;
-            let added = files::write(session, &table, &table.metadata, rows, &Options::default()).await?;
-            let latest = files::commit(&table, &Change { added, ..Change::default() }).await?;
-            *self.changed.lock() = Some(latest);
-            Ok(())
-        })
+    pub(super) async fn append(&mut self, session: &dyn ConnectorSession, rows: &Resolved) -> Result<(), SparkError> {
+        let table = match self.load().await? {
+            Some(table) => table,
+            None => self.stage(rows).await?,
+        };
+        let rows = WriteInput::new(session, &write::assigned(session, &table.metadata, rows.clone()).await?).await?;
+        let added = files::write(session, &table, &table.metadata, rows, &Options::default()).await?;
+        let latest = files::commit(&table, &Change { added, ..Change::default() }).await?;
+        self.changed = Some(latest);
+        Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! The keys that upserts have deleted, in a table of their own. Without them an older record of a key, which another
 //! partition delivers in a later batch, would bring the key back.
 
-use andiron_connector_api::connector::{ConnectorSession, Pending};
+use andiron_connector_api::connector::ConnectorSession;
 use andiron_plan::spec::{Aggregate, Expr, GroupKind, JoinCriteria, JoinKind, RelationNode};
 use andiron_plan::sql::expression;
 use andiron_planner::Resolved;
@@ -11,38 +11,29 @@ use arrow::compute::min;
 use arrow::datatypes::Int64Type;
 use futures::TryStreamExt as _;
 
+use crate::mirror::table::MirrorTable;
 use crate::relations::{extended, filtered, joined, projected};
-
-/// Within the table's directory. VACUUM and the removal of orphans skip names that begin with an underscore.
-pub const DIRECTORY: &str = "_deleted_keys";
 
 /// A deleted key is not kept itself.
 const HASH: &str = "unhex(sha2(raw_key, 256))";
-
-/// That table, in the format of the mirror's.
-pub trait DeletedKeys: Sync {
-    /// None until the first append.
-    fn rows<'a>(&'a self, session: &'a dyn ConnectorSession) -> Pending<'a, Option<Resolved>>;
-
-    /// Creates the table if it is missing.
-    fn append<'a>(&'a self, session: &'a dyn ConnectorSession, rows: &'a Resolved) -> Pending<'a, ()>;
-}
 
 /// Stores the tombstones among the changes. Returns the changes with the column `is_absent`, which is true for a
 /// tombstone and for a record that is older than a stored tombstone in another partition. A batch may run again.
 pub(super) async fn apply(
     session: &dyn ConnectorSession,
-    deleted: &dyn DeletedKeys,
+    table: &mut dyn MirrorTable,
     changes: &Resolved,
-    [is_tombstone, is_absent]: [&str; 2],
+    is_tombstone: &str,
+    is_absent: &str,
 ) -> Result<Resolved, SparkError> {
     let (oldest_us, has_tombstones) = summary(session, changes, is_tombstone).await?;
     let mut absent = Expr::attribute([is_tombstone]);
     let mut rows = changes.clone();
     if let Some(oldest_us) = oldest_us
-        && let Some(stored) = deleted.rows(session).await?
+        && let Some(stored) = table.deleted_keys(session).await?
     {
-        let [hash, place] = ["hash", "place"].map(|name| format!("{is_absent}_{name}"));
+        let hash = format!("{is_absent}_hash");
+        let place = format!("{is_absent}_place");
         let recent = expression(&format!("`timestamp` >= timestamp_micros({oldest_us}L)"))?;
         let own_place = "named_struct('t', `timestamp`, 'p', `partition`)";
         let grouping = vec![Expr::attribute(["key_hash"]).alias(&hash)];
@@ -59,14 +50,14 @@ pub(super) async fn apply(
         absent = expression(&format!("{is_tombstone} OR coalesce({is_older}, false)"))?;
     }
     if has_tombstones {
-        add(session, deleted, changes, is_tombstone).await?;
+        add(session, table, changes, is_tombstone).await?;
     }
     session.resolved_over(rows, |rows| extended(rows, [absent.alias(is_absent)])).await
 }
 
 async fn add(
     session: &dyn ConnectorSession,
-    deleted: &dyn DeletedKeys,
+    table: &mut dyn MirrorTable,
     changes: &Resolved,
     is_tombstone: &str,
 ) -> Result<(), SparkError> {
@@ -74,7 +65,7 @@ async fn add(
         vec![expression(HASH)?.alias("key_hash"), Expr::attribute(["partition"]), Expr::attribute(["timestamp"])];
     let condition = expression(&format!("{is_tombstone} AND raw_key IS NOT NULL"))?;
     let rows = session.resolved_over(changes.clone(), |rows| projected(filtered(rows, condition), columns)).await?;
-    deleted.append(session, &rows).await
+    table.add_deleted_keys(session, &rows).await
 }
 
 /// The earliest timestamp of the changes, and whether one is a tombstone.

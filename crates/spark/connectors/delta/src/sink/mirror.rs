@@ -1,0 +1,189 @@
+//! A Delta table as the table of a mirror.
+
+use andiron_connector_api::connector::{Batch, ConnectorSession, MicroBatchSink as _, Pending, WriteInput};
+use andiron_plan::spec::{MergeIntoTable, StructType};
+use andiron_planner::Resolved;
+use andiron_tables::mirror::{self, MirrorOptions, MirrorTable};
+use andiron_values::{Exception, SparkError};
+
+use super::widen::widen;
+use super::{DeltaSink, txn_of};
+use crate::log::Log;
+use crate::reads::{self, track_reads};
+use crate::scan::Scan;
+use crate::write::prepare_at;
+use crate::{DeltaWrite, merge, replace, transaction};
+
+pub(super) struct DeltaMirror {
+    sink: DeltaSink,
+    options: MirrorOptions,
+    deleted_path: String,
+    deleted_log: Log,
+    /// A batch with the columns of the one before does not fit the table again, which saves requests to the store.
+    fitted: Option<Fitted>,
+    /// Whether the current attempt relies on `fitted` without having read the table.
+    assumes_columns: bool,
+    /// The number of conflicts of the current batch.
+    reruns: u32,
+    /// The number of scans that the batch had recorded before the current attempt.
+    earlier_scans: usize,
+}
+
+/// The columns of a batch, and those of the table after it was fitted to them.
+struct Fitted {
+    incoming: StructType,
+    table: StructType,
+}
+
+impl DeltaMirror {
+    pub(super) fn new(
+        session: &dyn ConnectorSession,
+        sink: DeltaSink,
+        options: MirrorOptions,
+    ) -> Result<Self, SparkError> {
+        let deleted_path = format!("{}/{}", sink.path.trim_end_matches('/'), mirror::DELETED_KEYS);
+        let deleted_log = Log::with_options(&deleted_path, session.conf(), &sink.options)?;
+        Ok(Self {
+            sink,
+            options,
+            deleted_path,
+            deleted_log,
+            fitted: None,
+            assumes_columns: false,
+            reruns: 0,
+            earlier_scans: 0,
+        })
+    }
+
+    async fn schema(&self) -> Result<StructType, SparkError> {
+        self.sink.state().await?.map_or_else(|| Ok(StructType::default()), |state| state.schema())
+    }
+
+    /// Changes the table so that the batch fits, as far as writing it would not.
+    async fn change_columns(&self, batch: &Batch<'_>, incoming: &StructType) -> Result<(), SparkError> {
+        let DeltaSink { log, path, .. } = &self.sink;
+        if self.options.schema_evolution {
+            // The scan of the old files is no read of the batch's own transaction.
+            track_reads(widen(batch.session, log, path, incoming)).await?;
+        }
+        if self.options.latest_per_key {
+            // An append of no rows creates the table or adds columns, by the rules for streams.
+            let write = DeltaWrite { txn: None, ..self.sink.write_of(batch) };
+            write_rows(batch.session, log, &mirror::no_rows(batch).await?, &write).await?;
+        }
+        Ok(())
+    }
+}
+
+impl MirrorTable for DeltaMirror {
+    fn columns(&self) -> Pending<'_, StructType> {
+        self.sink.stored_schema()
+    }
+
+    fn begin<'a>(&'a mut self, batch: &'a Batch<'a>, _columns: &'a StructType) -> Pending<'a, bool> {
+        self.reruns = 0;
+        Box::pin(async move { Ok(!self.sink.is_written(batch).await?) })
+    }
+
+    fn fit<'a>(&'a mut self, batch: &'a Batch<'a>, _columns: &'a StructType) -> Pending<'a, StructType> {
+        Box::pin(async move {
+            self.earlier_scans = reads::scan_count();
+            self.assumes_columns = false;
+            let incoming = batch.rows.schema()?;
+            let mut known = self.fitted.as_ref().filter(|last| last.incoming == incoming);
+            if self.options.latest_per_key && mirror::is_captured(batch.rows) {
+                // Such a batch would leave out a column that the table has lost, without an error.
+                let latest = self.schema().await?;
+                known = known.filter(|last| last.table == latest);
+            } else {
+                self.assumes_columns = known.is_some();
+            }
+            if let Some(known) = known {
+                return Ok(known.table.clone());
+            }
+
+            Box::pin(self.change_columns(batch, &incoming)).await?;
+            let table = self.schema().await?;
+            self.fitted = Some(Fitted { incoming, table: table.clone() });
+            Ok(table)
+        })
+    }
+
+    fn append<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
+        Box::pin(self.sink.write(batch))
+    }
+
+    fn merge<'a>(
+        &'a mut self,
+        batch: &'a Batch<'a>,
+        statement: &'a MergeIntoTable,
+        source: Resolved,
+    ) -> Pending<'a, Option<i64>> {
+        Box::pin(async move {
+            let target = mirror::merge_target(&self.sink.path);
+            let merged = Box::pin(merge::merge_rows(batch.session, &target, statement, source, Some(txn_of(batch))));
+            // The scans with which captured changes were folded are no reads of this transaction.
+            let counts = if mirror::is_captured(batch.rows) { track_reads(merged).await? } else { merged.await? };
+            Ok(counts.and_then(|counts| i64::try_from(counts.inserted + counts.updated + counts.deleted).ok()))
+        })
+    }
+
+    fn rows<'a>(&'a self, session: &'a dyn ConnectorSession) -> Pending<'a, Resolved> {
+        Box::pin(async move {
+            let rows = scan(session, &self.sink.log).await?;
+            rows.ok_or_else(|| SparkError::illegal_argument(format!("the table {} is gone", self.sink.path)))
+        })
+    }
+
+    fn deleted_keys<'a>(&'a self, session: &'a dyn ConnectorSession) -> Pending<'a, Option<Resolved>> {
+        Box::pin(scan(session, &self.deleted_log))
+    }
+
+    fn add_deleted_keys<'a>(&'a mut self, session: &'a dyn ConnectorSession, keys: &'a Resolved) -> Pending<'a, ()> {
+        Box::pin(async move {
+            // This is a statement of its own, so it is a blind append although the batch has scanned the keys.
+            let write = super::append(&self.deleted_path);
+            let append = || write_rows(session, &self.deleted_log, keys, &write);
+            track_reads(transaction::rerun_after_conflict(append)).await
+        })
+    }
+
+    fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {
+        Box::pin(async move { Ok(self.options.latest_per_key || self.sink.has_output(query_id).await?) })
+    }
+
+    fn recover(&mut self, error: SparkError) -> Pending<'_, ()> {
+        Box::pin(async move {
+            self.fitted = None;
+            reads::keep_scans(self.earlier_scans);
+            // Such an error shows that the table has other columns by now.
+            if self.assumes_columns && error.exception() == Exception::Analysis {
+                return Ok(());
+            }
+            transaction::wait_for_rerun(error, self.reruns).await?;
+            self.reruns += 1;
+            Ok(())
+        })
+    }
+}
+
+async fn scan(session: &dyn ConnectorSession, log: &Log) -> Result<Option<Resolved>, SparkError> {
+    match log.open().await? {
+        Some(table) => replace::rows(session, &table, None, Scan::default()).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+fn write_rows<'a>(
+    session: &'a dyn ConnectorSession,
+    log: &'a Log,
+    rows: &'a Resolved,
+    write: &'a DeltaWrite,
+) -> Pending<'a, ()> {
+    Box::pin(async move {
+        if let Some(prepared) = prepare_at(session, log, &rows.schema()?.without_udts(), write).await? {
+            prepared.run(WriteInput::new(session, rows).await?).await?;
+        }
+        Ok(())
+    })
+}
