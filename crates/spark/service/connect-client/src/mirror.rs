@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use andiron_client::{Admin, Isolation, MetadataError, TopicPartition};
 use andiron_jobs::definition::{Format, Mirror};
-use andiron_plan::spec::Transform;
+use andiron_plan::spec::{DataType, Transform};
 use andiron_plan::sql;
+use andiron_plan::types::sql_string;
 use anyhow::{Context as _, bail};
 
 use self::table::Table;
@@ -93,8 +94,13 @@ async fn is_empty(admin: &Admin, partitions: &[TopicPartition]) -> anyhow::Resul
     Ok(ranges.iter().all(std::ops::Range::is_empty))
 }
 
+/// Whether these are the columns of Debezium's changes, or of a table that they are merged into. The sink has the same rule in
+/// `andiron_tables::changes::has_source`, which a client cannot use without DataFusion.
 fn has_changes(columns: &[Column]) -> bool {
-    columns.iter().any(|column| column.name == "_source" && column.type_name.contains("key_change:"))
+    columns.iter().any(|column| match &column.data_type {
+        DataType::Struct(fields) => column.name == "_source" && fields.field("key_change").is_some(),
+        _ => false,
+    })
 }
 
 /// Whether the records are read as Debezium's. A table keeps its form. For a new one the topic decides, unless the command
@@ -129,9 +135,10 @@ async fn is_captured(mirror: &Mirror, session: &SparkSession, existing: &[Column
 
 /// A table keeps the mode in which it was created.
 async fn upserts(mirror: &Mirror, admin: &Admin, existing: &[Column]) -> anyhow::Result<bool> {
-    let has_keys = match has_changes(existing) {
-        true => existing.iter().all(|column| column.name != "_op"),
-        false => existing.iter().any(|column| column.name == "raw_key" && column.type_name == "binary"),
+    let has_keys = if has_changes(existing) {
+        existing.iter().all(|column| column.name != "_op")
+    } else {
+        existing.iter().any(|column| column.name == "raw_key" && column.data_type == DataType::Binary)
     };
     match mirror.upsert {
         Some(upserts) if existing.is_empty() => Ok(upserts),
@@ -220,5 +227,6 @@ fn quoted(name: &str) -> String {
 }
 
 fn ddl(columns: &[Column]) -> String {
-    Vec::from_iter(columns.iter().map(|column| format!("{} {}", quoted(&column.name), column.sql_type))).join(", ")
+    Vec::from_iter(columns.iter().map(|column| format!("{} {}", quoted(&column.name), sql_string(&column.data_type))))
+        .join(", ")
 }

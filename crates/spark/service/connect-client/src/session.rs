@@ -36,10 +36,9 @@ struct Caller {
 #[derive(Debug, Clone)]
 pub struct Column {
     pub name: String,
-    /// As DESCRIBE prints it.
+    pub data_type: DataType,
+    /// The type as DESCRIBE prints it.
     pub type_name: String,
-    /// As CREATE TABLE takes it.
-    pub sql_type: String,
     pub is_numeric: bool,
 }
 
@@ -251,7 +250,7 @@ fn column(field: StructField) -> Column {
     Column {
         name: field.name,
         type_name: andiron_plan::types::simple_string(&field.data_type),
-        sql_type: andiron_plan::types::sql_string(&field.data_type),
         is_numeric: matches!(field.data_type, Byte | Short | Integer | Long | Float | Double | Decimal { .. }),
+        data_type: field.data_type,
     }
 }
