@@ -1,5 +1,7 @@
 //! How the type of a table's column grows with the types of the records that it stores.
 
+use std::collections::HashMap;
+
 use andiron_plan::spec::{DataType, StructField, StructType};
 
 /// What may change in a type.
@@ -27,16 +29,25 @@ pub fn grown(held: &DataType, incoming: &DataType, growth: Growth) -> DataType {
 /// [`grown`] for the columns of a table.
 pub fn grown_fields(held: &StructType, incoming: &StructType, growth: Growth) -> StructType {
     let mut fields: Vec<StructField> = held.fields.clone();
-    let names: std::collections::HashMap<_, _> =
+    let names: HashMap<_, _> =
         held.fields.iter().enumerate().map(|(at, field)| (field.name.to_lowercase(), at)).collect();
     for new in &incoming.fields {
-        match names.get(&new.name.to_lowercase()) {
-            Some(at) => fields[*at].data_type = grown(&fields[*at].data_type, &new.data_type, growth),
+        match position(held, &names, &new.name) {
+            Some(at) => fields[at].data_type = grown(&fields[at].data_type, &new.data_type, growth),
             None if growth != Growth::Numbers => fields.push(new.clone()),
             None => {}
         }
     }
     StructType { fields }
+}
+
+/// Finds a field, ignoring case unless there is an exact match. `names` has the positions by lower-case name.
+fn position(held: &StructType, names: &HashMap<String, usize>, name: &str) -> Option<usize> {
+    let at = *names.get(&name.to_lowercase())?;
+    if held.fields[at].name == name {
+        return Some(at);
+    }
+    held.fields.iter().position(|field| field.name == name).or(Some(at))
 }
 
 /// The digits before and after the point.
@@ -88,6 +99,7 @@ mod tests {
             ("map<int,array<float>>", "map<bigint,array<double>>", Growth::Numbers, "map<bigint,array<double>>"),
             ("struct<a:int>", "struct<b:int,A:bigint>", Growth::Numbers, "struct<a:bigint>"),
             ("struct<a:int>", "struct<b:int,A:bigint>", Growth::FieldsAndNumbers, "struct<a:bigint,b:int>"),
+            ("struct<a:int,A:int>", "struct<a:bigint,A:int>", Growth::Numbers, "struct<a:bigint,A:int>"),
         ] {
             let [held, incoming, expected] = [held, incoming, expected].map(|text| from_ddl(text).unwrap());
             assert_eq!(grown(&held, &incoming, growth), expected);
