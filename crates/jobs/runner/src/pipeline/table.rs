@@ -10,6 +10,7 @@ use andiron_plan::spec::{
 };
 use andiron_plan::types::{simple_string, to_ddl};
 use andiron_store::Location;
+use andiron_tables::schema_merge::{Leaves, SchemaMerge};
 use andiron_tables::widening::{Growth, grown_fields};
 use andiron_values::lengths::as_strings;
 use andiron_values::types::nullable_schema;
@@ -87,9 +88,10 @@ impl<'a> Table<'a> {
             |message| SparkError::analysis("USER_SPECIFIED_AND_INFERRED_SCHEMA_NOT_COMPATIBLE", "42000", message);
         let all = merged(&needed, &of_flow).map_err(|conflict| {
             let message = format!("The query does not fit the other columns of {table}: {conflict}. Add a CAST.");
-            match self.has_columns() {
-                true => undeclared(message),
-                false => SparkError::analysis("UNABLE_TO_INFER_PIPELINE_TABLE_SCHEMA", "42KD9", message),
+            if self.has_columns() {
+                undeclared(message)
+            } else {
+                SparkError::analysis("UNABLE_TO_INFER_PIPELINE_TABLE_SCHEMA", "42KD9", message)
             }
         })?;
         if self.has_columns() && all != needed {
@@ -124,14 +126,15 @@ impl<'a> Table<'a> {
         let Some(existing) = &self.existing else {
             tables::check_database(session, &self.create.name).await?;
             write.partition_by = partitioning.clone();
-            (write.table.declared, write.table.properties) = (Some(needed.clone()), properties.clone());
+            write.table.declared = Some(needed.clone());
+            write.table.properties = properties.clone();
             andiron_delta::prepare(session.for_connectors(), &needed, &write).await?;
             return Ok(Change { columns: needed, properties: Vec::new() });
         };
 
         let details = andiron_delta::Delta.details(&self.location, session.conf()).await?;
-        let layouts = [(partitioning, properties), (&details.partition_by, &details.properties)];
-        let [wanted, found] = layouts.map(|(partitions, properties)| layout(partitions, properties));
+        let wanted = layout(partitioning, properties);
+        let found = layout(&details.partition_by, &details.properties);
         if !wanted.eq_ignore_ascii_case(&found) {
             let message =
                 format!("The statement has {wanted}, but the table has {found}. Use another table, or drop this one.");
@@ -147,8 +150,12 @@ impl<'a> Table<'a> {
             let is_same = |held: &str| held == key || held.starts_with("delta.") && held.eq_ignore_ascii_case(key);
             key != clustering::PROPERTY && !details.properties.iter().any(|held| is_same(&held.0) && held.1 == *value)
         };
-        let comment = comment.clone().filter(|_| *comment != details.comment).map(|text| ("comment".to_owned(), text));
-        let properties = properties.iter().filter(is_new).cloned().chain(comment).collect();
+        let mut properties = Vec::from_iter(properties.iter().filter(is_new).cloned());
+        if let Some(comment) = comment
+            && details.comment.as_ref().is_none_or(|held| held != comment)
+        {
+            properties.push(("comment".to_owned(), comment.clone()));
+        }
         Ok(Change { columns: grown_fields(existing, &nullable_schema(&needed), Growth::Fields), properties })
     }
 
@@ -228,27 +235,13 @@ fn layout(partitions: &[String], properties: &[(String, String)]) -> String {
 
 /// The fields of both. As in Spark, their types must be the same. The error describes two that are not.
 fn merged(held: &StructType, incoming: &StructType) -> Result<StructType, String> {
-    let mut all = held.clone();
-    for new in &incoming.fields {
-        match all.fields[..held.fields.len()].iter_mut().find(|field| field.name.eq_ignore_ascii_case(&new.name)) {
-            Some(field) => field.data_type = merged_type(&field.data_type, &new.data_type, &new.name)?,
-            None => all.fields.push(new.clone()),
+    let leaf = |Leaves { held, incoming, incoming_field, .. }: Leaves<'_>| match (held, incoming) {
+        (DataType::Null, only) | (only, DataType::Null) => Ok(only.clone()),
+        _ if as_strings(held) == as_strings(incoming) => Ok(held.clone()),
+        _ => {
+            let name = &incoming_field.name;
+            Err(format!("`{name}` is {} here and {} there", simple_string(incoming), simple_string(held)))
         }
-    }
-    Ok(all)
-}
-
-fn merged_type(held: &DataType, incoming: &DataType, name: &str) -> Result<DataType, String> {
-    Ok(match (held, incoming) {
-        (DataType::Null, only) | (only, DataType::Null) => only.clone(),
-        (DataType::Struct(held), DataType::Struct(incoming)) => DataType::Struct(merged(held, incoming)?),
-        (DataType::Array { element, contains_null }, DataType::Array { element: incoming, .. }) => {
-            DataType::array(merged_type(element, incoming, name)?, *contains_null)
-        }
-        (DataType::Map { key, value, value_contains_null }, DataType::Map { key: new_key, value: new_value, .. }) => {
-            DataType::map(merged_type(key, new_key, name)?, merged_type(value, new_value, name)?, *value_contains_null)
-        }
-        _ if as_strings(held) == as_strings(incoming) => held.clone(),
-        _ => return Err(format!("`{name}` is {} here and {} there", simple_string(incoming), simple_string(held))),
-    })
+    };
+    SchemaMerge { leaf: &leaf, add: &|all, new| all.fields.push(new.clone()) }.fields(held, incoming)
 }

@@ -4,9 +4,11 @@ use std::collections::HashSet;
 
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_plan::types::simple_string;
+use andiron_tables::schema_merge::{Leaves, SchemaMerge};
 use andiron_values::SparkError;
 pub use andiron_values::lengths::stored;
 use andiron_values::lengths::{as_strings, noted};
+use andiron_values::types::nullable;
 
 use super::assign::Assignment;
 pub use super::assign::same_name;
@@ -69,40 +71,20 @@ pub fn check_types(schema: &StructType) -> Result<(), SparkError> {
 /// Adds the columns and nested fields that only the rows have to the table's schema. Existing ones keep the table's
 /// type, to which the rows' type must be assignable.
 pub fn merged(existing: &StructType, incoming: &StructType, assignment: Assignment) -> Result<StructType, SparkError> {
-    let mut out = existing.clone();
-    for new in &incoming.fields {
-        let Some(known) = out.fields.iter_mut().find(|known| same_name(&known.name, &new.name)) else {
-            out.fields.push(StructField {
-                nullable: true,
-                data_type: andiron_values::types::nullable(&new.data_type),
-                ..new.clone()
-            });
-            continue;
-        };
-        known.data_type = merged_type(&known.data_type, &new.data_type, assignment).map_err(|types| {
-            types.unwrap_or_else(|| incompatible_types(&known.name, &known.data_type, &new.data_type))
-        })?;
-    }
-    Ok(out)
-}
-
-/// `Err(None)` means that these two types are incompatible; the caller adds the field's name.
-fn merged_type(
-    existing: &SparkType,
-    incoming: &SparkType,
-    assignment: Assignment,
-) -> Result<SparkType, Option<SparkError>> {
-    match (existing, incoming) {
-        (SparkType::Struct(a), SparkType::Struct(b)) => merged(a, b, assignment).map(SparkType::Struct).map_err(Some),
-        (SparkType::Array { element: a, contains_null }, SparkType::Array { element: b, .. }) => {
-            Ok(SparkType::array(merged_type(a, b, assignment)?, *contains_null))
+    let leaf = |Leaves { held, incoming, held_field, incoming_field }: Leaves<'_>| {
+        if assignment.allows(&as_strings(incoming), &as_strings(held)) {
+            Ok(held.clone())
+        } else {
+            Err(incompatible_types(&held_field.name, &held_field.data_type, &incoming_field.data_type))
         }
-        (SparkType::Map { key: a, value: c, value_contains_null }, SparkType::Map { key: b, value: d, .. }) => {
-            Ok(SparkType::map(merged_type(a, b, assignment)?, merged_type(c, d, assignment)?, *value_contains_null))
+    };
+    let add = |all: &mut StructType, new: &StructField| {
+        // A table gets no two fields whose names differ only in case.
+        if field(all, &new.name).is_none() {
+            all.fields.push(StructField { nullable: true, data_type: nullable(&new.data_type), ..new.clone() });
         }
-        (existing, incoming) if assignment.allows(&as_strings(incoming), &as_strings(existing)) => Ok(existing.clone()),
-        _ => Err(None),
-    }
+    };
+    SchemaMerge { leaf: &leaf, add: &add }.fields(existing, incoming)
 }
 
 fn incompatible_types(name: &str, existing: &SparkType, incoming: &SparkType) -> SparkError {

@@ -11,6 +11,7 @@ pub mod mirror;
 pub mod relations;
 pub mod results;
 pub mod rewrite;
+pub mod schema_merge;
 pub mod target;
 pub mod widening;
 

@@ -1,8 +1,10 @@
 //! How the type of a table's column grows with the types of the records that it stores.
 
-use std::collections::HashMap;
+use std::convert::Infallible;
 
 use andiron_plan::spec::{DataType, StructField, StructType};
+
+use crate::schema_merge::{Leaves, SchemaMerge};
 
 /// What may change in a type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,40 +16,23 @@ pub enum Growth {
 
 /// The type `held`, grown towards `incoming`. Where the two cannot be reconciled it stays. Names ignore case.
 pub fn grown(held: &DataType, incoming: &DataType, growth: Growth) -> DataType {
-    match (held, incoming) {
-        (DataType::Struct(held), DataType::Struct(incoming)) => DataType::Struct(grown_fields(held, incoming, growth)),
-        (DataType::Array { element, contains_null }, DataType::Array { element: incoming, .. }) => {
-            DataType::array(grown(element, incoming, growth), *contains_null)
-        }
-        (DataType::Map { key, value, value_contains_null }, DataType::Map { key: new_key, value: new_value, .. }) => {
-            DataType::map(grown(key, new_key, growth), grown(value, new_value, growth), *value_contains_null)
-        }
-        _ => wider(held, incoming).filter(|_| growth != Growth::Fields).unwrap_or_else(|| held.clone()),
-    }
+    let column = |data_type: &DataType| StructType::new([StructField::new("", data_type.clone(), true)]);
+    grown_fields(&column(held), &column(incoming), growth).fields.remove(0).data_type
 }
 
 /// [`grown`] for the columns of a table.
 pub fn grown_fields(held: &StructType, incoming: &StructType, growth: Growth) -> StructType {
-    let mut fields: Vec<StructField> = held.fields.clone();
-    let names: HashMap<_, _> =
-        held.fields.iter().enumerate().map(|(at, field)| (field.name.to_lowercase(), at)).collect();
-    for new in &incoming.fields {
-        match position(held, &names, &new.name) {
-            Some(at) => fields[at].data_type = grown(&fields[at].data_type, &new.data_type, growth),
-            None if growth != Growth::Numbers => fields.push(new.clone()),
-            None => {}
+    let leaf = |Leaves { held, incoming, .. }: Leaves<'_>| {
+        let wide = if growth == Growth::Fields { None } else { wider(held, incoming) };
+        Ok::<_, Infallible>(wide.unwrap_or_else(|| held.clone()))
+    };
+    let add = |all: &mut StructType, new: &StructField| {
+        if growth != Growth::Numbers {
+            all.fields.push(new.clone());
         }
-    }
-    StructType { fields }
-}
-
-/// Finds a field, ignoring case unless there is an exact match. `names` has the positions by lower-case name.
-fn position(held: &StructType, names: &HashMap<String, usize>, name: &str) -> Option<usize> {
-    let at = *names.get(&name.to_lowercase())?;
-    if held.fields[at].name == name {
-        return Some(at);
-    }
-    held.fields.iter().position(|field| field.name == name).or(Some(at))
+    };
+    let Ok(grown) = SchemaMerge { leaf: &leaf, add: &add }.fields(held, incoming);
+    grown
 }
 
 /// The digits before and after the point.
@@ -67,7 +52,9 @@ fn wider(held: &DataType, incoming: &DataType) -> Option<DataType> {
     use DataType::{Byte, Decimal, Double, Float, Integer, Long, Short};
     match (held, incoming) {
         (Byte | Short | Integer | Long, Float | Double) | (Float, Double) => Some(Double),
-        (Byte | Short | Integer, Short | Integer | Long) => (digits(incoming) > digits(held)).then(|| incoming.clone()),
+        (Byte | Short | Integer, Short | Integer | Long) => {
+            (digits(incoming)? > digits(held)?).then(|| incoming.clone())
+        }
         (_, Decimal { .. }) => {
             let held = digits(held)?;
             let incoming = digits(incoming)?;
@@ -101,8 +88,8 @@ mod tests {
             ("struct<a:int>", "struct<b:int,A:bigint>", Growth::FieldsAndNumbers, "struct<a:bigint,b:int>"),
             ("struct<a:int,A:int>", "struct<a:bigint,A:int>", Growth::Numbers, "struct<a:bigint,A:int>"),
         ] {
-            let [held, incoming, expected] = [held, incoming, expected].map(|text| from_ddl(text).unwrap());
-            assert_eq!(grown(&held, &incoming, growth), expected);
+            let parsed = |text| from_ddl(text).unwrap();
+            assert_eq!(grown(&parsed(held), &parsed(incoming), growth), parsed(expected));
         }
     }
 }
