@@ -8,6 +8,7 @@ mod delta;
 mod fake_kafka;
 mod files;
 mod golden;
+mod iceberg;
 mod optimizer;
 mod power_loss;
 mod query;
