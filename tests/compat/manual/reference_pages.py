@@ -90,42 +90,53 @@ def spark_settings() -> str:
             + heading("Refused", 3) + table(["setting", "can only be", "other values are refused by"], refused))
 
 
-# Every constant of the type `OptionTable`, by its folder or file under crates/spark without `src`, and its name.
+# Every module of an `option_table!`, by the folder of its crate and its name.
 OPTION_SECTIONS = {
+    "Kafka": {
+        "Connections to Kafka": "streaming::kafka_client", "Reading Kafka": "streaming::kafka_source", "Writing Kafka": "streaming::kafka_sink",
+        "Topics as tables": "kafka::topic_table", "Debezium's records": "codecs::change_records"},
     "Files": {
-        "Selecting files": "connectors/files/options FILE_SELECTION", "Streams of files": "connectors/files/source OPTIONS",
-        "Reading CSV": "data/codecs/csv/option_tables CSV_READ", "Writing CSV": "data/codecs/csv/option_tables CSV_WRITE",
-        "Reading JSON": "connectors/files/options JSON_READ", "Writing JSON": "connectors/files/options JSON_WRITE",
-        "Reading text": "connectors/files/options TEXT_READ", "Writing text": "connectors/files/options TEXT_WRITE",
-        "Reading parquet": "connectors/files/options PARQUET_READ", "Writing parquet": "connectors/files/options PARQUET_WRITE",
-        "Reading Avro": "connectors/files/options AVRO_READ", "Writing Avro": "connectors/files/options AVRO_WRITE",
-        "Reading and writing XML": "execution/functions/xml/options OPTIONS", "Writing XML": "connectors/files/options XML_WRITE"},
-    "Delta": {
-        "Reading Delta": "connectors/delta/options READ", "Streams from Delta": "connectors/delta/source/options OPTIONS",
-        "Writing Delta": "connectors/delta/options WRITE"},
-    "Iceberg": {
-        "Reading Iceberg": "connectors/iceberg/scan/options READ", "Streams from Iceberg": "connectors/iceberg/source/options OPTIONS",
-        "Writing Iceberg": "connectors/iceberg/files/settings WRITE"},
-    "Mirrors": {"Streams into Delta and Iceberg": "connectors/tables/mirror/options OPTIONS"},
+        "Files, Delta and Iceberg": "values::location", "Selecting files": "files::selection",
+        "Streams of files": "files::stream_read", "Streams into files": "files::stream_write",
+        "Reading CSV, JSON and text": "files::text_input", "Writing CSV, JSON and text": "files::text_output",
+        "Parsing CSV, JSON and XML": "codecs::parsing", "Dates and timestamps in CSV, JSON and XML": "values::times",
+        "Reading and writing CSV": "codecs::csv_separator", "Reading CSV": "codecs::csv_read", "Writing CSV": "codecs::csv_write",
+        "Reading JSON": "codecs::json_read", "Writing JSON": "codecs::json_write", "Reading text": "files::text_read",
+        "Reading parquet": "files::parquet_read", "Writing parquet": "files::parquet_write",
+        "Reading Avro": "codecs::avro_read", "Writing Avro": "files::avro_write",
+        "Reading and writing XML": "functions::xml_format", "Required for XML files": "files::xml_files", "Writing XML": "files::xml_write"},
+    "Functions": {
+        "`to_json`": "codecs::to_json", "`from_avro` and `from_protobuf`": "codecs::binary_records", "`from_protobuf`": "codecs::from_protobuf",
+        "Writing with a schema registry": "codecs::serializer"},
+    "Delta": {"Reading Delta": "delta::reading", "Streams from Delta": "delta::streaming", "Writing Delta": "delta::writing"},
+    "Iceberg": {"Reading Iceberg": "iceberg::reading", "Streams from Iceberg": "iceberg::streaming", "Writing Iceberg": "iceberg::writing"},
+    "Mirrors": {"Streams into Delta and Iceberg": "tables::mirror_options"},
     "Databases": {
-        "JDBC": "connectors/jdbc/options OPTIONS", "Connections to PostgreSQL": "connectors/jdbc/postgres PROPERTIES",
-        "Connections to MySQL and MariaDB": "connectors/jdbc/mysql/properties PROPERTIES", "Cassandra": "connectors/nosql/cassandra/options OPTIONS",
-        "MongoDB": "connectors/nosql/mongodb/options OPTIONS", "Connections to MongoDB": "connectors/nosql/mongodb/uri OPTIONS",
-        "Elasticsearch": "connectors/nosql/elasticsearch/options UNSUPPORTED"},
-    "Others": {"The console sink": "service/engine/connectors/console OPTIONS", "The state reader": "service/engine/connectors/state OPTIONS"},
+        "JDBC": "jdbc::jdbc", "All JDBC connections": "jdbc::connection", "Connections to PostgreSQL": "jdbc::pgjdbc",
+        "Connections to MySQL and MariaDB": "jdbc::connector_j", "Cassandra": "nosql::cassandra",
+        "MongoDB": "nosql::mongodb", "The format `mongodb`": "nosql::version_10", "The format `mongo`": "nosql::version_3",
+        "Connections to MongoDB": "nosql::uri_options", "Elasticsearch": "nosql::es"},
+    "Others": {
+        "The rate source": "connector-api::rate_options", "The rate-micro-batch source": "connector-api::batch_options",
+        "The socket source": "connector-api::socket_options",
+        "The console sink": "engine::console_options", "The state reader": "engine::state_options"},
 }
-OPTION_TABLE = re.compile(r"const (\w+): &OptionTable =\s*&\[(.*?)\];", re.DOTALL)
-OPTION = re.compile(r'\(\s*"([\w.*-]+)",\s*(?:OptionUse::)?(\w+)(?:\(("(?:\\.|[^"\\])*"|[^()]*)\))?,?\s*\),?')
+OPTION_MACRO = re.compile(r"^option_table! \{$(.*?)^\}$", re.DOTALL | re.MULTILINE)
+OPTION_TABLE = re.compile(r"mod (\w+) \{$(.*?)^    \}$", re.DOTALL | re.MULTILINE)
+OPTION = re.compile(r'"([\w.*-]+)"(?: as \w+)?:\s+(\w+)(?:\((.*)\))?;')
 
 
 def option_tables() -> dict[str, list[tuple[str, str, str]]]:
-    """The name, use and argument of each option. The constants are private to their crates, so they are read from the source."""
+    """The key, use and argument of each option. The tables are private to their crates, so they are read from the source."""
     tables = {}
-    for file in (ROOT / "crates/spark").glob("**/src/**/*.rs"):
-        for name, body in OPTION_TABLE.findall(file.read_text().split("#[cfg(test)]\nmod tests {")[0]):
+    for crate in (ROOT / "crates/spark").glob("*/*"):
+        macros = "".join(macro for file in crate.glob("src/**/*.rs") for macro in OPTION_MACRO.findall(file.read_text()))
+        for module, body in OPTION_TABLE.findall(macros):
+            name = f"{crate.name}::{module}"
             body = re.sub(r"^ *//.*", "", body, flags=re.MULTILINE)
-            assert not OPTION.sub("", body).strip(), f"{file}: {name} has an entry of an unknown form"
-            tables[f"{file.relative_to(ROOT / 'crates/spark').with_suffix('')} {name}".replace("/src/", "/")] = OPTION.findall(body)
+            assert name not in tables, f"two tables are named {name}"
+            assert not OPTION.sub("", body).strip(), f"{name} has a row of an unknown form"
+            tables[name] = OPTION.findall(body)
     return tables
 
 
@@ -134,8 +145,6 @@ def option_value(use: str, argument: str) -> str:
         return f"`{argument}`"
     if use == "Integer":
         return f"`{int(argument)}`"
-    if use == "TimeMs":
-        return f"`{int(argument.removesuffix(' * 86_400_000'))}d`"
     assert use in ("Text", "Only"), use
     text = ast.literal_eval(argument).replace("\n", r"\n")
     return f"`{text}`" if text.strip() else f"{len(text)} spaces" if text else "empty"
@@ -145,9 +154,12 @@ def connector_options() -> str:
     tables, text = option_tables(), ""
     for section, titles in OPTION_SECTIONS.items():
         text += heading(section)
-        for title, constant in titles.items():
-            options = tables.pop(constant)
-            uses = {kind: [name for name, use, _ in options if use == kind.title()] for kind in KINDS}
+        for title, module in titles.items():
+            options = tables.pop(module)
+            uses = collections.defaultdict(list)
+            for name, use, argument in options:
+                if not argument:
+                    uses[use.lower() if use in ("Harmless", "Refused") else "honoured"].append(name)
             rows = [(f"`{name}`", option_value(use, argument) + ", the only value" * (use == "Only")) for name, use, argument in options if argument]
             text += heading(title, 3) + table(["option", "default"], rows)
             text += names(uses["honoured"], "Also honoured:" if rows else "Honoured:")

@@ -19,6 +19,7 @@ use crate::change_feed::{check_recorded, fields};
 use crate::commit::TableState;
 use crate::history::{History, TimeTravel, allows_late_start, definition_at, parse_timestamp_ms};
 use crate::log::Table;
+use crate::options::reading;
 use crate::scan::{FileRows, FileScan, Reader};
 use crate::{evolution, features, mapping, options};
 
@@ -87,8 +88,10 @@ fn bound(
     options: &Options,
     side: &str,
 ) -> Result<Option<(u64, Option<i64>)>, SparkError> {
-    let (by_version, by_time) = (format!("{side}Version"), format!("{side}Timestamp"));
-    match (options.get(&by_version), options.get(&by_time)) {
+    let is_start = side == "starting";
+    let by_version = if is_start { reading::STARTING_VERSION } else { reading::ENDING_VERSION };
+    let by_time = if is_start { reading::STARTING_TIMESTAMP } else { reading::ENDING_TIMESTAMP };
+    match (options.value(by_version), options.value(by_time)) {
         (Some(_), Some(_)) => Err(SparkError::analysis(
             "DELTA_MULTIPLE_CDC_BOUNDARY",
             "42614",
@@ -98,7 +101,7 @@ fn bound(
         )),
         (Some(text), None) => match text.trim().parse() {
             Ok(version) => Ok(Some((version, None))),
-            Err(_) => Err(options::illegal(&by_version, text, "must be greater than or equal to zero")),
+            Err(_) => Err(options::illegal(by_version.key, text, "must be greater than or equal to zero")),
         },
         (None, Some(text)) => {
             let (time_ms, may_be_late) = (parse_timestamp_ms(session, text)?, allows_late_start(session));

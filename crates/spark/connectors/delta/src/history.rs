@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::commit::TableState;
 use super::features;
 use super::log::{self, Log, LogFile, Table};
+use super::options::reading;
 use super::properties::{IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_VERSION, Properties};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +27,7 @@ impl TimeTravel {
         options: &Options,
     ) -> Result<(&'p str, Option<Self>), SparkError> {
         let illegal = |class, state, message: &str| SparkError::new(Exception::IllegalArgument, class, state, message);
-        let from_options = match (options.get("versionAsOf"), options.get("timestampAsOf")) {
+        let from_options = match (options.value(reading::VERSION_AS_OF), options.value(reading::TIMESTAMP_AS_OF)) {
             (Some(_), Some(_)) => {
                 let message = "Please either provide 'timestampAsOf' or 'versionAsOf' for time travel.";
                 return Err(illegal("DELTA_ONEOF_IN_TIMETRAVEL", "42601", message));

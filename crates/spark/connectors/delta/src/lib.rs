@@ -59,6 +59,7 @@ use andiron_connector_api::connector::{
 use andiron_operators::codec::Codec;
 use andiron_plan::spec::{SaveMode, StructType};
 use andiron_planner::Resolved;
+use andiron_values::options::location;
 use andiron_values::{Options, SparkError};
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
@@ -158,7 +159,7 @@ impl Connector for Delta {
         read: &'a SourceRead,
     ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
-            read.options.check("reading delta", options::READ)?;
+            read.options.check("reading delta", options::reading::TABLE)?;
             let paths = read.all_paths();
             let [path] = paths.as_slice() else { return Err(path_missing()) };
 
@@ -200,7 +201,7 @@ impl Connector for Delta {
         request: &'a SinkWrite,
     ) -> Pending<'a, ()> {
         Box::pin(async move {
-            let path = request.options.get("path").ok_or_else(path_missing)?;
+            let path = request.options.value(location::PATH).ok_or_else(path_missing)?;
             let write = options::write(session, path, request)?;
             if let Some(prepared) = write::prepare(session, &rows.schema()?.without_udts(), &write).await? {
                 prepared.write(rows, WriteInput::new(session, rows)).await?;

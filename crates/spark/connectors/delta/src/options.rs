@@ -4,67 +4,63 @@ use andiron_connector_api::connector::{ConnectorSession, Replaced, SinkWrite};
 use andiron_plan::spec::SaveMode;
 use andiron_plan::spec::clustering;
 use andiron_values::limits::DELTA_FILE_BYTES_TARGET;
-use andiron_values::options::OptionTable;
-use andiron_values::options::OptionUse::{Flag, Harmless, Honoured, Only, Refused};
-use andiron_values::{Options, SparkError, settings, units};
+use andiron_values::options::location;
+use andiron_values::{Options, SparkError, option_table, settings, units};
 
 use super::assign::Assignment;
 use super::commit::TableState;
 use super::properties::Properties;
 use super::{DeltaWrite, Txn, properties};
 
-/// Options of reading a table.
-pub(super) const READ: &OptionTable = &[
-    ("path", Honoured),
-    ("versionAsOf", Honoured),
-    ("timestampAsOf", Honoured),
-    ("readChangeFeed", Honoured),
-    ("readChangeData", Honoured),
-    ("startingVersion", Honoured),
-    ("startingTimestamp", Honoured),
-    ("endingVersion", Honoured),
-    ("endingTimestamp", Honoured),
-    ("ignoreMissingFiles", Honoured),
-    ("ignoreCorruptFiles", Honoured),
-    // The table's schema already covers all its files.
-    ("mergeSchema", Harmless),
-    // These belong to streaming reads, and a batch read ignores them.
-    ("maxFilesPerTrigger", Harmless),
-    ("maxBytesPerTrigger", Harmless),
-    ("ignoreDeletes", Harmless),
-    ("ignoreChanges", Harmless),
-    ("ignoreFileDeletion", Harmless),
-    ("skipChangeCommits", Harmless),
-    ("failOnDataLoss", Harmless),
-    ("excludeRegex", Harmless),
-    ("schemaTrackingLocation", Harmless),
-];
+option_table! {
+    pub(crate) mod reading {
+        "versionAsOf" as VERSION_AS_OF: Text;
+        "timestampAsOf" as TIMESTAMP_AS_OF: Text;
+        "readChangeFeed" as READ_CHANGE_FEED: Flag;
+        "readChangeData" as READ_CHANGE_DATA: Flag;
+        "startingVersion" as STARTING_VERSION: Text;
+        "startingTimestamp" as STARTING_TIMESTAMP: Text;
+        "endingVersion" as ENDING_VERSION: Text;
+        "endingTimestamp" as ENDING_TIMESTAMP: Text;
+        "ignoreMissingFiles": Honoured;
+        "ignoreCorruptFiles": Honoured;
+        // The table's schema already covers all its files.
+        "mergeSchema": Harmless;
+        // These belong to streaming reads, and a batch read ignores them.
+        "maxFilesPerTrigger": Harmless;
+        "maxBytesPerTrigger": Harmless;
+        "ignoreDeletes": Harmless;
+        "ignoreChanges": Harmless;
+        "ignoreFileDeletion": Harmless;
+        "skipChangeCommits": Harmless;
+        "failOnDataLoss": Harmless;
+        "excludeRegex": Harmless;
+        "schemaTrackingLocation": Harmless;
+    }
 
-/// Options of writing a table.
-const WRITE: &OptionTable = &[
-    ("path", Honoured),
-    ("mergeSchema", Honoured),
-    ("overwriteSchema", Flag(false)),
-    ("replaceWhere", Honoured),
-    ("partitionOverwriteMode", Honoured),
-    ("txnAppId", Honoured),
-    ("txnVersion", Honoured),
-    ("userMetadata", Honoured),
-    ("compression", Honoured),
-    ("maxRecordsPerFile", Harmless),
-    ("optimizeWrite", Honoured),
-    ("parquet.writer.version", Harmless),
-    ("dataChange", Only("true")),
-    ("replaceOn", Refused),
-    ("replaceUsing", Refused),
-    ("targetAlias", Refused),
-    ("useNullIntolerantEqualityWithDPO", Refused),
-    ("writePartitionColumns", Only("false")),
-    ("clusterByAuto", Only("false")),
-    // Options of the streaming query that writes.
-    ("checkpointLocation", Harmless),
-    ("queryName", Harmless),
-];
+    pub(crate) mod writing {
+        "mergeSchema" as MERGE_SCHEMA: Flag;
+        "overwriteSchema" as OVERWRITE_SCHEMA: Flag(false);
+        "replaceWhere" as REPLACE_WHERE: Text;
+        "txnAppId" as TXN_APP_ID: Text;
+        "txnVersion" as TXN_VERSION: Text;
+        "userMetadata" as USER_METADATA: Text;
+        "compression" as COMPRESSION: Text;
+        "maxRecordsPerFile": Harmless;
+        "optimizeWrite" as OPTIMIZE_WRITE: Text;
+        "parquet.writer.version": Harmless;
+        "dataChange": Only("true");
+        "replaceOn": Refused;
+        "replaceUsing": Refused;
+        "targetAlias": Refused;
+        "useNullIntolerantEqualityWithDPO": Refused;
+        "writePartitionColumns": Only("false");
+        "clusterByAuto": Only("false");
+        // Options of the streaming query that writes.
+        "checkpointLocation": Harmless;
+        "queryName": Harmless;
+    }
+}
 
 /// Delta's error for an invalid value of an option.
 pub(super) fn illegal(name: &str, value: &str, explain: &str) -> SparkError {
@@ -79,7 +75,7 @@ pub(super) fn illegal(name: &str, value: &str, explain: &str) -> SparkError {
 }
 
 pub(super) fn reads_change_feed(options: &Options) -> Result<bool, SparkError> {
-    Ok(options.bool("readChangeFeed")?.or(options.bool("readChangeData")?) == Some(true))
+    Ok(options.value(reading::READ_CHANGE_FEED)?.or(options.value(reading::READ_CHANGE_DATA)?) == Some(true))
 }
 
 fn number(name: &str, text: &str) -> Result<i64, SparkError> {
@@ -99,9 +95,9 @@ pub(super) fn txn(session: &dyn ConnectorSession, options: &Options) -> Result<O
         )
     };
 
-    match (options.get("txnAppId"), options.get("txnVersion")) {
+    match (options.value(writing::TXN_APP_ID), options.value(writing::TXN_VERSION)) {
         (Some(app_id), Some(version)) => {
-            return Ok(Some(Txn { app_id: app_id.to_owned(), version: number("txnVersion", version)? }));
+            return Ok(Some(Txn { app_id: app_id.to_owned(), version: number(writing::TXN_VERSION.key, version)? }));
         }
         (None, None) => {}
         _ => return Err(refused("MISSING_DATAFRAME_WRITE_OPTIONS", "txnVersion and txnAppId")),
@@ -118,7 +114,7 @@ pub(super) fn txn(session: &dyn ConnectorSession, options: &Options) -> Result<O
 
 /// Unsets the session's transaction version after a write if `autoReset` is enabled.
 pub(super) fn reset_txn_version(session: &dyn ConnectorSession, options: &Options) {
-    if options.get("txnVersion").is_none() && session.conf().value(settings::DELTA_TXN_VERSION_RESET) {
+    if !options.has(writing::TXN_VERSION) && session.conf().value(settings::DELTA_TXN_VERSION_RESET) {
         session.conf().unset(settings::DELTA_TXN_VERSION.key);
     }
 }
@@ -156,10 +152,10 @@ pub(super) fn optimizes_write(
     options: &Options,
     state: &TableState,
 ) -> Result<bool, SparkError> {
-    let name = "optimizeWrite";
+    let option = writing::OPTIMIZE_WRITE;
     let of_table = || is_enabled(state, &["delta.autoOptimize.optimizeWrite"]);
-    match options.get(name) {
-        Some(text) => units::flag(text).ok_or_else(|| illegal(name, text, "must be 'true' or 'false'")),
+    match options.value(option) {
+        Some(text) => units::flag(text).ok_or_else(|| illegal(option.key, text, "must be 'true' or 'false'")),
         None => Ok(session.conf().value(settings::DELTA_OPTIMIZE_WRITE).unwrap_or_else(of_table)),
     }
 }
@@ -173,27 +169,27 @@ pub(super) fn table_properties(write: &DeltaWrite) -> Vec<(String, String)> {
 
 /// Whether only partitions that get rows are overwritten.
 fn dynamic_partitions(session: &dyn ConnectorSession, options: &Options) -> Result<bool, SparkError> {
-    let name = "partitionOverwriteMode";
-    let Some(mode) = options.get(name) else { return Ok(session.conf().overwrites_dynamically()) };
+    let option = location::PARTITION_OVERWRITE_MODE;
+    let Some(mode) = options.value(option) else { return Ok(session.conf().overwrites_dynamically()) };
     match mode.to_ascii_lowercase().as_str() {
         "dynamic" => Ok(true),
         "static" => Ok(false),
-        _ => Err(illegal(name, mode, "must be 'STATIC' or 'DYNAMIC'")),
+        _ => Err(illegal(option.key, mode, "must be 'STATIC' or 'DYNAMIC'")),
     }
 }
 
 /// Checks the write's options and settings, and returns whether the columns that the table lacks are added to it.
 pub(super) fn merge_schema(session: &dyn ConnectorSession, options: &Options) -> Result<bool, SparkError> {
-    options.check("writing delta", WRITE)?;
+    options.check("writing delta", writing::TABLE)?;
     session.conf().check("writing delta")?;
     let of_session = session.conf().value(settings::DELTA_AUTO_MERGE);
-    Ok(options.bool("mergeSchema")?.unwrap_or(of_session))
+    Ok(options.value(writing::MERGE_SCHEMA)?.unwrap_or(of_session))
 }
 
 /// The user metadata of the commit, from the option or else the session's setting.
 pub(super) fn user_metadata(session: &dyn ConnectorSession, options: &Options) -> Option<String> {
     let of_session = || session.conf().value(settings::DELTA_USER_METADATA);
-    options.get("userMetadata").map(str::to_owned).or_else(of_session)
+    options.value(writing::USER_METADATA).map(str::to_owned).or_else(of_session)
 }
 
 /// Builds a write from the options and the session's settings.
@@ -201,8 +197,8 @@ pub(super) fn write(session: &dyn ConnectorSession, path: &str, request: &SinkWr
     let options = &request.options;
     let merge_schema = merge_schema(session, options)?;
     let overwrite = request.mode == SaveMode::Overwrite;
-    let overwrite_schema = options.typed(WRITE).flag("overwriteSchema")?;
-    let replaced = match options.get("replaceWhere").filter(|_| overwrite) {
+    let overwrite_schema = options.value(writing::OVERWRITE_SCHEMA)?;
+    let replaced = match options.value(writing::REPLACE_WHERE).filter(|_| overwrite) {
         Some(sql) => Some(Replaced { sql: sql.to_owned(), condition: andiron_plan::sql::expression(sql)? }),
         None => request.table.replaced.clone(),
     };
@@ -212,7 +208,7 @@ pub(super) fn write(session: &dyn ConnectorSession, path: &str, request: &SinkWr
     }
 
     let dynamic = overwrite && dynamic_partitions(session, options)?;
-    if replaced.is_some() && dynamic && options.get("partitionOverwriteMode").is_some() {
+    if replaced.is_some() && dynamic && options.has(location::PARTITION_OVERWRITE_MODE) {
         return Err(SparkError::illegal_argument(
             "[DELTA_REPLACE_WHERE_WITH_DYNAMIC_PARTITION_OVERWRITE] A 'replaceWhere' expression and \
              'partitionOverwriteMode'='dynamic' cannot both be set in the DataFrameWriter options.",

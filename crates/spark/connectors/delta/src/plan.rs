@@ -12,6 +12,7 @@ use arrow::datatypes::SchemaRef;
 use serde_json::{Map, Value, json};
 
 use super::commit::TableState;
+use super::options::writing;
 use super::properties::{self, IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
 use super::rules::{self, Rules};
 use super::target::Target;
@@ -129,7 +130,7 @@ impl WritePlan {
             .filter_map(|name| self.schema.fields.iter().position(|field| schema::same_name(&field.name, name)));
         let configuration = self.after.configuration();
         let table_codec = configuration.get("delta.parquet.compression.codec").and_then(Value::as_str);
-        let compression = options.get("compression").or(table_codec);
+        let compression = options.value(writing::COMPRESSION).or(table_codec);
         parquet_compression(compression)?;
         Ok(Target {
             schema: self.arrow_schema()?,

@@ -31,6 +31,7 @@ use self::options::{Limit, StreamOptions};
 use crate::commit::TableState;
 use crate::history::{History, allows_late_start, definition_at, parse_timestamp_ms};
 use crate::log::{CommitDigest, Log, Table};
+use crate::options::reading;
 use crate::rewind::Versions;
 use crate::scan::{self, FileRows, FileScan, Reader};
 use crate::transaction::COMMITS;
@@ -288,12 +289,12 @@ async fn newest_commit(table: &Table) -> Result<Option<CommitDigest>, SparkError
 }
 
 fn starts_at_latest(options: &Options) -> bool {
-    options.get("startingVersion").is_some_and(|text| text.eq_ignore_ascii_case("latest"))
+    options.value(reading::STARTING_VERSION).is_some_and(|text| text.eq_ignore_ascii_case("latest"))
 }
 
 async fn start(session: &dyn ConnectorSession, newest: &Table, options: &Options) -> Result<Offset, SparkError> {
     let latest = newest.version().unwrap_or(0);
-    let version = match (options.get("startingVersion"), options.get("startingTimestamp")) {
+    let version = match (options.value(reading::STARTING_VERSION), options.value(reading::STARTING_TIMESTAMP)) {
         (None, None) => return Ok(Offset::before(latest, true)),
         _ if starts_at_latest(options) => latest + 1,
         (Some(text), _) => {

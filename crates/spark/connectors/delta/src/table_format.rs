@@ -14,10 +14,12 @@ use andiron_plan::types::{simple_string, tree_string};
 use andiron_planner::Resolved;
 use andiron_store::{Location, local};
 use andiron_values::conf::Conf;
+use andiron_values::options::location;
 use andiron_values::{SparkError, units};
 use datafusion::catalog::TableProvider;
 
 use super::log::{DIRECTORY, open};
+use super::options::{reading, writing};
 use super::transaction::rerun_after_conflict;
 use super::{Delta, clustering, dml, insert, merge, not_a_table, operations, properties, scan, schema, update};
 
@@ -98,7 +100,14 @@ impl TableFormat for Delta {
 
     fn reads_latest(&self, read: &SourceRead) -> bool {
         let is_set = |option: &&str| read.options.get(option).is_some_and(|value| units::flag(value) != Some(false));
-        !["versionAsOf", "timestampAsOf", "readChangeFeed", "readChangeData"].iter().any(is_set)
+        ![
+            reading::VERSION_AS_OF.key,
+            reading::TIMESTAMP_AS_OF.key,
+            reading::READ_CHANGE_FEED.key,
+            reading::READ_CHANGE_DATA.key,
+        ]
+        .iter()
+        .any(is_set)
     }
 
     fn fingerprint(&self, path: &str) -> Option<u64> {
@@ -139,7 +148,7 @@ async fn create_table(
     let replaces = create.mode == SaveMode::Overwrite;
     let name = |names: [&'static str; 3]| names[usize::from(replaces) + usize::from(create.must_exist)];
     if replaces {
-        request.options.set("overwriteSchema", "true");
+        request.options.set(writing::OVERWRITE_SCHEMA.key, "true");
     }
     if let Some(rows) = rows {
         request.table.operation =
@@ -148,7 +157,7 @@ async fn create_table(
     }
 
     // An existing table is only registered, so the statement must describe it correctly.
-    let path = request.options.get("path").ok_or_else(path_missing)?;
+    let path = request.options.value(location::PATH).ok_or_else(path_missing)?;
     if !replaces && let Some(existing) = schema_at(path, session.conf()).await? {
         return match &create.schema {
             _ if create.mode == SaveMode::Ignore && !is_named => Ok(()),

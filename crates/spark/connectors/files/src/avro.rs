@@ -9,6 +9,7 @@ use andiron_codecs::avro::{
 use andiron_codecs::columns::Column;
 use andiron_codecs::file_errors::CORRUPT_FILE;
 use andiron_codecs::input::{DecodeError, Input};
+use andiron_codecs::options::avro_read;
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_schemas::avro::DataSchema;
 use andiron_store::blocking;
@@ -23,7 +24,7 @@ use datafusion::catalog::TableProvider;
 use super::format::{Encoder, FileFormat, FileWriter, Output};
 use super::legacy_calendar;
 use super::listing::{Listing, no_schema};
-use super::options::{AVRO_READ, AVRO_WRITE, FILE_SELECTION, check};
+use super::options::avro_write;
 use super::paths::{Content, FoundFile};
 use super::scan::{FileSplit, RowReader};
 use andiron_connector_api::connector::{ConnectorSession, Pending};
@@ -48,7 +49,7 @@ impl FileFormat for Avro {
         mut listing: Listing,
     ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
-            check(options, "reading avro", [AVRO_READ, FILE_SELECTION])?;
+            options.check("reading avro", avro_read::TABLE)?;
             let shape = Shape::parse(options)?;
             let columns = match (listing.schema.take(), reader_schema(options)?) {
                 (Some(columns), _) => columns,
@@ -74,13 +75,13 @@ impl FileFormat for Avro {
     }
 
     fn encoder(&self, conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
-        options.check("writing avro", AVRO_WRITE)?;
+        options.check("writing avro", avro_write::TABLE)?;
         let setting = conf.given(settings::AVRO_CODEC);
-        let codec = Codec::of_option(options.get("compression").or(setting.as_deref()))?;
+        let codec = Codec::of_option(options.value(avro_write::COMPRESSION).or(setting.as_deref()))?;
 
-        let name = options.get("recordName").unwrap_or("topLevelRecord");
-        let namespace = options.get("recordNamespace").unwrap_or("");
-        let schema = match options.get("avroSchema") {
+        let name = options.value(avro_write::RECORD_NAME);
+        let namespace = options.value(avro_write::RECORD_NAMESPACE);
+        let schema = match options.value(avro_write::AVRO_SCHEMA) {
             Some(text) => parse(text)?,
             None => parse(&avro_type_as(&SparkType::Struct(columns.clone()), false, name, namespace)?)?,
         };
@@ -141,7 +142,7 @@ fn columns_of(schema: &DataSchema, shape: Shape) -> Result<StructType, SparkErro
 }
 
 fn reader_schema(options: &Options) -> Result<Option<Arc<DataSchema>>, SparkError> {
-    options.get("avroSchema").map(parse).transpose()
+    options.value(avro_read::AVRO_SCHEMA).map(parse).transpose()
 }
 
 impl RowReader for AvroFileReader {

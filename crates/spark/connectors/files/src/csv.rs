@@ -24,7 +24,7 @@ use datafusion::catalog::TableProvider;
 use super::format::{Encoder, FileFormat};
 use super::input::{Blocks, LineEnd, TextFormat, read_whole, text_lines, text_of};
 use super::listing::{InferenceFiles, Listing};
-use super::options::{FILE_SELECTION, corrupt_column, only_corrupt_records};
+use super::options::{corrupt_column, only_corrupt_records};
 use super::output::{RowFormatter, WithIntervalTexts, text_encoder};
 use super::paths::FoundFile;
 use super::scan::{FileSplit, RowReader};
@@ -52,7 +52,6 @@ impl FileFormat for Csv {
         Box::pin(async move {
             let (conf, case_sensitive) = (session.conf(), listing.case_sensitive);
             let parsed = CsvReadOptions::parse(options, &corrupt_column(conf), conf.time_settings()?)?;
-            options.check("reading csv", FILE_SELECTION)?;
             let text = TextFormat::parse(options)?;
 
             let columns = match listing.schema.take() {

@@ -6,6 +6,8 @@ use andiron_values::settings::{IGNORE_CORRUPT_FILES, IGNORE_MISSING_FILES};
 use andiron_values::{Options, SparkError};
 use serde::{Deserialize, Serialize};
 
+use crate::options::selection;
+
 /// The files that a read skips instead of failing. The rows that were read from one before its error stay.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IgnoredFiles {
@@ -17,8 +19,12 @@ impl IgnoredFiles {
     /// An option overrides the setting.
     pub fn parse(conf: &Conf, options: &Options) -> Result<Self, SparkError> {
         Ok(Self {
-            missing: options.bool("ignoreMissingFiles")?.unwrap_or_else(|| conf.value(IGNORE_MISSING_FILES)),
-            corrupt: options.bool("ignoreCorruptFiles")?.unwrap_or_else(|| conf.value(IGNORE_CORRUPT_FILES)),
+            missing: options
+                .value(selection::IGNORE_MISSING_FILES)?
+                .unwrap_or_else(|| conf.value(IGNORE_MISSING_FILES)),
+            corrupt: options
+                .value(selection::IGNORE_CORRUPT_FILES)?
+                .unwrap_or_else(|| conf.value(IGNORE_CORRUPT_FILES)),
         })
     }
 

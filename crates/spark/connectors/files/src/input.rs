@@ -12,6 +12,7 @@ use andiron_values::limits::TEXT_BYTES_MAX;
 use andiron_values::{Exception, Options, SparkError};
 
 use super::charset::Charset;
+use super::options::text_input;
 use super::paths::{Content, FoundFile};
 
 /// The size of one read.
@@ -35,8 +36,8 @@ pub struct TextFormat {
 impl TextFormat {
     /// The defaults are UTF-8 and any line separator.
     pub fn parse(options: &Options) -> Result<Self, SparkError> {
-        let charset = options.get("encoding").or_else(|| options.get("charset"));
-        let line_end = match options.get("lineSep") {
+        let charset = options.value(text_input::ENCODING).or_else(|| options.value(text_input::CHARSET));
+        let line_end = match options.value(text_input::LINE_SEP) {
             None => LineEnd::Any,
             Some("") => {
                 return Err(SparkError::illegal_argument("requirement failed: 'lineSep' cannot be an empty string."));

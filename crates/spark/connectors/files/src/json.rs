@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use andiron_codecs::json::{InferRules, Inference, JsonReadOptions, JsonReader, JsonWriteOptions, JsonWriter};
+use andiron_codecs::options::{json_read, json_write, parsing};
 use andiron_codecs::parse_mode::{ParseMode, sampled, sampling_ratio};
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_store::blocking;
@@ -16,7 +17,7 @@ use datafusion::catalog::TableProvider;
 use super::format::{Encoder, FileFormat};
 use super::input::{Blocks, TextFormat, lines, read_whole};
 use super::listing::{InferenceFiles, Listing};
-use super::options::{FILE_SELECTION, JSON_READ, JSON_WRITE, check, corrupt_column, only_corrupt_records};
+use super::options::{corrupt_column, only_corrupt_records};
 use super::output::{RowFormatter, WithIntervalTexts, line_separator, text_encoder};
 use super::paths::FoundFile;
 use super::scan::{FileSplit, RowReader};
@@ -42,18 +43,18 @@ impl FileFormat for Json {
         mut listing: Listing,
     ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
-            check(options, "reading json", [JSON_READ, FILE_SELECTION])?;
+            options.check("reading json", json_read::TABLE)?;
             let values = value_options(options, session.conf())?;
             let text = TextFormat::parse(options)?;
 
             let columns = match listing.schema.take() {
                 Some(columns) => columns,
-                None if let Some(name) = options.get("singleVariantColumn") => {
+                None if let Some(name) = options.value(json_read::SINGLE_VARIANT_COLUMN) => {
                     StructType::new([StructField::new(name, SparkType::Variant, true)])
                 }
                 None => {
                     let rules = InferRules::parse(options, values)?;
-                    let multi_line = options.typed(JSON_READ).flag("multiLine")?;
+                    let multi_line = options.value(json_read::MULTI_LINE)?;
                     let ratio = sampling_ratio(options)?;
                     let files = listing.for_inference();
                     blocking(move || infer_schema(&files, &rules, &text, multi_line, ratio)).await?
@@ -66,16 +67,16 @@ impl FileFormat for Json {
 
     fn reader(&self, conf: &Conf, options: &Options, columns: StructType) -> Result<Arc<dyn RowReader>, SparkError> {
         let mut values = value_options(options, conf)?;
-        if options.get("singleVariantColumn").is_some() {
+        if options.has(json_read::SINGLE_VARIANT_COLUMN) {
             values.single_variant_column = Some(only_variant(&columns, &values.corrupt_record_column)?);
         }
         Ok(Arc::new(JsonFileReader::new(options, values, TextFormat::parse(options)?, columns)?))
     }
 
     fn encoder(&self, conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
-        options.check("writing json", JSON_WRITE)?;
+        options.check("writing json", json_write::TABLE)?;
         let mut values = JsonWriteOptions::parse(options, conf.time_settings()?)?;
-        if options.get("ignoreNullFields").is_none() {
+        if !options.has(json_write::IGNORE_NULL_FIELDS) {
             values.ignore_null_fields = conf.value(settings::JSON_IGNORE_NULL_FIELDS);
         }
 
@@ -108,10 +109,10 @@ struct JsonFileReader {
 
 /// The options of the values, without the mode: a file reader can drop records, `from_json` cannot.
 fn value_options(options: &Options, conf: &Conf) -> Result<JsonReadOptions, SparkError> {
-    let others = options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case("mode"));
+    let others = options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case(parsing::MODE.key));
     let mut read = JsonReadOptions::parse(&Options::new(others), conf.time_settings()?)?;
     read.duplicate_variant_keys = conf.allows_duplicate_variant_keys();
-    if options.get("columnNameOfCorruptRecord").is_none() {
+    if !options.has(parsing::CORRUPT_COLUMN) {
         read.corrupt_record_column = corrupt_column(conf);
     }
     Ok(read)
@@ -172,7 +173,7 @@ impl JsonFileReader {
             return Err(SparkError::internal("the type of JSON records is not a struct"));
         };
         let schema = types::arrow_schema(nullable)?;
-        let multi_line = options.typed(JSON_READ).flag("multiLine")?;
+        let multi_line = options.value(json_read::MULTI_LINE)?;
         Ok(Self { options: values, mode: ParseMode::parse(options), multi_line, text, fields, schema })
     }
 

@@ -1,114 +1,92 @@
-//! The options that Spark documents for each file format, and those that all formats share.
+//! The options that only files have. Those that a format shares with its functions are in [`andiron_codecs::options`].
 
 use andiron_values::conf::Conf;
-use andiron_values::options::OptionTable;
-use andiron_values::options::OptionUse::{self, Flag, Harmless, Honoured, Only, Refused};
-use andiron_values::{Options, SparkError, settings};
+use andiron_values::{SparkError, option_table, settings, units};
 
-pub const JSON_READ: &OptionTable = &[
-    ("path", Honoured),
-    ("timeZone", Honoured),
-    ("primitivesAsString", Honoured),
-    ("singleVariantColumn", Honoured),
-    ("prefersDecimal", Honoured),
-    ("allowComments", Honoured),
-    ("allowUnquotedFieldNames", Honoured),
-    ("allowSingleQuotes", Honoured),
-    ("allowNumericLeadingZeros", Honoured),
-    ("allowBackslashEscapingAnyCharacter", Honoured),
-    ("allowUnquotedControlChars", Honoured),
-    ("allowNonNumericNumbers", Honoured),
-    ("mode", Honoured),
-    ("columnNameOfCorruptRecord", Honoured),
-    ("dateFormat", Honoured),
-    ("timestampFormat", Honoured),
-    ("timestampNTZFormat", Honoured),
-    ("enableDateTimeParsingFallback", Honoured),
-    ("inferTimestamp", Honoured),
-    ("multiLine", Flag(false)),
-    ("lineSep", Honoured),
-    ("samplingRatio", Honoured),
-    ("dropFieldIfAllNull", Honoured),
-    ("encoding", Honoured),
-    ("charset", Honoured),
-    ("locale", Only("en-US")),
-    ("compression", Harmless),
-    ("ignoreNullFields", Harmless),
-];
+option_table! {
+    /// The options that select files, for every format.
+    pub(crate) mod selection {
+        "basePath" as BASE_PATH: Text;
+        "recursiveFileLookup" as RECURSIVE_FILE_LOOKUP: Flag(false);
+        "pathGlobFilter" as PATH_GLOB_FILTER: Text;
+        "modifiedBefore" as MODIFIED_BEFORE: Text;
+        "modifiedAfter" as MODIFIED_AFTER: Text;
+        "ignoreMissingFiles" as IGNORE_MISSING_FILES: Flag;
+        "ignoreCorruptFiles" as IGNORE_CORRUPT_FILES: Flag;
+    }
 
-pub const TEXT_READ: &OptionTable = &[
-    ("path", Honoured),
-    ("wholetext", Flag(false)),
-    ("lineSep", Honoured),
-    ("encoding", Honoured),
-    ("compression", Harmless),
-];
+    pub(crate) mod stream_read {
+        "maxFilesPerTrigger" as MAX_FILES_PER_TRIGGER: Text;
+        "maxBytesPerTrigger" as MAX_BYTES_PER_TRIGGER: Text;
+        "latestFirst" as LATEST_FIRST: Flag(false);
+        "fileNameOnly" as FILE_NAME_ONLY: Flag(false);
+        "maxFileAge" as MAX_FILE_AGE: Text("7d");
+        "maxCachedFiles": Harmless;
+        "discardCachedInputRatio": Harmless;
+        "cleanSource": Only("off");
+        "modifiedBefore": Refused;
+        "modifiedAfter": Refused;
+    }
 
-pub const XML_WRITE: &OptionTable = &[("encoding", Only("UTF-8")), ("charset", Only("UTF-8"))];
+    pub(crate) mod stream_write {
+        "retention" as RETENTION: Text;
+    }
 
-pub const PARQUET_READ: &OptionTable = &[
-    ("path", Honoured),
-    ("mergeSchema", Honoured),
-    ("datetimeRebaseMode", Only("CORRECTED")),
-    ("int96RebaseMode", Only("CORRECTED")),
-    ("compression", Harmless),
-];
+    /// The options for reading any format that is text.
+    pub(crate) mod text_input {
+        "encoding" as ENCODING: Text;
+        "charset" as CHARSET: Text;
+        "lineSep" as LINE_SEP: Text;
+    }
 
-pub const AVRO_READ: &OptionTable = &[
-    ("path", Honoured),
-    ("avroSchema", Honoured),
-    ("avroSchemaUrl", Refused),
-    ("ignoreExtension", Only("true")),
-    ("mode", Only("FAILFAST")),
-    ("datetimeRebaseMode", Only("CORRECTED")),
-    ("positionalFieldMatching", Only("false")),
-    ("enableStableIdentifiersForUnionType", Honoured),
-    ("recursiveFieldMaxDepth", Honoured),
-    ("compression", Harmless),
-];
+    /// The options for writing any format that is text.
+    pub(crate) mod text_output {
+        "lineSep" as LINE_SEP: Text("\n");
+        "compression" as COMPRESSION: Text;
+        "codec" as CODEC: Text;
+        "maxRecordsPerFile": Harmless;
+    }
 
-/// Options that select files, for every format.
-pub const FILE_SELECTION: &OptionTable = &[
-    ("basePath", Honoured),
-    ("recursiveFileLookup", Flag(false)),
-    ("pathGlobFilter", Honoured),
-    ("modifiedBefore", Honoured),
-    ("modifiedAfter", Honoured),
-    ("ignoreMissingFiles", Honoured),
-    ("ignoreCorruptFiles", Honoured),
-];
+    pub(crate) mod text_read {
+        "wholetext" as WHOLE_TEXT: Flag(false);
+        "compression": Harmless;
+    }
 
-pub const JSON_WRITE: &OptionTable = &[
-    ("path", Honoured),
-    ("dateFormat", Honoured),
-    ("timestampFormat", Honoured),
-    ("timestampNTZFormat", Honoured),
-    ("timeZone", Honoured),
-    ("ignoreNullFields", Honoured),
-    ("lineSep", Honoured),
-    ("compression", Honoured),
-    ("encoding", Only("UTF-8")),
-    ("charset", Only("UTF-8")),
-    ("locale", Only("en-US")),
-    ("maxRecordsPerFile", Harmless),
-];
+    /// Files need this option, although the functions have a default for it.
+    pub(crate) mod xml_files {
+        "rowTag" as ROW_TAG: Text;
+    }
 
-pub const TEXT_WRITE: &OptionTable =
-    &[("path", Honoured), ("lineSep", Honoured), ("compression", Honoured), ("maxRecordsPerFile", Harmless)];
+    pub(crate) mod xml_write {
+        "rootTag" as ROOT_TAG: Text("ROWS");
+        "declaration" as DECLARATION: Text("version=\"1.0\" encoding=\"UTF-8\" standalone=\"yes\"");
+        "compression": Honoured;
+        "encoding": Only("UTF-8");
+        "charset": Only("UTF-8");
+    }
 
-pub const PARQUET_WRITE: &OptionTable =
-    &[("path", Honoured), ("compression", Honoured), ("maxRecordsPerFile", Harmless)];
+    pub(crate) mod parquet_read {
+        "mergeSchema" as MERGE_SCHEMA: Flag;
+        "datetimeRebaseMode": Only("CORRECTED");
+        "int96RebaseMode": Only("CORRECTED");
+        "compression": Harmless;
+    }
 
-pub const AVRO_WRITE: &OptionTable = &[
-    ("path", Honoured),
-    ("avroSchema", Honoured),
-    ("avroSchemaUrl", Refused),
-    ("recordName", Honoured),
-    ("recordNamespace", Honoured),
-    ("compression", Honoured),
-    ("positionalFieldMatching", Only("false")),
-    ("maxRecordsPerFile", Harmless),
-];
+    pub(crate) mod parquet_write {
+        "compression" as COMPRESSION: Text;
+        "maxRecordsPerFile": Harmless;
+    }
+
+    pub(crate) mod avro_write {
+        "avroSchema" as AVRO_SCHEMA: Text;
+        "avroSchemaUrl": Refused;
+        "recordName" as RECORD_NAME: Text("topLevelRecord");
+        "recordNamespace" as RECORD_NAMESPACE: Text("");
+        "compression" as COMPRESSION: Text;
+        "positionalFieldMatching": Only("false");
+        "maxRecordsPerFile": Harmless;
+    }
+}
 
 /// Spark's error for a query that reads only the column of corrupt records.
 pub fn only_corrupt_records(format: &str) -> SparkError {
@@ -130,8 +108,10 @@ pub(super) fn corrupt_column(conf: &Conf) -> String {
     conf.value(settings::CORRUPT_RECORD_COLUMN)
 }
 
-/// Checks options against the union of two tables.
-pub fn check(options: &Options, what: &str, tables: [&OptionTable; 2]) -> Result<(), SparkError> {
-    let all: Vec<(&'static str, OptionUse)> = tables.into_iter().flatten().copied().collect();
-    options.check(what, &all)
+/// Parses the text of an option that is a time such as `15m`, to milliseconds. A negative time is invalid.
+pub(super) fn time_ms(key: &str, text: &str) -> Result<i64, SparkError> {
+    let invalid = || {
+        SparkError::illegal_argument(format!("Invalid value '{text}' for option '{key}', must be a time such as 10m"))
+    };
+    units::time_ms(text, 1).filter(|ms| *ms >= 0).ok_or_else(invalid)
 }

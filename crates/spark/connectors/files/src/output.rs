@@ -12,6 +12,7 @@ use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
 
 use super::format::{Encoder, FileWriter, Output};
+use super::options::text_output;
 
 /// Formats rows as text.
 pub(super) trait RowFormatter: Send + Sync {
@@ -51,7 +52,7 @@ pub(super) fn text_encoder(
 
 /// The writer's option `lineSep`.
 pub(super) fn line_separator(options: &Options) -> String {
-    options.get("lineSep").unwrap_or("\n").to_owned()
+    options.value(text_output::LINE_SEP).to_owned()
 }
 
 struct TextEncoder {
@@ -106,7 +107,10 @@ enum TextCompression {
 
 impl TextCompression {
     fn parse(options: &Options) -> Result<Self, SparkError> {
-        let name = options.get("compression").or_else(|| options.get("codec")).map(str::to_ascii_lowercase);
+        let name = options
+            .value(text_output::COMPRESSION)
+            .or_else(|| options.value(text_output::CODEC))
+            .map(str::to_ascii_lowercase);
         Ok(match name.as_deref() {
             None | Some("none" | "uncompressed") => Self::None,
             Some("gzip") => Self::Gzip,

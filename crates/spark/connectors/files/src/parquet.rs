@@ -40,7 +40,7 @@ use super::format::{Encoder, FileFormat};
 use super::ignored::IgnoredFiles;
 use super::legacy_calendar::{self, AssumedLegacy};
 use super::listing::{InferenceFiles, Listing, no_schema};
-use super::options::{FILE_SELECTION, PARQUET_READ, check};
+use super::options::parquet_read;
 use super::paths::FoundFile;
 use super::scan::{TableFile, may_pass};
 use andiron_connector_api::connector::{ConnectorSession, FileProperty, Pending};
@@ -75,8 +75,8 @@ impl FileFormat for Parquet {
         mut listing: Listing,
     ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
-            check(options, "reading parquet", [PARQUET_READ, FILE_SELECTION])?;
-            let merge = options.bool("mergeSchema")?;
+            options.check("reading parquet", parquet_read::TABLE)?;
+            let merge = options.value(parquet_read::MERGE_SCHEMA)?;
             let merge = merge.unwrap_or_else(|| session.conf().value(settings::PARQUET_MERGE_SCHEMA));
             let (columns, stored_schema) = match listing.schema.take() {
                 Some(columns) => (columns, None),

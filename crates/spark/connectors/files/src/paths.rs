@@ -8,12 +8,13 @@ use andiron_connector_api::folders::{Folder, OPTIONAL_PATH};
 use andiron_store::{Listing, Location, Remote, Store, StoredFile, catalog, local, unaliased};
 use andiron_values::conf::Conf;
 use andiron_values::datetime::{Zone, parse_timestamp};
+use andiron_values::options::{OptionalText, times};
 use andiron_values::{Options, SparkError, settings};
 use futures::{StreamExt, TryStreamExt};
 
 use super::ignored::IgnoredFiles;
 use super::objects::{self, ObjectReader, REQUESTS_AT_ONCE};
-use super::options::FILE_SELECTION;
+use super::options::selection;
 use super::sink::{METADATA_FOLDER, committed_objects};
 
 /// A file that is read.
@@ -90,24 +91,25 @@ struct Selection {
 
 impl Selection {
     fn parse(options: &Options, conf: &Conf, zone: Zone) -> Result<Self, SparkError> {
-        let timestamp = |key: &str| {
-            let Some(text) = options.get(key) else { return Ok(None) };
-            let zone = options.get("timeZone").map(Zone::of_session).transpose()?.unwrap_or(zone);
+        let timestamp = |option: OptionalText| {
+            let Some(text) = options.value(option) else { return Ok(None) };
+            let zone = options.value(times::TIME_ZONE).map(Zone::of_session).transpose()?.unwrap_or(zone);
             let us = parse_timestamp(text, zone).ok_or_else(|| {
                 SparkError::illegal_argument(format!(
-                    "The timestamp provided for the '{key}' option is invalid. The expected format is 'YYYY-MM-DDTHH:mm:ss', but the provided timestamp: {text}"
+                    "The timestamp provided for the '{option}' option is invalid. The expected format is 'YYYY-MM-DDTHH:mm:ss', but the provided timestamp: {text}"
                 ))
             })?;
             Ok::<_, SparkError>(Some(UNIX_EPOCH + Duration::from_micros(u64::try_from(us).unwrap_or(0))))
         };
 
         Ok(Self {
-            recursive: options.typed(FILE_SELECTION).flag("recursiveFileLookup")?,
-            base: options.get("basePath").map(|path| Location::parse(path, conf)).transpose()?,
-            name: options.get("pathGlobFilter").map(pattern).transpose()?,
-            before: timestamp("modifiedBefore")?,
-            after: timestamp("modifiedAfter")?,
-            is_optional: options.get(OPTIONAL_PATH).is_some() || options.bool("ignoreMissingFiles")? == Some(true),
+            recursive: options.value(selection::RECURSIVE_FILE_LOOKUP)?,
+            base: options.value(selection::BASE_PATH).map(|path| Location::parse(path, conf)).transpose()?,
+            name: options.value(selection::PATH_GLOB_FILTER).map(pattern).transpose()?,
+            before: timestamp(selection::MODIFIED_BEFORE)?,
+            after: timestamp(selection::MODIFIED_AFTER)?,
+            is_optional: options.get(OPTIONAL_PATH).is_some()
+                || options.value(selection::IGNORE_MISSING_FILES)? == Some(true),
             ignores_missing: IgnoredFiles::parse(conf, options)?.missing,
             ignores_sink_log: conf.value(settings::IGNORE_SINK_LOG),
         })

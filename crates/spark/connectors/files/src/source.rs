@@ -12,8 +12,7 @@ use andiron_streaming::limits::MIN_BATCHES_TO_RETAIN;
 use andiron_streaming::machine::OffsetText;
 use andiron_values::conf::Conf;
 use andiron_values::datetime::Zone;
-use andiron_values::options::OptionTable;
-use andiron_values::options::OptionUse::{Flag, Harmless, Honoured, Only, Refused, TimeMs};
+use andiron_values::options::OptionalText;
 use andiron_values::{Options, SparkError, settings, types};
 use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
@@ -23,6 +22,7 @@ use self::seen::SeenFiles;
 use super::Files;
 use super::compact_log::{self, COMPACT_INTERVAL, decode, entry, is_compacted};
 use super::listing::Listing;
+use super::options::{selection, stream_read, time_ms};
 use super::paths::{FoundFile, files_of, is_pattern, refreshed};
 use andiron_connector_api::checkpoint::{CheckpointStore, checksum, concurrent, unreadable};
 use andiron_connector_api::connector::{
@@ -30,19 +30,6 @@ use andiron_connector_api::connector::{
     path_missing,
 };
 use andiron_connector_api::folders::unescaped;
-
-const OPTIONS: &OptionTable = &[
-    ("maxFilesPerTrigger", Honoured),
-    ("maxBytesPerTrigger", Honoured),
-    ("latestFirst", Flag(false)),
-    ("fileNameOnly", Flag(false)),
-    ("maxFileAge", TimeMs(7 * 86_400_000)),
-    ("maxCachedFiles", Harmless),
-    ("discardCachedInputRatio", Harmless),
-    ("cleanSource", Only("off")),
-    ("modifiedBefore", Refused),
-    ("modifiedAfter", Refused),
-];
 
 /// A listing fails if a file is renamed meanwhile, which is how files are put into the folder.
 const LISTING_ATTEMPTS: usize = 3;
@@ -82,7 +69,7 @@ impl Folder {
         let [path] = read.all_paths().try_into().map_err(|_| path_missing())?;
         let mut options = read.options.clone();
         // The folder may be gone for a while, and a pattern need not match yet.
-        options.set("ignoreMissingFiles", "true");
+        options.set(selection::IGNORE_MISSING_FILES.key, "true");
         Ok(Self { location: Location::parse(&path, conf)?, path, options, conf: conf.clone() })
     }
 
@@ -107,28 +94,28 @@ struct Limits {
 
 impl Limits {
     fn parse(conf: &Conf, options: &Options) -> Result<Self, SparkError> {
-        options.check("a stream of files", OPTIONS)?;
+        options.check("a stream of files", stream_read::TABLE)?;
         let invalid = |key: &str, text: &str, rule: &str| {
             SparkError::illegal_argument(format!("Invalid value '{text}' for option '{key}', must be {rule}"))
         };
-        let positive = |key: &str| {
+        let positive = |option: OptionalText| {
             let parse = |text: &str| {
-                text.parse().ok().filter(|&n| n > 0).ok_or_else(|| invalid(key, text, "a positive integer"))
+                text.parse().ok().filter(|&n| n > 0).ok_or_else(|| invalid(option.key, text, "a positive integer"))
             };
-            options.get(key).map(parse).transpose()
+            options.value(option).map(parse).transpose()
         };
 
-        let files = positive("maxFilesPerTrigger")?;
+        let files = positive(stream_read::MAX_FILES_PER_TRIGGER)?;
         // Spark 3.5 does not know this option.
-        let bytes = if conf.version().major >= 4 { positive("maxBytesPerTrigger")? } else { None };
+        let bytes = if conf.version().major >= 4 { positive(stream_read::MAX_BYTES_PER_TRIGGER)? } else { None };
         if files.is_some() && bytes.is_some() {
             return Err(SparkError::illegal_argument(
                 "Options 'maxFilesPerTrigger' and 'maxBytesPerTrigger' can't be both set at the same time",
             ));
         }
 
-        let latest_first = options.typed(OPTIONS).flag("latestFirst")?;
-        let age_ms = options.typed(OPTIONS).number("maxFileAge")?;
+        let latest_first = options.value(stream_read::LATEST_FIRST)?;
+        let age_ms = time_ms(stream_read::MAX_FILE_AGE.key, options.value(stream_read::MAX_FILE_AGE))?;
         // Otherwise the newest files, which are read first, would make the others too old.
         let age_ms = if latest_first && files.or(bytes).is_some() { i64::MAX } else { age_ms };
         Ok(Self { files, bytes, latest_first, age_ms })
@@ -200,7 +187,7 @@ impl FileSource {
             files,
             stream: stream.clone(),
             folder: Folder::new(conf, &stream.read)?,
-            seen: SeenFiles::new(limits.age_ms, options.typed(OPTIONS).flag("fileNameOnly")?),
+            seen: SeenFiles::new(limits.age_ms, options.value(stream_read::FILE_NAME_ONLY)?),
             limits,
             log: None,
             last: -1,

@@ -14,7 +14,7 @@ use datafusion::catalog::TableProvider;
 use super::format::{Encoder, FileFormat};
 use super::input::{Blocks, TextFormat, read_whole, text_lines, text_of};
 use super::listing::Listing;
-use super::options::{FILE_SELECTION, TEXT_READ, TEXT_WRITE, check};
+use super::options::{text_output, text_read};
 use super::output::{RowFormatter, line_separator, text_encoder};
 use super::paths::FoundFile;
 use super::scan::{FileSplit, RowReader};
@@ -54,7 +54,7 @@ impl FileFormat for Text {
     }
 
     fn encoder(&self, _conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
-        options.check("writing text", TEXT_WRITE)?;
+        options.check("writing text", text_output::TABLE)?;
         let [column] = columns.fields.as_slice() else {
             return Err(SparkError::plain(
                 Exception::Analysis,
@@ -105,10 +105,10 @@ struct TextReader {
 impl TextReader {
     /// A reader whose one column has this name.
     fn new(options: &Options, name: &str) -> Result<Self, SparkError> {
-        check(options, "reading text", [TEXT_READ, FILE_SELECTION])?;
+        options.check("reading text", text_read::TABLE)?;
         Ok(Self {
             text: TextFormat::parse(options)?,
-            whole_text: options.typed(TEXT_READ).flag("wholetext")?,
+            whole_text: options.value(text_read::WHOLE_TEXT)?,
             schema: Arc::new(Schema::new(vec![Field::new(name, DataType::Utf8View, true)])),
         })
     }

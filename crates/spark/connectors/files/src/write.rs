@@ -14,6 +14,7 @@ use andiron_store::durable::io_error;
 use andiron_store::local::{self, StagingDirectory};
 use andiron_store::{Location, Remote, SUCCESS_MARKER, Store, blocking, catalog, exists};
 use andiron_values::datetime::Zone;
+use andiron_values::options::location;
 use andiron_values::print::to_text;
 use andiron_values::{Exception, Options, SparkError};
 use arrow::array::{Array, RecordBatch, StringViewArray, UInt64Array};
@@ -301,7 +302,7 @@ pub async fn write(
     rows: &Resolved,
     request: &SinkWrite,
 ) -> Result<(), SparkError> {
-    let path = request.options.get("path").ok_or_else(path_missing)?;
+    let path = request.options.value(location::PATH).ok_or_else(path_missing)?;
     Location::check_options(path, &request.options, "files")?;
     let location = Location::parse(path, session.conf())?;
     let writer = FolderWriter::new(format, session, location.clone(), rows, &request.options, &request.partition_by)?;
@@ -318,7 +319,7 @@ pub async fn write(
         );
     }
 
-    let mode = request.options.get("partitionOverwriteMode");
+    let mode = request.options.value(location::PARTITION_OVERWRITE_MODE);
     let dynamic =
         mode.map_or_else(|| session.conf().overwrites_dynamically(), |mode| mode.eq_ignore_ascii_case("dynamic"));
     let dynamic = dynamic && !request.partition_by.is_empty();

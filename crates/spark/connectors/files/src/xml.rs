@@ -19,7 +19,7 @@ use datafusion::catalog::TableProvider;
 use super::format::{Encoder, FileFormat};
 use super::input::{RECORD_SEPARATOR, TextFormat, failed, open, text_bytes_max, too_long};
 use super::listing::{InferenceFiles, Listing};
-use super::options::{FILE_SELECTION, XML_WRITE, only_corrupt_records};
+use super::options::{only_corrupt_records, text_input, xml_files, xml_write};
 use super::output::{RowFormatter, text_encoder};
 use super::paths::FoundFile;
 use super::scan::{FileSplit, RowReader};
@@ -66,10 +66,10 @@ impl FileFormat for Xml {
 
     fn encoder(&self, conf: &Conf, options: &Options, _columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
         require_row_tag(options)?;
-        options.check("writing xml", XML_WRITE)?;
+        options.check("writing xml", xml_write::TABLE)?;
         // The root may have attributes.
-        let root = options.get("rootTag").unwrap_or("ROWS");
-        let declaration = options.get("declaration").unwrap_or(r#"version="1.0" encoding="UTF-8" standalone="yes""#);
+        let root = options.value(xml_write::ROOT_TAG);
+        let declaration = options.value(xml_write::DECLARATION);
         let name =
             root.split_whitespace().next().filter(|_| !root.contains(['<', '>']) && !declaration.contains(['<', '>']));
         let name = name.ok_or_else(|| {
@@ -91,7 +91,7 @@ impl FileFormat for Xml {
 
 fn require_row_tag(options: &Options) -> Result<(), SparkError> {
     let missing = || SparkError::analysis("XML_ROW_TAG_MISSING", "42KDF", "XML files need the option `rowTag`.");
-    options.get("rowTag").map(drop).ok_or_else(missing)
+    options.value(xml_files::ROW_TAG).map(drop).ok_or_else(missing)
 }
 
 struct Document {
@@ -124,8 +124,7 @@ struct Input {
 
 impl Input {
     fn new(options: &Options, conf: &Conf) -> Result<Self, SparkError> {
-        options.check("reading xml", FILE_SELECTION)?;
-        let is_separated = options.get("lineSep") == Some(RECORD_SEPARATOR);
+        let is_separated = options.value(text_input::LINE_SEP) == Some(RECORD_SEPARATOR);
         if !is_separated {
             require_row_tag(options)?;
         }

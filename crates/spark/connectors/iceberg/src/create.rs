@@ -13,6 +13,7 @@ use andiron_plan::spec::{CreateTable, SaveMode, StructField, StructType, Transfo
 use andiron_planner::Resolved;
 use andiron_values::conf::Conf;
 use andiron_values::error::quote_name;
+use andiron_values::options::location;
 use andiron_values::types::is_same_name;
 use andiron_values::types::nullable_schema;
 use andiron_values::{Exception, Options, SparkError};
@@ -28,7 +29,7 @@ pub(crate) async fn create(
     request: &SinkWrite,
 ) -> Result<(), SparkError> {
     let conf = session.conf();
-    let name = request.options.get("path").ok_or_else(andiron_connector_api::connector::path_missing)?;
+    let name = request.options.value(location::PATH).ok_or_else(andiron_connector_api::connector::path_missing)?;
     let (catalog, identifier) = reference::locate(conf, name)?;
     let existing = catalog.clone().load(&identifier).await?;
     match (&existing, create.mode) {
@@ -107,7 +108,8 @@ pub(crate) fn definition(conf: &Conf, create: &CreateTable, columns: &StructType
     check_names(full_names(&fields).iter().map(|(name, _)| name.as_str()), conf.case_sensitive())?;
 
     let options = Options::new(create.options.iter().cloned());
-    let location = create.location.as_deref().or(options.get("path")).map(|given| absolute(conf, given)).transpose()?;
+    let location =
+        create.location.as_deref().or(options.value(location::PATH)).map(|given| absolute(conf, given)).transpose()?;
     // They would be stored as properties, with the keys among them.
     if let Some((key, _)) = options.iter().find(|(key, _)| key.starts_with("fs.")) {
         return Err(SparkError::unsupported(format!("the option `{key}` for a table; set it in the session")));

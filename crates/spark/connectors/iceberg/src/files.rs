@@ -39,6 +39,7 @@ use serde::{Deserialize, Serialize};
 use self::keys::Key;
 use self::metrics::{Floats, Modes};
 use self::settings::{Encoding, Folders, Settings, check_published};
+use crate::options::writing;
 use crate::types;
 
 /// The rows between two checks of a small file's size, as in Iceberg.
@@ -120,7 +121,7 @@ pub(crate) struct Target {
 impl Target {
     fn new(settings: Settings<'_>) -> Result<Self, SparkError> {
         let (metadata, schema) = (settings.metadata, settings.metadata.schema());
-        let spec_id = settings.options.integer("output-spec-id")?.unwrap_or(metadata.default_spec_id.into());
+        let spec_id = settings.options.value(writing::OUTPUT_SPEC_ID)?.unwrap_or(metadata.default_spec_id.into());
         let spec = i32::try_from(spec_id).ok().and_then(|id| metadata.spec_by_id(id)).ok_or_else(|| {
             SparkError::illegal_argument(format!("Output spec id {spec_id} is not a valid spec id for table"))
         })?;
@@ -134,7 +135,9 @@ impl Target {
             folders: Folders::of(metadata),
             encoding: Encoding::of(settings)?,
             modes: Modes::of(metadata)?,
-            file_bytes: settings.number("target-file-size-bytes", "write.target-file-size-bytes")?.unwrap_or(512 << 20),
+            file_bytes: settings
+                .number(writing::TARGET_FILE_SIZE_BYTES, "write.target-file-size-bytes")?
+                .unwrap_or(512 << 20),
         })
     }
 }

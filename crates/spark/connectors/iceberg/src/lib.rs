@@ -8,6 +8,7 @@ mod dml;
 mod files;
 mod limits;
 mod metadata_tables;
+mod options;
 mod procedures;
 mod reference;
 mod scan;
@@ -26,6 +27,7 @@ use andiron_connector_api::connector::{
 use andiron_operators::codec::Codec;
 use andiron_planner::Resolved;
 use andiron_values::SparkError;
+use andiron_values::options::location;
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
 
@@ -105,7 +107,9 @@ impl Connector for Iceberg {
         request: &'a SinkWrite,
     ) -> Pending<'a, ()> {
         Box::pin(async move {
-            let table = reference::open(session.conf(), request.options.get("path").ok_or_else(path_missing)?).await?;
+            let table =
+                reference::open(session.conf(), request.options.value(location::PATH).ok_or_else(path_missing)?)
+                    .await?;
             write::write(session, &table, rows, request).await
         })
     }

@@ -19,6 +19,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use self::columns::{MetadataTable, Rows};
 use self::manifests::Listed;
+use crate::options::reading;
 use crate::scan::time_travel;
 
 /// Those that begin with `all_` are of all snapshots.
@@ -57,7 +58,7 @@ pub(crate) async fn open(
     let unsupported = |message: String| Err(SparkError::plain(Exception::Unsupported, message));
     let (name, metadata) = (name.to_ascii_lowercase(), &table.metadata);
     let (is_all, chosen) = (name.starts_with("all_"), time_travel(session.conf(), metadata, options)?);
-    if options.get("start-snapshot-id").or(options.get("end-snapshot-id")).is_some() {
+    if options.has(reading::START_SNAPSHOT_ID) || options.has(reading::END_SNAPSHOT_ID) {
         return unsupported("Incremental append scan is not supported".to_owned());
     }
     if is_all && chosen.is_some() {

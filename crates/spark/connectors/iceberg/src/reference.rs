@@ -13,10 +13,15 @@ use andiron_values::conf::Conf;
 use andiron_values::{Options, SparkError, settings};
 
 use crate::metadata_tables;
+use crate::options::reading;
 
 /// The prefix of each selector of a snapshot, and the option that it stands for.
-const SELECTORS: [(&str, &str); 4] =
-    [("snapshot_id_", "snapshot-id"), ("at_timestamp_", "as-of-timestamp"), ("tag_", "tag"), ("branch_", "branch")];
+const SELECTORS: [(&str, &str); 4] = [
+    ("snapshot_id_", reading::SNAPSHOT_ID.key),
+    ("at_timestamp_", reading::AS_OF_TIMESTAMP.key),
+    ("tag_", reading::TAG.key),
+    ("branch_", reading::BRANCH.key),
+];
 
 /// A table, and the part of it that a reference selects.
 pub(crate) struct Selected {

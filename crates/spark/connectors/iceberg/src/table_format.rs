@@ -14,6 +14,7 @@ use andiron_values::conf::Conf;
 use andiron_values::error::quote_name;
 use datafusion::catalog::TableProvider;
 
+use crate::options::reading;
 use crate::reference::{self, Selected, catalog, identifier};
 use crate::{Iceberg, alter, create, details, dml, procedures, scan, types, write};
 
@@ -119,7 +120,10 @@ impl TableFormat for Iceberg {
     }
 
     fn reads_latest(&self, read: &SourceRead) -> bool {
-        !scan::TIME_TRAVEL.iter().chain(&["start-snapshot-id"]).any(|option| read.options.get(option).is_some())
+        !scan::TIME_TRAVEL
+            .iter()
+            .chain(&[reading::START_SNAPSHOT_ID.key])
+            .any(|option| read.options.get(option).is_some())
     }
 
     /// Only its catalog knows whether a table has changed, so it is opened again for each statement.

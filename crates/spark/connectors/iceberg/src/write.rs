@@ -16,12 +16,14 @@ use andiron_plan::spec::{SaveMode, StructType};
 use andiron_planner::Resolved;
 use andiron_values::conf::Conf;
 use andiron_values::error::quote_name;
+use andiron_values::options::{OptionalText, location};
 use andiron_values::types::is_same_name;
 use andiron_values::{Exception, Options, SparkError};
 use arrow::datatypes::Fields;
 
 use self::assignment::{Assignment, Matching};
 use crate::files::settings::Settings;
+use crate::options::writing;
 use crate::{alter, files, scan, types};
 
 /// A write to a table that exists.
@@ -118,7 +120,7 @@ pub(crate) async fn fitted(
 }
 
 pub(crate) fn merges_schema(conf: &Conf, options: &Options) -> bool {
-    let merges = options.get("merge-schema").or(options.get("mergeSchema")).map(str::to_owned);
+    let merges = options.value(writing::MERGE_SCHEMA).or(options.value(writing::SPARK_MERGE_SCHEMA)).map(str::to_owned);
     merges.or_else(|| conf.get("spark.sql.iceberg.merge-schema")).is_some_and(|it| it.eq_ignore_ascii_case("true"))
 }
 
@@ -181,7 +183,8 @@ async fn removal(session: &dyn ConnectorSession, table: &Table, request: &SinkWr
     if request.mode != SaveMode::Overwrite {
         return Ok(Removal::Nothing);
     }
-    let is_dynamic = |key| request.options.get(key).map(|mode| mode.eq_ignore_ascii_case("dynamic"));
+    let is_dynamic =
+        |option: OptionalText| request.options.value(option).map(|mode| mode.eq_ignore_ascii_case("dynamic"));
     let filter = match &request.table.replaced {
         Some(replaced) => {
             let current = scan::without_rows(session, table)?;
@@ -192,25 +195,26 @@ async fn removal(session: &dyn ConnectorSession, table: &Table, request: &SinkWr
         }
         // As in Spark, `save` replaces all rows whatever `partitionOverwriteMode` says.
         None if request.table.by_name
-            && is_dynamic("partitionOverwriteMode").unwrap_or_else(|| session.conf().overwrites_dynamically()) =>
+            && is_dynamic(location::PARTITION_OVERWRITE_MODE)
+                .unwrap_or_else(|| session.conf().overwrites_dynamically()) =>
         {
             return Ok(Removal::Partitions);
         }
         None => Predicate::True,
     };
-    let is_dynamic = filter == Predicate::True && is_dynamic("overwrite-mode") == Some(true);
+    let is_dynamic = filter == Predicate::True && is_dynamic(writing::OVERWRITE_MODE) == Some(true);
     Ok(if is_dynamic { Removal::Partitions } else { Removal::Rows(filter) })
 }
 
 /// An overwrite conflicts with other commits only if it has an isolation level.
 fn read_set(options: &Options, removed: &Removal) -> Result<Option<ReadSet>, SparkError> {
-    let (filter, level) = match (removed, options.get("isolation-level")) {
+    let (filter, level) = match (removed, options.value(writing::ISOLATION_LEVEL)) {
         (Removal::Rows(filter), Some(level)) => (filter.clone(), level),
         (Removal::Partitions, Some(level)) => (Predicate::True, level),
         _ => return Ok(None),
     };
     let is_serializable = is_serializable(level)?;
-    Ok(Some(ReadSet { snapshot_id: options.integer("validate-from-snapshot-id")?, filter, is_serializable }))
+    Ok(Some(ReadSet { snapshot_id: options.value(writing::VALIDATE_FROM_SNAPSHOT_ID)?, filter, is_serializable }))
 }
 
 /// Parses an isolation level. The other one is `snapshot`.

@@ -15,6 +15,7 @@ use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 
 use crate::decode::{RowSink, Zones};
+use crate::option_tables::{connection, jdbc};
 use crate::url::Url;
 
 /// A database, with the settings of one read or write.
@@ -150,8 +151,8 @@ pub(crate) struct Timeout(Option<Duration>);
 impl Timeout {
     /// The lower of Spark's `queryTimeout` and the driver's `socketTimeout`, whose unit depends on the driver.
     pub fn new(url: &Url, socket_unit: Duration) -> Result<Self, SparkError> {
-        let query = url.duration("queryTimeout", Duration::from_secs(1))?;
-        Ok(Self(query.into_iter().chain(url.duration("socketTimeout", socket_unit)?).min()))
+        let query = url.duration(jdbc::QUERY_TIMEOUT, Duration::from_secs(1))?;
+        Ok(Self(query.into_iter().chain(url.duration(connection::SOCKET_TIMEOUT, socket_unit)?).min()))
     }
 
     pub async fn run<T, E: DriverError>(self, call: impl Future<Output = Result<T, E>>) -> Result<T, SparkError> {

@@ -9,6 +9,7 @@ mod encode;
 mod escapes;
 mod limits;
 mod mysql;
+mod option_tables;
 mod options;
 mod postgres;
 mod read;

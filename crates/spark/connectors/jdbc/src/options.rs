@@ -5,25 +5,14 @@ use std::sync::Arc;
 use andiron_plan::spec::StructType;
 use andiron_values::conf::{Conf, machine_time_zone};
 use andiron_values::datetime::Zone;
-use andiron_values::options::OptionTable;
-use andiron_values::options::OptionUse::{Flag, Only, Refused};
+use andiron_values::options::OptionalText;
 use andiron_values::{Options, SparkError};
 
 use crate::driver::{Driver, Mapping};
 use crate::mysql::MySql;
+use crate::option_tables::jdbc;
 use crate::postgres::Postgres;
 use crate::url::{Protocol, Url};
-
-pub(crate) const OPTIONS: &OptionTable = &[
-    ("keytab", Refused),
-    ("principal", Refused),
-    ("connectionProvider", Only("basic")),
-    ("preferTimestampNTZ", Flag(false)),
-    ("pushDownPredicate", Flag(true)),
-    ("pushDownLimit", Flag(true)),
-    ("truncate", Flag(false)),
-    ("cascadeTruncate", Flag(false)),
-];
 
 pub(crate) struct JdbcOptions {
     pub driver: Arc<dyn Driver>,
@@ -34,12 +23,12 @@ pub(crate) struct JdbcOptions {
 
 impl JdbcOptions {
     pub fn parse(options: &Options, conf: &Conf) -> Result<Self, SparkError> {
-        options.check("jdbc", OPTIONS)?;
+        options.check("jdbc", jdbc::TABLE)?;
         conf.check("jdbc")?;
         let url = url(options)?;
 
         let invalid = |message: &str| Err(SparkError::illegal_argument(message));
-        let table = match (options.get("dbtable").map(str::trim), options.get("query").map(str::trim)) {
+        let table = match (options.value(jdbc::DBTABLE).map(str::trim), options.value(jdbc::QUERY).map(str::trim)) {
             (Some(_), Some(_)) => return invalid("Both 'dbtable' and 'query' can not be specified at the same time."),
             (None, None) => return invalid("Option 'dbtable' or 'query' is required."),
             (Some(""), _) => return invalid("Option `dbtable` can not be empty."),
@@ -50,7 +39,7 @@ impl JdbcOptions {
 
         let mapping = Mapping {
             is_spark_4: conf.version().major >= 4,
-            prefers_ntz: options.bool("preferTimestampNTZ")?.unwrap_or_else(|| conf.prefers_ntz()),
+            prefers_ntz: options.value(jdbc::PREFER_TIMESTAMP_NTZ)?.unwrap_or_else(|| conf.prefers_ntz()),
             zone: Zone::of_session(&machine_time_zone())?,
         };
         Ok(Self { driver: driver(&url, mapping)?, mapping, table })
@@ -58,7 +47,7 @@ impl JdbcOptions {
 }
 
 pub(crate) fn url(options: &Options) -> Result<Url, SparkError> {
-    Url::parse(options.get("url").ok_or_else(|| requirement("Option 'url' is required."))?, options)
+    Url::parse(options.value(jdbc::URL).ok_or_else(|| requirement("Option 'url' is required."))?, options)
 }
 
 pub(crate) fn driver(url: &Url, mapping: Mapping) -> Result<Arc<dyn Driver>, SparkError> {
@@ -74,8 +63,8 @@ pub(crate) fn requirement(message: &str) -> SparkError {
 }
 
 /// Parses an option that lists columns with their types. It has no fields if it is not set.
-pub(crate) fn declared_columns(options: &Options, key: &str, conf: &Conf) -> Result<StructType, SparkError> {
-    let Some(text) = options.get(key).filter(|text| !text.is_empty()) else { return Ok(StructType::new([])) };
+pub(crate) fn declared_columns(options: &Options, option: OptionalText, conf: &Conf) -> Result<StructType, SparkError> {
+    let Some(text) = options.value(option).filter(|text| !text.is_empty()) else { return Ok(StructType::new([])) };
     let columns = andiron_plan::types::schema_from_ddl(text)?;
     check_distinct(columns.fields.iter().map(|field| &field.name), conf)?;
     Ok(columns)

@@ -16,8 +16,6 @@ use andiron_connector_api::connector::Pending;
 use andiron_plan::spec::DataType as SparkType;
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
-use andiron_values::options::OptionTable;
-use andiron_values::options::OptionUse::{Flag, Only, Refused};
 use arrow::datatypes::DataType;
 use bytes::BytesMut;
 use tokio_postgres::config::{ChannelBinding, TargetSessionAttrs};
@@ -30,20 +28,8 @@ use self::settings::Settings;
 use crate::decode::Zones;
 use crate::driver::{Connection, Driver, DriverError, Mapping, Timeout, first_reachable};
 use crate::limits::CONNECT_TIMEOUT;
+use crate::option_tables::{connection, pgjdbc};
 use crate::url::Url;
-
-/// Properties with a default, and those that name Java classes, or ask for security that is not implemented.
-const PROPERTIES: &OptionTable = &[
-    ("authenticationPluginClassName", Refused),
-    ("gssEncMode", Only("disable")),
-    ("kerberosServerName", Refused),
-    ("service", Refused),
-    ("socketFactory", Refused),
-    ("sslhostnameverifier", Refused),
-    ("sslpassword", Refused),
-    ("sslpasswordcallback", Refused),
-    ("readOnly", Flag(false)),
-];
 
 const SERVER_TYPES: [(&str, TargetSessionAttrs); 8] = [
     ("any", TargetSessionAttrs::Any),
@@ -73,36 +59,37 @@ pub(crate) struct Postgres {
 impl Postgres {
     pub fn new(url: &Url, mapping: Mapping) -> Result<Self, SparkError> {
         let (properties, second) = (&url.properties, Duration::from_secs(1));
-        properties.check("PostgreSQL", PROPERTIES)?;
+        properties.check("PostgreSQL", pgjdbc::TABLE)?;
         let ((ssl_mode, other_ssl_mode), tls) = tls::connector(url)?;
         let mut config = Config::new();
         config
             .ssl_mode(ssl_mode)
-            .application_name(properties.get("ApplicationName").unwrap_or("Andiron"))
-            .target_session_attrs(url.choice("targetServerType", &SERVER_TYPES)?.unwrap_or(TargetSessionAttrs::Any))
-            .channel_binding(url.choice("channelBinding", &CHANNEL_BINDINGS)?.unwrap_or(ChannelBinding::Prefer));
+            .application_name(properties.value(pgjdbc::APPLICATION_NAME))
+            .target_session_attrs(url.choice(pgjdbc::TARGET_SERVER_TYPE, &SERVER_TYPES)?)
+            .channel_binding(url.choice(pgjdbc::CHANNEL_BINDING, &CHANNEL_BINDINGS)?);
         if let Some(database) = &url.database {
             config.dbname(database);
         }
-        if let Some(user) = properties.get("user") {
+        if let Some(user) = properties.value(connection::USER) {
             config.user(user);
         }
-        if let Some(password) = properties.get("password") {
+        if let Some(password) = properties.value(connection::PASSWORD) {
             config.password(password);
         }
-        if let Some(options) = properties.get("options") {
+        if let Some(options) = properties.value(pgjdbc::OPTIONS) {
             config.options(options);
         }
 
-        let connect_timeout = url.duration("loginTimeout", second)?.or(url.duration("connectTimeout", second)?);
+        let connect_timeout =
+            url.duration(pgjdbc::LOGIN_TIMEOUT, second)?.or(url.duration(connection::CONNECT_TIMEOUT, second)?);
         Ok(Self {
             hosts: url.hosts.clone(),
             login: Login { config, tls, other_ssl_mode, timeout: connect_timeout.unwrap_or(CONNECT_TIMEOUT) },
-            settings: Settings::new(mapping.zone, properties.get("currentSchema")),
+            settings: Settings::new(mapping.zone, properties.value(pgjdbc::CURRENT_SCHEMA)),
             timeout: Timeout::new(url, second)?,
             mapping,
-            has_untyped_strings: url.choice("stringtype", &[("varchar", false), ("unspecified", true)])? == Some(true),
-            is_read_only: properties.typed(PROPERTIES).flag("readOnly")?,
+            has_untyped_strings: url.choice(pgjdbc::STRING_TYPE, &[("varchar", false), ("unspecified", true)])?,
+            is_read_only: properties.value(pgjdbc::READ_ONLY)?,
         })
     }
 }

@@ -25,7 +25,8 @@ use self::filters::Conditions;
 pub(crate) use self::scan::JdbcScan;
 use self::scan::Statements;
 use crate::driver::{Column, Driver, Mapping, Pushdown};
-use crate::options::{JdbcOptions, OPTIONS, check_distinct, declared_columns, position};
+use crate::option_tables::jdbc;
+use crate::options::{JdbcOptions, check_distinct, declared_columns, position};
 
 pub(crate) struct Table {
     driver: Arc<dyn Driver>,
@@ -47,14 +48,13 @@ impl Table {
         let options = &read.options;
         let JdbcOptions { driver, mapping, table: from } = JdbcOptions::parse(options, conf)?;
         let range = partitions::Range::parse(options)?;
-        let text = |key| options.get(key).unwrap_or_default();
-        let select = format!("{} SELECT {}", text("prepareQuery"), text("hint"));
+        let select = format!("{} SELECT {}", options.value(jdbc::PREPARE_QUERY), options.value(jdbc::HINT));
 
         let mut connection = driver.connect().await?;
         let mut columns = connection.describe(&format!("{select} * FROM {from} WHERE 1=0")).await?;
         connection.close().await;
         check_distinct(columns.iter().map(|column| &column.name), conf)?;
-        for custom in declared_columns(options, "customSchema", conf)?.fields {
+        for custom in declared_columns(options, jdbc::CUSTOM_SCHEMA, conf)?.fields {
             let index = position(columns.iter().map(|column| &column.name), &custom.name, conf)?;
             if let Some(index) = index.filter(|index| columns[*index].data_type != custom.data_type) {
                 let column = &mut columns[index];
@@ -84,8 +84,8 @@ impl Table {
             partitions,
             options: options.clone(),
             mapping,
-            pushes_filters: options.typed(OPTIONS).flag("pushDownPredicate")?,
-            pushes_limit: options.typed(OPTIONS).flag("pushDownLimit")?,
+            pushes_filters: options.value(jdbc::PUSH_DOWN_PREDICATE)?,
+            pushes_limit: options.value(jdbc::PUSH_DOWN_LIMIT)?,
         })
     }
 

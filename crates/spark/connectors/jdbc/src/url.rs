@@ -3,8 +3,11 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use andiron_values::options::{OptionalInteger, OptionalText, Text};
 use andiron_values::{Options, SparkError};
 use percent_encoding::percent_decode_str;
+
+use crate::option_tables::connection;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Protocol {
@@ -59,7 +62,7 @@ impl Url {
             Protocol::MySql => Options::new(parameters.chain(options)),
         };
         let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
-        for (key, value) in ["user", "password"].into_iter().zip(login.splitn(2, ':')) {
+        for (key, value) in [connection::USER.key, connection::PASSWORD.key].into_iter().zip(login.splitn(2, ':')) {
             if !value.is_empty() && properties.get(key).is_none() {
                 properties.set(key, decoded(value));
             }
@@ -80,21 +83,34 @@ impl Url {
     }
 
     /// A property that counts `unit`s, where 0 stands for no limit.
-    pub fn duration(&self, key: &str, unit: Duration) -> Result<Option<Duration>, SparkError> {
-        let count = self.properties.integer(key)?.filter(|count| *count > 0);
+    pub fn duration(&self, option: OptionalInteger, unit: Duration) -> Result<Option<Duration>, SparkError> {
+        let count = self.properties.value(option)?.filter(|count| *count > 0);
         Ok(count.map(|count| unit * u32::try_from(count).unwrap_or(u32::MAX)))
     }
 
-    /// The meaning of a property's value, in which case, `-` and `_` are ignored.
-    pub fn choice<T: Copy>(&self, key: &str, choices: &[(&str, T)]) -> Result<Option<T>, SparkError> {
-        let Some(value) = self.properties.get(key) else { return Ok(None) };
-        let normal = |name: &str| name.replace(['-', '_'], "").to_lowercase();
-        let found = choices.iter().find(|(name, _)| normal(name) == normal(value));
-        found.map(|(_, meaning)| Some(*meaning)).ok_or_else(|| {
-            let names = Vec::from_iter(choices.iter().map(|(name, _)| *name)).join(", ");
-            SparkError::illegal_argument(format!("Invalid {key} value. The supported values are: {names}."))
-        })
+    /// The meaning of a property's value, or of its default.
+    pub fn choice<T: Copy>(&self, option: Text, choices: &[(&str, T)]) -> Result<T, SparkError> {
+        meaning(option.key, self.properties.value(option), choices)
     }
+
+    /// The meaning of a property's value, if it has one.
+    pub fn optional_choice<T: Copy>(
+        &self,
+        option: OptionalText,
+        choices: &[(&str, T)],
+    ) -> Result<Option<T>, SparkError> {
+        self.properties.value(option).map(|value| meaning(option.key, value, choices)).transpose()
+    }
+}
+
+/// Finds a value among the choices. Case, `-` and `_` are ignored.
+fn meaning<T: Copy>(key: &str, value: &str, choices: &[(&str, T)]) -> Result<T, SparkError> {
+    let normal = |name: &str| name.replace(['-', '_'], "").to_lowercase();
+    let found = choices.iter().find(|(name, _)| normal(name) == normal(value));
+    found.map(|(_, meaning)| *meaning).ok_or_else(|| {
+        let names = Vec::from_iter(choices.iter().map(|(name, _)| *name)).join(", ");
+        SparkError::illegal_argument(format!("Invalid {key} value. The supported values are: {names}."))
+    })
 }
 
 /// Applies the mode of a URL such as `jdbc:mysql:loadbalance://...`.

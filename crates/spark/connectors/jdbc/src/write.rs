@@ -15,9 +15,8 @@ use tokio::sync::Semaphore;
 
 use crate::driver::{Driver, Target};
 use crate::limits::PARAMETERS_MAX;
-use crate::options::{JdbcOptions, OPTIONS, check_distinct, declared_columns, position, requirement};
-
-const BATCH_SIZE_DEFAULT: usize = 1000;
+use crate::option_tables::jdbc;
+use crate::options::{JdbcOptions, check_distinct, declared_columns, position, requirement};
 
 pub(crate) async fn save(
     session: &dyn ConnectorSession,
@@ -26,18 +25,18 @@ pub(crate) async fn save(
 ) -> Result<(), SparkError> {
     let (options, conf, schema) = (&request.options, session.conf(), rows.schema()?.without_udts());
     let JdbcOptions { driver, table, .. } = JdbcOptions::parse(options, conf)?;
-    if options.get("dbtable").is_none() {
+    if !options.has(jdbc::DBTABLE) {
         return Err(requirement("Option 'dbtable' is required. Option 'query' is not applicable while writing."));
     }
     if schema.fields.is_empty() {
         return Err(SparkError::unsupported("writing rows without columns to jdbc"));
     }
     check_distinct(schema.fields.iter().map(|field| &field.name), conf)?;
-    let batch_size = at_least_one(options, "batchsize")?.unwrap_or(BATCH_SIZE_DEFAULT);
+    let batch_size = batch_size(options)?;
     let isolation = isolation(options)?;
 
     // The plan is made first, so that an invalid write does not drop the table.
-    let input = match at_least_one(options, "numPartitions")? {
+    let input = match partitions_max(options)? {
         Some(count) => {
             let num_partitions = i32::try_from(count).unwrap_or(i32::MAX);
             let coalesce =
@@ -54,21 +53,27 @@ pub(crate) async fn save(
     input.write(Arc::new(Writer { driver, target, isolation, connections })).await.map(drop)
 }
 
-fn at_least_one(options: &Options, key: &str) -> Result<Option<usize>, SparkError> {
-    match options.integer(key)? {
-        Some(value @ ..1) if key == "numPartitions" => Err(SparkError::illegal_argument(format!(
-            "Invalid value `{value}` for parameter `{key}` in table writing via JDBC. The minimum value is 1."
-        ))),
-        Some(value @ ..1) => {
-            Err(requirement(&format!("Invalid value `{value}` for parameter `{key}`. The minimum value is 1.")))
+fn batch_size(options: &Options) -> Result<usize, SparkError> {
+    match options.value(jdbc::BATCH_SIZE)? {
+        value @ ..1 => {
+            Err(requirement(&format!("Invalid value `{value}` for parameter `batchsize`. The minimum value is 1.")))
         }
-        value => Ok(value.map(|value| value as usize)),
+        value => Ok(value as usize),
+    }
+}
+
+fn partitions_max(options: &Options) -> Result<Option<i64>, SparkError> {
+    match options.value(jdbc::NUM_PARTITIONS)? {
+        Some(value @ ..1) => Err(SparkError::illegal_argument(format!(
+            "Invalid value `{value}` for parameter `numPartitions` in table writing via JDBC. The minimum value is 1."
+        ))),
+        value => Ok(value),
     }
 }
 
 /// The level in SQL; none for a write without transactions.
 fn isolation(options: &Options) -> Result<Option<String>, SparkError> {
-    match options.get("isolationLevel").unwrap_or("READ_UNCOMMITTED") {
+    match options.value(jdbc::ISOLATION_LEVEL) {
         "NONE" => Ok(None),
         level @ ("READ_UNCOMMITTED" | "READ_COMMITTED" | "REPEATABLE_READ" | "SERIALIZABLE") => {
             Ok(Some(level.replace('_', " ")))
@@ -89,8 +94,8 @@ async fn prepare_table(
     conf: &Conf,
 ) -> Result<Option<Vec<String>>, SparkError> {
     let definitions = column_definitions(driver, schema, options, conf)?;
-    let truncates = options.typed(OPTIONS).flag("truncate")?;
-    let cascades = options.typed(OPTIONS).flag("cascadeTruncate")?;
+    let truncates = options.value(jdbc::TRUNCATE)?;
+    let cascades = options.value(jdbc::CASCADE_TRUNCATE)?;
 
     let mut connection = driver.connect().await?;
     let names = match (connection.column_names(table).await?, mode) {
@@ -107,9 +112,9 @@ async fn prepare_table(
         (existing, _) => {
             // PostgreSQL runs both statements in one transaction, so it keeps the table if the second one fails.
             let drop = if existing.is_some() { format!("DROP TABLE {table}; ") } else { String::new() };
-            let clauses = options.get("createTableOptions").unwrap_or_default();
+            let clauses = options.value(jdbc::CREATE_TABLE_OPTIONS);
             connection.execute(&format!("{drop}CREATE TABLE {table} ({definitions}) {clauses}")).await?;
-            if let Some(comment) = options.get("tableComment") {
+            if let Some(comment) = options.value(jdbc::TABLE_COMMENT) {
                 connection.set_comment(table, comment).await?;
             }
             Some(schema.fields.iter().map(|field| field.name.clone()).collect())
@@ -148,7 +153,7 @@ fn column_definitions(
     };
     let mut types = schema.fields.iter().map(|field| column_type(&field.data_type)).collect::<Result<Vec<_>, _>>()?;
 
-    for declared in declared_columns(options, "createTableColumnTypes", conf)?.fields {
+    for declared in declared_columns(options, jdbc::CREATE_TABLE_COLUMN_TYPES, conf)?.fields {
         let Some(index) = position(schema.fields.iter().map(|field| &field.name), &declared.name, conf)? else {
             let (name, schema) = (declared.name, catalog_string(&SparkType::Struct(schema.clone())));
             return Err(analysis(format!("createTableColumnTypes option column {name} not found in schema {schema}.")));

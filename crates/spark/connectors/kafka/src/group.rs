@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use andiron_client::{Admin, Client, TopicPartition};
 use andiron_protocol::error::ErrorCode;
+use andiron_streaming::kafka::options::kafka_source;
 use andiron_values::conf::Conf;
 use andiron_values::{Options, SparkError, settings};
 use datafusion::common::runtime::SpawnedTask;
@@ -21,7 +22,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 type GroupOffsets = Vec<(TopicPartition, i64)>;
 
 pub(crate) fn is_enabled(options: &Options, conf: &Conf) -> Result<bool, SparkError> {
-    Ok(options.bool("commitOffsets")?.unwrap_or_else(|| conf.value(settings::COMMIT_OFFSETS)))
+    Ok(options.value(kafka_source::COMMIT_OFFSETS)?.unwrap_or_else(|| conf.value(settings::COMMIT_OFFSETS)))
 }
 
 pub(crate) struct GroupCommitter {

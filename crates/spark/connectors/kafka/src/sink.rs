@@ -18,7 +18,7 @@ use andiron_operators::codec::{Decoder, Encoder, stays};
 use andiron_plan::spec::SaveMode;
 use andiron_planner::Resolved;
 use andiron_planner::resolved::BatchStream;
-use andiron_streaming::kafka::options::sink_client_options;
+use andiron_streaming::kafka::options::{kafka_sink, sink_client_options};
 use andiron_values::types::{is_bytes, is_text};
 use andiron_values::{Exception, Options, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, Int32Array, ListArray, RecordBatch, StringViewArray};
@@ -332,7 +332,7 @@ pub(crate) fn stream(
     request: &StreamWrite<'_>,
 ) -> Result<Box<dyn MicroBatchSink>, SparkError> {
     let properties = producer_properties(&request.options)?;
-    let columns = ColumnIndices::of(&request.rows.arrow_schema(), request.options.get("topic"))?;
+    let columns = ColumnIndices::of(&request.rows.arrow_schema(), request.options.value(kafka_sink::TOPIC))?;
     Ok(match TransactionalWriter::new(session, &columns, &properties)? {
         Some(writer) => Box::new(TransactionalSink::new(writer, request.query_id)),
         None => Box::new(KafkaSink { columns, properties, writer: None }),
@@ -401,7 +401,7 @@ pub(crate) async fn write_batch(
         return Err(SparkError::plain(Exception::Analysis, message));
     }
 
-    let columns = ColumnIndices::of(&rows.arrow_schema(), request.options.get("topic"))?;
+    let columns = ColumnIndices::of(&rows.arrow_schema(), request.options.value(kafka_sink::TOPIC))?;
     let properties = producer_properties(&request.options)?;
     if let Some(writer) = TransactionalWriter::new(session, &columns, &properties)? {
         return writer.write_batch(WriteInput::new(session, rows).await?).await;

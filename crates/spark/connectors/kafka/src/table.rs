@@ -4,6 +4,7 @@
 mod column;
 pub mod debezium;
 mod format;
+mod options;
 mod query;
 pub mod sampled;
 mod target;
@@ -14,8 +15,10 @@ use andiron_client::{ConsumerRecord, Isolation, MetadataError, OffsetSpec, Topic
 use andiron_connector_api::connector::{ConnectorSession, NamedRead, Namespace, Pending, SourceRead};
 use andiron_connector_api::kafka_access::KafkaAccess;
 use andiron_plan::spec::{ReadSource, Relation, RelationNode};
+use andiron_streaming::kafka::options::{kafka_client, kafka_sink, kafka_source};
 use andiron_values::{Options, SparkError};
 
+use self::options::topic_table;
 use crate::batch_log;
 use crate::errors::{client_failed, reach, topics_failed};
 use crate::source::{self, nearest};
@@ -23,12 +26,11 @@ use column::{Column, Part};
 use target::Target;
 
 /// The option with the columns of the table into which a topic is mirrored.
-pub const TARGET_SCHEMA: &str = "targetSchema";
+pub const TARGET_SCHEMA: &str = topic_table::TARGET_SCHEMA.key;
 
 /// The prefix of the settings that give an option to all tables.
 pub const SETTING_PREFIX: &str = "spark.andiron.kafka.table.";
-const BOOTSTRAP_SERVERS: &str = "kafka.bootstrap.servers";
-const SAMPLE_SIZE: u32 = 1_000;
+const BOOTSTRAP_SERVERS: &str = kafka_client::BOOTSTRAP_SERVERS.key;
 const SAMPLE_SIZE_MAX: u32 = 1_000_000;
 /// Small, because a sample needs few records of each partition.
 const SAMPLE_FETCH_BYTES: &str = "32768";
@@ -60,7 +62,8 @@ fn table_options(session: &dyn ConnectorSession, of_server: &Options, of_read: &
     let given = Options::new(of_session.chain(of_read.iter()));
     // This server's registry knows nothing of another cluster's topics.
     let is_own = given.get(BOOTSTRAP_SERVERS).is_none_or(|servers| of_server.get(BOOTSTRAP_SERVERS) == Some(servers));
-    let defaults = [("startingOffsets", "earliest"), ("kafka.isolation.level", "read_committed")];
+    let defaults =
+        [topic_table::STARTING_OFFSETS, topic_table::ISOLATION_LEVEL].map(|option| (option.key, option.default));
     let listener = given.get("kafka.security.protocol").and_then(|name| of_server.get(&format!("listener.{name}")));
     let of_server = of_server.iter().chain(listener.map(|address| (BOOTSTRAP_SERVERS, address)));
     Options::new(defaults.into_iter().chain(of_server.filter(|_| is_own)).chain(given.iter()))
@@ -68,10 +71,11 @@ fn table_options(session: &dyn ConnectorSession, of_server: &Options, of_read: &
 
 async fn table_query(session: &dyn ConnectorSession, read: NamedRead<'_>) -> Result<Relation, SparkError> {
     let NamedRead { table, mut options, is_streaming } = read;
-    if let Some(name) = ["subscribe", "subscribePattern", "assign"].iter().find(|name| options.get(name).is_some()) {
-        return Err(SparkError::unsupported(format!("the option `{name}` for the table of a topic")));
+    let subscriptions = [kafka_source::SUBSCRIBE, kafka_source::SUBSCRIBE_PATTERN, kafka_source::ASSIGN];
+    if let Some(option) = subscriptions.into_iter().find(|option| options.has(*option)) {
+        return Err(SparkError::unsupported(format!("the option `{option}` for the table of a topic")));
     }
-    let is_latest = options.bool("latestPerKey")?.unwrap_or(false);
+    let is_latest = options.value(topic_table::LATEST_PER_KEY)?;
     if is_latest && is_streaming {
         return Err(SparkError::unsupported("the option `latestPerKey` in a stream"));
     }
@@ -92,7 +96,7 @@ async fn table_query(session: &dyn ConnectorSession, read: NamedRead<'_>) -> Res
 
     let records = records(&topic, options.clone(), is_streaming);
     let records = if is_latest { query::latest_per_key(records)? } else { records };
-    let rows = query::decoded(records, key, value, options.bool("includeRaw")?.unwrap_or(false));
+    let rows = query::decoded(records, key, value, options.value(topic_table::INCLUDE_RAW)?);
     let schema = session.resolve(&rows).await?.schema()?;
     Ok(match target {
         Some(target) => target.flattened(rows, &schema),
@@ -102,8 +106,8 @@ async fn table_query(session: &dyn ConnectorSession, read: NamedRead<'_>) -> Res
 
 /// The read of the Kafka source.
 fn records(topic: &str, mut options: Options, is_streaming: bool) -> Relation {
-    options.set("subscribe", topic);
-    options.set("includeHeaders", "true");
+    options.set(kafka_source::SUBSCRIBE.key, topic);
+    options.set(kafka_source::INCLUDE_HEADERS.key, "true");
     // The calls have this option. On the source it would also apply to those of the user's query.
     let of_source = options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case(crate::dead_letters::OPTION));
     let source = ReadSource {
@@ -133,7 +137,7 @@ pub async fn may_have_written(
     of_sink: &Options,
     topic: &str,
 ) -> Result<bool, SparkError> {
-    let Some(id) = of_sink.get("kafka.transactional.id") else { return Ok(false) };
+    let Some(id) = of_sink.value(kafka_sink::TRANSACTIONAL_ID) else { return Ok(false) };
     let access = connect(session, of_sink).await?;
     let topics = match access.topics(&Topics::Names(vec![batch_log::topic_name(id), topic.to_owned()])).await {
         Ok(topics) => topics,
@@ -198,7 +202,7 @@ async fn sample(
     topic: &str,
     options: &Options,
 ) -> Result<Vec<ConsumerRecord>, SparkError> {
-    let size = match options.integer("sampleSize")?.map_or(Ok(SAMPLE_SIZE), u32::try_from) {
+    let size = match u32::try_from(options.value(topic_table::SAMPLE_SIZE)?) {
         Ok(0) => return Ok(Vec::new()),
         Ok(size @ ..=SAMPLE_SIZE_MAX) => size,
         _ => {
@@ -207,7 +211,7 @@ async fn sample(
             )));
         }
     };
-    let own = [("subscribe", topic), ("kafka.max.partition.fetch.bytes", SAMPLE_FETCH_BYTES)];
+    let own = [(kafka_source::SUBSCRIBE.key, topic), ("kafka.max.partition.fetch.bytes", SAMPLE_FETCH_BYTES)];
     let read = SourceRead {
         format: "kafka".to_owned(),
         options: Options::new(options.iter().filter(|(key, _)| key.starts_with("kafka.")).chain(own)),

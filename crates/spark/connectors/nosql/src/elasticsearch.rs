@@ -14,7 +14,9 @@ use andiron_connector_api::connector::{
 use andiron_plan::spec::StreamTarget;
 use andiron_planner::Resolved;
 use andiron_values::SparkError;
+use andiron_values::options::location;
 
+use self::options::es;
 use self::write::Output;
 use crate::destination;
 
@@ -56,12 +58,12 @@ impl Connector for Elasticsearch {
             if let StreamTarget::Path(path) = &request.start.target
                 && !path.is_empty()
             {
-                request.options.set("path", path);
+                request.options.set(location::PATH.key, path);
             }
             let mut settings = options::merged(session.conf(), &request.options)?;
-            match (request.mode, settings.get("es.write.operation")) {
+            match (request.mode, settings.get(es::WRITE_OPERATION.key)) {
                 (OutputMode::Append, _) => {}
-                (OutputMode::Update, None | Some("upsert")) => settings.set("es.write.operation", "upsert"),
+                (OutputMode::Update, None | Some("upsert")) => settings.set(es::WRITE_OPERATION.key, "upsert"),
                 (OutputMode::Update, _) => {
                     let message =
                         "Output mode update is only supported if es.write.operation is unset or set to upsert";

@@ -2,50 +2,60 @@
 
 use std::time::Duration;
 
+use andiron_values::options::{Integer, OptionalInteger, Text};
 use andiron_values::{Options, SparkError};
 
 pub(crate) trait Settings {
     /// A number from `least` to the largest `int`.
-    fn count(&self, key: &str, least: usize) -> Result<Option<usize>, SparkError>;
+    fn count(&self, option: Integer, least: usize) -> Result<usize, SparkError>;
+
+    /// [`Self::count`] for an option without a default.
+    fn optional_count(&self, option: OptionalInteger, least: usize) -> Result<Option<usize>, SparkError>;
 
     /// A time in milliseconds, where 0 means no limit.
-    fn timeout(&self, key: &str, default_ms: usize) -> Result<Duration, SparkError> {
-        Ok(Duration::from_millis(match self.count(key, 0)?.unwrap_or(default_ms) {
+    fn timeout(&self, option: Integer) -> Result<Duration, SparkError> {
+        Ok(Duration::from_millis(match self.count(option, 0)? {
             0 => u32::MAX.into(),
             ms => ms as u64,
         }))
     }
 
-    /// One of `choices` by its name, in any case. The first is the default.
-    fn choice<T: Copy>(&self, key: &str, choices: &[(&str, T)]) -> Result<T, SparkError>;
+    /// One of `choices` by its name, in any case.
+    fn choice<T: Copy>(&self, option: Text, choices: &[(&str, T)]) -> Result<T, SparkError>;
 
     /// The items of a comma-separated list.
-    fn list(&self, key: &str, default: &str) -> Vec<String>;
+    fn list(&self, option: Text) -> Vec<String>;
 }
 
 impl Settings for Options {
-    fn count(&self, key: &str, least: usize) -> Result<Option<usize>, SparkError> {
-        match self.integer(key)? {
-            Some(number) if !(least as i64..=i32::MAX.into()).contains(&number) => {
-                Err(invalid(key, &number.to_string(), &format!("from {least} to {}", i32::MAX)))
-            }
-            number => Ok(number.map(|number| number as usize)),
-        }
+    fn count(&self, option: Integer, least: usize) -> Result<usize, SparkError> {
+        in_range(option.key, self.value(option)?, least)
     }
 
-    fn choice<T: Copy>(&self, key: &str, choices: &[(&str, T)]) -> Result<T, SparkError> {
-        let given = self.get(key);
-        let found = choices.iter().find(|(name, _)| given.is_none_or(|given| name.eq_ignore_ascii_case(given.trim())));
+    fn optional_count(&self, option: OptionalInteger, least: usize) -> Result<Option<usize>, SparkError> {
+        self.value(option)?.map(|number| in_range(option.key, number, least)).transpose()
+    }
+
+    fn choice<T: Copy>(&self, option: Text, choices: &[(&str, T)]) -> Result<T, SparkError> {
+        let value = self.value(option);
+        let found = choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(value.trim()));
         found.map(|(_, choice)| *choice).ok_or_else(|| {
             let names: Vec<_> = choices.iter().map(|(name, _)| *name).collect();
-            invalid(key, given.unwrap_or_default(), &format!("one of {}", names.join(", ")))
+            invalid(option.key, value, &format!("one of {}", names.join(", ")))
         })
     }
 
-    fn list(&self, key: &str, default: &str) -> Vec<String> {
-        let items = self.get(key).unwrap_or(default).split(',').map(str::trim);
+    fn list(&self, option: Text) -> Vec<String> {
+        let items = self.value(option).split(',').map(str::trim);
         items.filter(|item| !item.is_empty()).map(str::to_owned).collect()
     }
+}
+
+fn in_range(key: &str, number: i64, least: usize) -> Result<usize, SparkError> {
+    if !(least as i64..=i32::MAX.into()).contains(&number) {
+        return Err(invalid(key, &number.to_string(), &format!("from {least} to {}", i32::MAX)));
+    }
+    Ok(number as usize)
 }
 
 pub(crate) fn invalid(key: &str, value: &str, expected: &str) -> SparkError {

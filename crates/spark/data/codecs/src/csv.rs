@@ -3,7 +3,6 @@
 pub mod columns;
 pub mod infer;
 pub mod number;
-pub mod option_tables;
 pub mod options;
 pub mod record;
 pub mod texts;

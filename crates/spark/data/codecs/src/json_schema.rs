@@ -5,6 +5,7 @@ use std::sync::Arc;
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_registry_client::{Schema, SchemaId};
 use andiron_schemas::json_schema::{DataSchema, Shape};
+use andiron_values::options::times;
 use andiron_values::{Exception, Options, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewBuilder};
 use arrow::datatypes::DataType;
@@ -47,8 +48,8 @@ fn schema_of(data_type: &SparkType, options: &Options) -> Value {
         SparkType::Boolean => json!({"type": "boolean"}),
         SparkType::Byte | SparkType::Short | SparkType::Integer | SparkType::Long => json!({"type": "integer"}),
         SparkType::Float | SparkType::Double | SparkType::Decimal { .. } => json!({"type": "number"}),
-        SparkType::Date if options.get("dateFormat").is_none() => json!({"type": "string", "format": "date"}),
-        SparkType::Timestamp if options.get("timestampFormat").is_none() => {
+        SparkType::Date if !options.has(times::DATE_FORMAT) => json!({"type": "string", "format": "date"}),
+        SparkType::Timestamp if !options.has(times::TIMESTAMP_FORMAT) => {
             json!({"type": "string", "format": "date-time"})
         }
         SparkType::String | SparkType::Binary | SparkType::Date | SparkType::Timestamp | SparkType::TimestampNtz => {

@@ -15,6 +15,7 @@ pub mod json_schema;
 pub mod kernel;
 pub mod lossless;
 mod map_keys;
+pub mod options;
 pub mod parquet_keys;
 pub mod parse_mode;
 pub mod protobuf;

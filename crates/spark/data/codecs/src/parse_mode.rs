@@ -3,6 +3,8 @@
 use andiron_values::{Exception, Options, SparkError};
 use serde::{Deserialize, Serialize};
 
+use crate::options::parsing;
+
 /// How a malformed row is handled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ParseMode {
@@ -17,9 +19,9 @@ pub enum ParseMode {
 impl ParseMode {
     /// Parses the option `mode`, ignoring case. Like Spark, treats an unknown mode as PERMISSIVE.
     pub fn parse(options: &Options) -> Self {
-        match options.get("mode").map(str::to_ascii_uppercase).as_deref() {
-            Some("DROPMALFORMED") => Self::DropMalformed,
-            Some("FAILFAST") => Self::FailFast,
+        match options.value(parsing::MODE).to_ascii_uppercase().as_str() {
+            "DROPMALFORMED" => Self::DropMalformed,
+            "FAILFAST" => Self::FailFast,
             _ => Self::Permissive,
         }
     }
@@ -27,7 +29,7 @@ impl ParseMode {
 
 /// Parses the option `samplingRatio`, which must be positive.
 pub fn sampling_ratio(options: &Options) -> Result<f64, SparkError> {
-    let Some(text) = options.get("samplingRatio") else { return Ok(1.0) };
+    let text = options.value(parsing::SAMPLING_RATIO);
     match text.trim().parse::<f64>() {
         Ok(ratio) if ratio > 0.0 => Ok(ratio.min(1.0)),
         _ => Err(SparkError::illegal_argument(format!("samplingRatio ({text}) should be greater than 0"))),

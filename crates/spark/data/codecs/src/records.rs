@@ -8,6 +8,7 @@ use arrow::datatypes::DataType;
 use crate::columns::{Column, Decoded};
 use crate::failures::Failures;
 use crate::input::{DecodeError, Input, Read, records};
+use crate::options::binary_records;
 
 /// The maximum nesting depth of a schema.
 pub(crate) const TYPE_DEPTH_MAX: usize = 100;
@@ -28,11 +29,11 @@ pub enum Mode {
 }
 
 impl Mode {
-    /// Parses the option `mode`. The default is FAILFAST.
+    /// Parses the option `mode`.
     pub fn parse(options: &Options, function: &str) -> Result<Self, SparkError> {
-        match options.get("mode").map(str::to_ascii_uppercase).as_deref() {
-            None | Some("FAILFAST") => Ok(Self::FailFast),
-            Some("DROPMALFORMED") => Err(SparkError::analysis(
+        match options.value(binary_records::MODE).to_ascii_uppercase().as_str() {
+            "FAILFAST" => Ok(Self::FailFast),
+            "DROPMALFORMED" => Err(SparkError::analysis(
                 "PARSE_MODE_UNSUPPORTED",
                 "42601",
                 format!(
@@ -42,7 +43,7 @@ impl Mode {
             .with("funcName", format!("`{function}`"))
             .with("mode", "DROPMALFORMED")),
             // Spark treats an unknown mode as PERMISSIVE.
-            Some(_) => Ok(Self::Permissive),
+            _ => Ok(Self::Permissive),
         }
     }
 }

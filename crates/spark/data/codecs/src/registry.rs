@@ -13,12 +13,14 @@ use andiron_registry_client::{
 };
 use andiron_schemas::protobuf::SourceFile;
 use andiron_schemas::{avro, json_schema, protobuf};
+use andiron_values::options::Flag;
 use andiron_values::{Exception, Options, SparkError};
 use parking_lot::Mutex;
 use serde_json::Value;
 
 pub use self::any::AnySchema;
 use crate::input::{DecodeError, Input, Read};
+use crate::options::serializer;
 
 /// The maximum number of clients that a session caches. The cache is cleared when it is full.
 const CLIENTS_MAX: usize = 64;
@@ -28,6 +30,9 @@ const MISS_PAUSES_MS: [u64; 3] = [100, 300, 600];
 
 /// The maximum number of unknown ids that a query retries and logs. Unframed data can appear to have any number of ids.
 const MISSES_MAX: usize = 16;
+
+/// A confined session sets this internal option, so that it gets no schema of another subject.
+const ONLY_OWN_SUBJECT: Flag = Flag { key: "andiron.only.own.subject", default: false };
 
 /// Options of Confluent's serializers that would change which schema is used or where its id is.
 const UNSUPPORTED: [&str; 8] = [
@@ -150,8 +155,8 @@ pub fn option<'a>(options: &'a Options, name: &str) -> Option<&'a str> {
     setting(options, name).filter(|value| !value.is_empty())
 }
 
-fn flag(options: &Options, name: &str) -> Result<Option<bool>, SparkError> {
-    Options::new(option(options, name).map(|value| (name, value))).bool(name)
+fn flag(options: &Options, flag: Flag) -> Result<bool, SparkError> {
+    Options::new(option(options, flag.key).map(|value| (flag.key, value))).value(flag)
 }
 
 impl SchemaRegistry {
@@ -234,7 +239,7 @@ impl SchemaRegistry {
 
     fn fetch(&self, id: i32) -> Result<Option<Value>, SparkError> {
         let request = || self.client.by_id_json(SchemaId::Number(id), self.subject()).map_err(failed);
-        if flag(&self.options, "andiron.only.own.subject")? == Some(true) {
+        if flag(&self.options, ONLY_OWN_SUBJECT)? {
             return Ok(request()?.filter(|json| json["subject"] == self.subject()));
         }
         if let Some(json) = request()? {
@@ -406,9 +411,9 @@ impl Subject {
         Ok(Self {
             registry,
             name: name.to_owned(),
-            registers: flag(options, "auto.register.schemas")?.unwrap_or(true),
-            normalizes: flag(options, "normalize.schemas")?.unwrap_or(false),
-            uses_latest: flag(options, "use.latest.version")?.unwrap_or(false),
+            registers: flag(options, serializer::AUTO_REGISTER_SCHEMAS)?,
+            normalizes: flag(options, serializer::NORMALIZE_SCHEMAS)?,
+            uses_latest: flag(options, serializer::USE_LATEST_VERSION)?,
             id: OnceLock::new(),
         })
     }

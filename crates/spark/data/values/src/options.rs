@@ -1,11 +1,33 @@
 //! Reader and writer options. As in Spark, keys are case-insensitive and values are strings.
 
+mod table;
+
 use std::collections::BTreeMap;
 
 use andiron_secret::{HIDDEN, is_secret};
 use serde::{Deserialize, Serialize};
 
-use crate::{SparkError, units};
+pub use self::table::{
+    Declared, Flag, Integer, OptionTable, OptionUse, OptionalFlag, OptionalInteger, OptionalText, Text,
+};
+use crate::{SparkError, option_table, units};
+
+option_table! {
+    /// The options that files, Delta and Iceberg share.
+    pub mod location {
+        "path" as PATH: Text;
+        "partitionOverwriteMode" as PARTITION_OVERWRITE_MODE: Text;
+    }
+
+    /// The options for dates and timestamps in CSV, JSON and XML.
+    pub mod times {
+        "timeZone" as TIME_ZONE: Text;
+        "dateFormat" as DATE_FORMAT: Text;
+        "timestampFormat" as TIMESTAMP_FORMAT: Text;
+        "timestampNTZFormat" as TIMESTAMP_NTZ_FORMAT: Text;
+        "enableDateTimeParsingFallback" as PARSING_FALLBACK: Flag;
+    }
+}
 
 /// The prefix of the settings that define catalogs.
 pub const CATALOG_PREFIX: &str = "spark.sql.catalog.";
@@ -93,92 +115,22 @@ impl Options {
 
     /// Parses an integer. The error for any other value names the option.
     pub fn integer(&self, key: &str) -> Result<Option<i64>, SparkError> {
-        self.number(key, "an integer", |text| text.trim().parse().ok())
-    }
-
-    /// Parses a time that is not negative, such as `15m`, to milliseconds.
-    pub fn time_ms(&self, key: &str) -> Result<Option<i64>, SparkError> {
-        self.number(key, "a time such as 10m", |text| units::time_ms(text, 1).filter(|ms| *ms >= 0))
-    }
-
-    fn number(&self, key: &str, expected: &str, parse: fn(&str) -> Option<i64>) -> Result<Option<i64>, SparkError> {
         let invalid = |text| {
-            SparkError::illegal_argument(format!("Invalid value '{text}' for option '{key}', must be {expected}"))
+            SparkError::illegal_argument(format!("Invalid value '{text}' for option '{key}', must be an integer"))
         };
-        self.get(key).map(|text| parse(text).ok_or_else(|| invalid(text))).transpose()
+        self.get(key).map(|text| text.trim().parse().map_err(|_| invalid(text))).transpose()
     }
 
-    /// Reads the options with the types and defaults of a table.
-    pub fn typed<'a>(&'a self, table: &'a OptionTable) -> TypedOptions<'a> {
-        TypedOptions { options: self, table }
-    }
-}
-
-/// Options whose defaults are in a table. Reading one that the table has with another type is an internal error.
-#[derive(Debug, Clone, Copy)]
-pub struct TypedOptions<'a> {
-    options: &'a Options,
-    table: &'a OptionTable,
-}
-
-impl<'a> TypedOptions<'a> {
-    pub fn flag(self, key: &str) -> Result<bool, SparkError> {
-        match usage(self.table, key) {
-            Some(OptionUse::Flag(default)) => Ok(self.options.bool(key)?.unwrap_or(default)),
-            _ => Err(undeclared(key)),
-        }
+    /// The value of an option, or else its default. A flag or an integer is a `Result`, since its text may be invalid.
+    pub fn value<T: OptionType>(&self, option: Declared<T>) -> T::Value<'_> {
+        T::read(self, option)
     }
 
-    /// An integer, or a time in milliseconds.
-    pub fn number(self, key: &str) -> Result<i64, SparkError> {
-        match usage(self.table, key) {
-            Some(OptionUse::Integer(default)) => Ok(self.options.integer(key)?.unwrap_or(default)),
-            Some(OptionUse::TimeMs(default)) => Ok(self.options.time_ms(key)?.unwrap_or(default)),
-            _ => Err(undeclared(key)),
-        }
+    /// Whether an option is given, with any value.
+    pub fn has<T>(&self, option: Declared<T>) -> bool {
+        self.get(option.key).is_some()
     }
 
-    pub fn text(self, key: &str) -> Result<&'a str, SparkError> {
-        match usage(self.table, key) {
-            Some(OptionUse::Text(default)) => Ok(self.options.get(key).unwrap_or(default)),
-            _ => Err(undeclared(key)),
-        }
-    }
-}
-
-fn usage(table: &OptionTable, key: &str) -> Option<OptionUse> {
-    table.iter().find(|(name, _)| name.eq_ignore_ascii_case(key)).map(|(_, usage)| *usage)
-}
-
-fn undeclared(key: &str) -> SparkError {
-    SparkError::internal(format!("the option `{key}` is not in its table with this type"))
-}
-
-/// How far an option is supported, and the type and default of one that has a default of its own.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum OptionUse {
-    /// Implemented, without a default or with one that a setting or another option gives.
-    Honoured,
-    /// Implemented: `true` or `false`.
-    Flag(bool),
-    /// Implemented: an integer.
-    Integer(i64),
-    /// Implemented: a time such as `7d`, in milliseconds.
-    TimeMs(i64),
-    /// Implemented: any text.
-    Text(&'static str),
-    /// Ignored, because it affects only performance or file layout, never the result.
-    Harmless,
-    /// Only this value is supported, which is also the default.
-    Only(&'static str),
-    /// Not supported.
-    Refused,
-}
-
-/// The options that Spark documents for reading or writing a format, and how far each is supported.
-pub type OptionTable = [(&'static str, OptionUse)];
-
-impl Options {
     /// Fails for an option or value that `known` does not support. Options that Spark does not know are ignored, as in
     /// Spark. `what` names the operation in the error, for example `reading delta`.
     pub fn check(&self, what: &str, known: &OptionTable) -> Result<(), SparkError> {
@@ -186,9 +138,65 @@ impl Options {
     }
 }
 
+/// A Rust type as which an option is read.
+pub trait OptionType: Sized {
+    type Value<'a>;
+
+    fn read(options: &Options, option: Declared<Self>) -> Self::Value<'_>;
+}
+
+impl OptionType for bool {
+    type Value<'a> = Result<bool, SparkError>;
+
+    fn read(options: &Options, option: Declared<Self>) -> Self::Value<'_> {
+        Ok(options.bool(option.key)?.unwrap_or(option.default))
+    }
+}
+
+impl OptionType for Option<bool> {
+    type Value<'a> = Result<Option<bool>, SparkError>;
+
+    fn read(options: &Options, option: Declared<Self>) -> Self::Value<'_> {
+        options.bool(option.key)
+    }
+}
+
+impl OptionType for i64 {
+    type Value<'a> = Result<i64, SparkError>;
+
+    fn read(options: &Options, option: Declared<Self>) -> Self::Value<'_> {
+        Ok(options.integer(option.key)?.unwrap_or(option.default))
+    }
+}
+
+impl OptionType for Option<i64> {
+    type Value<'a> = Result<Option<i64>, SparkError>;
+
+    fn read(options: &Options, option: Declared<Self>) -> Self::Value<'_> {
+        options.integer(option.key)
+    }
+}
+
+impl OptionType for &'static str {
+    type Value<'a> = &'a str;
+
+    fn read(options: &Options, option: Declared<Self>) -> Self::Value<'_> {
+        options.get(option.key).unwrap_or(option.default)
+    }
+}
+
+impl OptionType for Option<&'static str> {
+    type Value<'a> = Option<&'a str>;
+
+    fn read(options: &Options, option: Declared<Self>) -> Self::Value<'_> {
+        options.get(option.key)
+    }
+}
+
 /// Fails if `known` does not support this key or value.
 fn refuse(key: &str, value: &str, what: &str, known: &OptionTable) -> Result<(), SparkError> {
-    match usage(known, key) {
+    let usage = known.iter().find(|(name, _)| name.eq_ignore_ascii_case(key)).map(|(_, usage)| *usage);
+    match usage {
         Some(OptionUse::Refused) => Err(SparkError::unsupported(format!("the option `{key}` for {what}"))),
         Some(OptionUse::Only(only)) if !value.trim().eq_ignore_ascii_case(only) => Err(SparkError::unsupported(
             format!("the value `{value}` of the option `{key}` for {what}: it can only be `{only}`"),
@@ -199,7 +207,19 @@ fn refuse(key: &str, value: &str, what: &str, known: &OptionTable) -> Result<(),
 
 #[cfg(test)]
 mod tests {
-    use super::{OptionTable, OptionUse, Options};
+    use super::Options;
+
+    crate::option_table! {
+        mod known {
+            "header" as HEADER: Flag(true);
+            "depth" as DEPTH: Integer(-1);
+            "sep" as SEP: Text(",");
+            "mergeSchema" as MERGE_SCHEMA: Flag;
+            "maxRecordsPerFile": Harmless;
+            "encoding": Only("UTF-8");
+            "optimizeWrite": Refused;
+        }
+    }
 
     #[test]
     fn the_keys_of_object_stores_are_hidden() {
@@ -209,29 +229,27 @@ mod tests {
     }
 
     #[test]
-    fn typed_options_have_the_defaults_of_their_table() {
-        let table: &OptionTable =
-            &[("header", OptionUse::Flag(true)), ("age", OptionUse::TimeMs(5)), ("sep", OptionUse::Text(","))];
-        let read = |options: Options| {
-            let typed = options.typed(table);
-            Ok::<_, crate::SparkError>((typed.flag("header")?, typed.number("age")?, typed.text("sep")?.to_owned()))
-        };
-        assert_eq!(read(Options::default()), Ok((true, 5, ",".to_owned())));
-        let given = Options::new([("HEADER", "False"), ("age", "2s"), ("sep", ";")]);
-        assert_eq!(read(given), Ok((false, 2000, ";".to_owned())));
-        assert!(read(Options::new([("age", "-1")])).unwrap_err().message().contains("'-1' for option 'age'"));
-        assert!(Options::default().typed(table).flag("sep").is_err());
+    fn an_absent_option_has_the_default_of_its_row() {
+        let options = Options::default();
+        assert_eq!(options.value(known::HEADER), Ok(true));
+        assert_eq!(options.value(known::DEPTH), Ok(-1));
+        assert_eq!(options.value(known::SEP), ",");
+        assert_eq!(options.value(known::MERGE_SCHEMA), Ok(None));
+        assert!(!options.has(known::HEADER));
+    }
+
+    #[test]
+    fn an_invalid_value_fails_only_when_it_is_read() {
+        let options = Options::new([("HEADER", "False"), ("DEPTH", "deep"), ("sep", ";")]);
+        assert_eq!(options.check("reading x", known::TABLE), Ok(()));
+        assert_eq!(options.value(known::HEADER), Ok(false));
+        assert_eq!(options.value(known::SEP), ";");
+        assert!(options.value(known::DEPTH).unwrap_err().message().contains("'deep' for option 'depth'"));
     }
 
     #[test]
     fn unsupported_options_and_values_are_named_in_the_error() {
-        let known: &OptionTable = &[
-            ("mergeSchema", OptionUse::Honoured),
-            ("maxRecordsPerFile", OptionUse::Harmless),
-            ("encoding", OptionUse::Only("UTF-8")),
-            ("optimizeWrite", OptionUse::Refused),
-        ];
-        let check = |key: &str, value: &str| Options::new([(key, value)]).check("writing x", known);
+        let check = |key: &str, value: &str| Options::new([(key, value)]).check("writing x", known::TABLE);
         for (key, value) in [("mergeschema", "true"), ("maxRecordsPerFile", "1"), ("encoding", "utf-8"), ("mine", "1")]
         {
             assert_eq!(check(key, value), Ok(()), "{key}");

@@ -14,6 +14,3 @@ pub const NO_DATA_EVENT_INTERVAL_MS: i64 = 10_000;
 
 /// The highest version of the offset log, commit log and initial-offset file that is read and written.
 pub const LOG_VERSION: u32 = 1;
-
-/// Spark's default for `maxTriggerDelay`: 15 minutes.
-pub const MAX_TRIGGER_DELAY_MS: i64 = 15 * 60 * 1000;

@@ -12,7 +12,8 @@ use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_streaming::machine::OffsetText;
 use andiron_values::datetime::now_ms;
 use andiron_values::limits::LOCAL_BATCH_ROWS;
-use andiron_values::{Exception, SparkError, types, units};
+use andiron_values::options::Integer;
+use andiron_values::{Exception, SparkError, option_table, types, units};
 use arrow::array::{ArrayRef, Int64Array, RecordBatch, TimestampMicrosecondArray};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use async_trait::async_trait;
@@ -31,6 +32,14 @@ use crate::connector::{
     BoundedRows, Capability, Connector, ConnectorSession, Endpoint, MicroBatchSource, Pending, SourceRead,
     StreamingSource, refuse_schema,
 };
+
+option_table! {
+    mod rate_options {
+        "rowsPerSecond" as ROWS_PER_SECOND: Integer(1);
+        "rampUpTime" as RAMP_UP_TIME: Text("0s");
+        "numPartitions" as NUM_PARTITIONS: Integer;
+    }
+}
 
 pub const CODECS: &[Codec] = &[Codec::of::<RateScan>()];
 
@@ -58,7 +67,7 @@ impl Connector for Rate {
     ) -> Pending<'a, Box<dyn MicroBatchSource>> {
         Box::pin(async move {
             let rate = RateOptions::of(session, read)?;
-            let partitions = read.options.get("numPartitions").unwrap_or("default").to_owned();
+            let partitions = read.options.get(rate_options::NUM_PARTITIONS.key).unwrap_or("default").to_owned();
             Ok(Box::new(RateSource { rate, partitions, created_ms: 0, latest: None, available: None }) as _)
         })
     }
@@ -81,13 +90,14 @@ fn invalid(value: i64, option: &str, rule: &str) -> SparkError {
     SparkError::illegal_argument(format!("Invalid value '{value}'. The option '{option}' must {rule}"))
 }
 
-fn positive(read: &SourceRead, option: &str, default: i64) -> Result<i64, SparkError> {
-    let value = read.options.integer(option)?.unwrap_or(default);
-    if value > 0 { Ok(value) } else { Err(invalid(value, option, "be positive")) }
+fn positive(read: &SourceRead, option: Integer) -> Result<i64, SparkError> {
+    let value = read.options.value(option)?;
+    if value > 0 { Ok(value) } else { Err(invalid(value, option.key, "be positive")) }
 }
 
 fn partitions(session: &dyn ConnectorSession, read: &SourceRead) -> Result<i64, SparkError> {
-    Ok(positive(read, "numPartitions", i64::try_from(session.partitions()).unwrap_or(1))?.min(i64::from(i32::MAX)))
+    let default = i64::try_from(session.partitions()).unwrap_or(1);
+    Ok(positive(read, Integer { key: rate_options::NUM_PARTITIONS.key, default })?.min(i64::from(i32::MAX)))
 }
 
 /// The rate source's options.
@@ -102,22 +112,20 @@ impl RateOptions {
     fn of(session: &dyn ConnectorSession, read: &SourceRead) -> Result<Self, SparkError> {
         refuse_schema(read)?;
 
-        let ramp_up_seconds = match read.options.get("rampUpTime") {
-            None => 0,
-            // The default unit is seconds.
-            Some(text) => match units::time_ms(text, 1000).map(|ms| ms / 1000) {
-                Some(seconds) if seconds >= 0 => seconds,
-                Some(seconds) => return Err(invalid(seconds, "rampUpTime", "not be negative")),
-                None => {
-                    return Err(SparkError::illegal_argument(format!(
-                        "Time must be specified as seconds (s), milliseconds (ms), microseconds (us), minutes (m or min), hour (h), or day (d). E.g. 50s, 100ms, or 250us.\nFailed to parse time string: {text}"
-                    )));
-                }
-            },
+        let text = read.options.value(rate_options::RAMP_UP_TIME);
+        // The default unit is seconds.
+        let ramp_up_seconds = match units::time_ms(text, 1000).map(|ms| ms / 1000) {
+            Some(seconds) if seconds >= 0 => seconds,
+            Some(seconds) => return Err(invalid(seconds, rate_options::RAMP_UP_TIME.key, "not be negative")),
+            None => {
+                return Err(SparkError::illegal_argument(format!(
+                    "Time must be specified as seconds (s), milliseconds (ms), microseconds (us), minutes (m or min), hour (h), or day (d). E.g. 50s, 100ms, or 250us.\nFailed to parse time string: {text}"
+                )));
+            }
         };
 
         let rate = Self {
-            rows_per_second: positive(read, "rowsPerSecond", 1)?,
+            rows_per_second: positive(read, rate_options::ROWS_PER_SECOND)?,
             ramp_up_seconds,
             partitions: partitions(session, read)?,
         };

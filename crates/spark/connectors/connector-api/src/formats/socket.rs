@@ -8,7 +8,8 @@ use andiron_operators::MemoryTable;
 use andiron_streaming::machine::OffsetText;
 use andiron_values::datetime::now_ms;
 use andiron_values::limits::{SOCKET_LINE_BYTES_MAX, SOCKET_LINES_BUFFERED_MAX};
-use andiron_values::{Exception, SparkError, types};
+use andiron_values::options::OptionalText;
+use andiron_values::{Exception, SparkError, option_table, types};
 use arrow::array::{ArrayRef, RecordBatch, StringViewArray, TimestampMicrosecondArray};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use async_trait::async_trait;
@@ -22,6 +23,14 @@ use crate::connector::{
     BoundedRows, Capability, Connector, ConnectorSession, Endpoint, MicroBatchSource, Pending, SourceRead,
     StreamingSource, linger, refuse_schema,
 };
+
+option_table! {
+    mod socket_options {
+        "host" as HOST: Text;
+        "port" as PORT: Text;
+        "includeTimestamp" as INCLUDE_TIMESTAMP: Flag(false);
+    }
+}
 
 /// The connector `socket`, for streaming reads only.
 #[derive(Debug)]
@@ -68,16 +77,16 @@ struct Source {
 impl Source {
     fn new(read: &SourceRead) -> Result<Self, SparkError> {
         refuse_schema(read)?;
-        let required = |name: &str| {
-            let message = format!("Set a {name} to read from with option(\"{name}\", ...).");
-            read.options.get(name).ok_or_else(|| SparkError::plain(Exception::Analysis, message))
+        let required = |option: OptionalText| {
+            let message = format!("Set a {option} to read from with option(\"{option}\", ...).");
+            read.options.value(option).ok_or_else(|| SparkError::plain(Exception::Analysis, message))
         };
-        let (host, port) = (required("host")?.to_owned(), required("port")?);
+        let (host, port) = (required(socket_options::HOST)?.to_owned(), required(socket_options::PORT)?);
         let invalid =
             |_| SparkError::illegal_argument(format!("Invalid value '{port}' for option 'port', must be 0 to 65535"));
 
         let mut fields = vec![Field::new("value", DataType::Utf8View, true)];
-        if read.options.bool("includeTimestamp")? == Some(true) {
+        if read.options.value(socket_options::INCLUDE_TIMESTAMP)? {
             fields.push(Field::new(
                 "timestamp",
                 DataType::Timestamp(TimeUnit::Microsecond, Some(types::UTC.into())),

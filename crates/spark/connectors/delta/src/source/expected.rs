@@ -11,6 +11,7 @@ use super::offset::check_table;
 use crate::commit::TableState;
 use crate::evolution::{has_fields_of, keeps_mapping};
 use crate::log::Table;
+use crate::options::reading;
 use crate::{features, mapping};
 
 const SKIPS_MAPPING_CHECK: &str = DELTA_STREAM_UNSAFE_MAPPING_CHANGES.key;
@@ -37,7 +38,7 @@ impl Expected {
         let (state, version) = (table.state()?.clone(), table.version().unwrap_or(0));
         let is_mapped = mapping::is_mapped(&state.configuration())?;
         let checks_mapping = !session.conf().value(DELTA_STREAM_UNSAFE_MAPPING_CHANGES);
-        let has_start = options.get("startingVersion").or(options.get("startingTimestamp")).is_some();
+        let has_start = options.has(reading::STARTING_VERSION) || options.has(reading::STARTING_TIMESTAMP);
         let expected = Self { state, version, schema, is_mapped, checks_mapping, has_start };
 
         // The physical names are those of this version, which may be later than the definition of the stream.

@@ -1,26 +1,25 @@
 //! The options of a streaming read.
 
-use andiron_values::options::OptionTable;
-use andiron_values::options::OptionUse::{Flag, Only, Refused};
-use andiron_values::{Exception, Options, SparkError, units};
+use andiron_values::{Exception, Options, SparkError, option_table, units};
 
-use crate::options::{illegal, reads_change_feed};
+use crate::options::{illegal, reading, reads_change_feed};
 
-/// The options of a stream that have a default, or are not supported in full.
-const OPTIONS: &OptionTable = &[
-    ("excludeRegex", Refused),
-    ("schemaTrackingLocation", Refused),
-    ("schemaLocation", Refused),
-    ("withEventTimeOrder", Only("false")),
-    ("failOnDataLoss", Flag(true)),
-    ("skipChangeCommits", Flag(false)),
-    ("ignoreChanges", Flag(false)),
-    ("ignoreFileDeletion", Flag(false)),
-    ("ignoreDeletes", Flag(false)),
-];
-
-/// The default of `maxFilesPerTrigger`.
-const FILES_PER_BATCH: i64 = 1_000;
+option_table! {
+    /// The options that only a stream has. With `maxBytesPerTrigger` alone, the number of files has no limit.
+    mod streaming {
+        "maxFilesPerTrigger" as MAX_FILES_PER_TRIGGER: Integer(1_000);
+        "maxBytesPerTrigger" as MAX_BYTES_PER_TRIGGER: Text;
+        "excludeRegex": Refused;
+        "schemaTrackingLocation": Refused;
+        "schemaLocation": Refused;
+        "withEventTimeOrder": Only("false");
+        "failOnDataLoss" as FAIL_ON_DATA_LOSS: Flag(true);
+        "skipChangeCommits" as SKIP_CHANGE_COMMITS: Flag(false);
+        "ignoreChanges" as IGNORE_CHANGES: Flag(false);
+        "ignoreFileDeletion" as IGNORE_FILE_DELETION: Flag(false);
+        "ignoreDeletes" as IGNORE_DELETES: Flag(false);
+    }
+}
 
 /// What a batch can still take.
 #[derive(Debug, Clone, Copy)]
@@ -51,12 +50,12 @@ pub(super) struct StreamOptions {
 
 impl StreamOptions {
     pub(super) fn parse(options: &Options) -> Result<Self, SparkError> {
-        options.check("a stream from delta", OPTIONS)?;
-        if options.get("versionAsOf").or(options.get("timestampAsOf")).is_some() {
+        options.check("a stream from delta", streaming::TABLE)?;
+        if options.has(reading::VERSION_AS_OF) || options.has(reading::TIMESTAMP_AS_OF) {
             let message = "Cannot time travel a stream. Use startingVersion or startingTimestamp.";
             return Err(SparkError::analysis("DELTA_UNSUPPORTED_TIME_TRAVEL_VIEWS", "0AKDC", message));
         }
-        if options.get("startingVersion").and(options.get("startingTimestamp")).is_some() {
+        if options.has(reading::STARTING_VERSION) && options.has(reading::STARTING_TIMESTAMP) {
             let message = "Please either provide 'startingVersion' or 'startingTimestamp'.";
             let class = "DELTA_STARTING_VERSION_AND_TIMESTAMP_BOTH_SET";
             return Err(SparkError::new(Exception::IllegalArgument, class, "42613", message));
@@ -68,21 +67,26 @@ impl StreamOptions {
                 .map(|text| parse(text).filter(|n| *n > 0).ok_or_else(|| illegal(name, text, rule)))
                 .transpose()
         };
-        let files = positive("maxFilesPerTrigger", |text| text.parse().ok(), "must be a positive integer")?;
-        let bytes =
-            positive("maxBytesPerTrigger", |text| units::bytes(text, 1), "must be a size configuration such as '10g'")?;
-        let files = files.unwrap_or(if bytes.is_some() { i64::MAX } else { FILES_PER_BATCH });
+        let files =
+            positive(streaming::MAX_FILES_PER_TRIGGER.key, |text| text.parse().ok(), "must be a positive integer")?;
+        let bytes = positive(
+            streaming::MAX_BYTES_PER_TRIGGER.key,
+            |text| units::bytes(text, 1),
+            "must be a size configuration such as '10g'",
+        )?;
+        let files = files.unwrap_or(if bytes.is_some() { i64::MAX } else { streaming::MAX_FILES_PER_TRIGGER.default });
 
-        let is_on = |name: &str| options.typed(OPTIONS).flag(name);
-        let skips_changes = is_on("skipChangeCommits")?;
-        let allows_changes = is_on("ignoreChanges")? || is_on("ignoreFileDeletion")? || skips_changes;
+        let skips_changes = options.value(streaming::SKIP_CHANGE_COMMITS)?;
+        let allows_changes = options.value(streaming::IGNORE_CHANGES)?
+            || options.value(streaming::IGNORE_FILE_DELETION)?
+            || skips_changes;
         Ok(Self {
             limit: Limit { files, bytes: bytes.unwrap_or(i64::MAX) },
             change_feed: reads_change_feed(options)?,
             skips_changes,
             allows_changes,
-            allows_deletes: is_on("ignoreDeletes")? || allows_changes,
-            fails_on_data_loss: options.typed(OPTIONS).flag("failOnDataLoss")?,
+            allows_deletes: options.value(streaming::IGNORE_DELETES)? || allows_changes,
+            fails_on_data_loss: options.value(streaming::FAIL_ON_DATA_LOSS)?,
         })
     }
 }

@@ -21,7 +21,7 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPrope
 use super::variants::{annotated_schema, has_variants};
 use super::{SPARK_SCHEMA_KEY, intervals};
 use crate::format::{Encoder, FileWriter, Output};
-use crate::options::PARQUET_WRITE;
+use crate::options::parquet_write;
 
 /// The properties of every Parquet file. Without a Spark version in the metadata, Spark assumes the hybrid calendar for
 /// dates before 1582 and timestamps before 1900, and refuses them.
@@ -93,10 +93,10 @@ pub(super) struct ParquetEncoder {
 
 impl ParquetEncoder {
     pub(super) fn new(conf: &Conf, options: &Options, columns: &StructType) -> Result<Self, SparkError> {
-        options.check("writing parquet", PARQUET_WRITE)?;
+        options.check("writing parquet", parquet_write::TABLE)?;
         let setting = conf.given(settings::PARQUET_CODEC);
         let (compression, compression_extension) =
-            parquet_compression(options.get("compression").or(setting.as_deref()))?;
+            parquet_compression(options.value(parquet_write::COMPRESSION).or(setting.as_deref()))?;
 
         let plain = columns.without_collations();
         let schema = types::arrow_schema(&plain)?;

@@ -9,6 +9,7 @@ use andiron_values::{Options, SparkError, settings};
 use object_store::ObjectStoreExt;
 
 use super::{METADATA_FOLDER, SinkFile};
+use crate::options::{stream_write, time_ms};
 use andiron_connector_api::checkpoint::checksum;
 
 use crate::compact_log::{self, decode, encode, extended, key};
@@ -37,7 +38,10 @@ impl SinkLog {
             cleanup_delay_ms: conf
                 .value(settings::SINK_LOG_DELETION)
                 .then(|| conf.value(settings::SINK_LOG_CLEANUP_DELAY_MS)),
-            retention_ms: options.time_ms("retention")?,
+            retention_ms: options
+                .value(stream_write::RETENTION)
+                .map(|text| time_ms(stream_write::RETENTION.key, text))
+                .transpose()?,
             last_at_start: None,
         })
     }

@@ -20,7 +20,8 @@ use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 
 use super::columns::stored;
 use super::keys::Key;
-use super::settings::{Settings, WRITE};
+use super::settings::Settings;
+use crate::options::writing;
 
 /// The rows as the tasks write them, and the id of their sort order. `partition` has the fields of the spec.
 ///
@@ -30,11 +31,11 @@ pub(super) fn arranged(
     settings: Settings<'_>,
     partition: &[Key],
 ) -> Result<(WriteInput, i32), SparkError> {
-    if !settings.options.typed(WRITE).flag("use-table-distribution-and-ordering")? {
+    if !settings.options.value(writing::USE_TABLE_DISTRIBUTION_AND_ORDERING)? {
         return Ok((rows, 0));
     }
     let (schema, order) = (settings.metadata.schema(), settings.metadata.sort_order());
-    let mode = settings.text("distribution-mode", "write.distribution-mode");
+    let mode = settings.text(writing::DISTRIBUTION_MODE, "write.distribution-mode");
     if let Some(mode) = mode.as_deref().filter(|mode| !["none", "hash", "range"].contains(mode)) {
         return Err(SparkError::illegal_argument(format!("Invalid distribution mode: {mode}")));
     }

@@ -7,42 +7,14 @@ use andiron_files::table_files::encoding_error;
 use andiron_iceberg_metadata::metadata::TableMetadata;
 use andiron_iceberg_metadata::transform::hash;
 use andiron_values::conf::Conf;
-use andiron_values::options::OptionTable;
-use andiron_values::options::OptionUse::{Flag, Harmless, Honoured, Refused};
+use andiron_values::options::OptionalText;
 use andiron_values::{Options, SparkError};
 use parquet::basic::{BrotliLevel, Compression, GzipLevel, Type as Physical, ZstdLevel};
 use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPropertiesBuilder};
 use parquet::schema::types::SchemaDescriptor;
 use serde::{Deserialize, Serialize};
 
-pub(crate) const WRITE: &OptionTable = &[
-    ("advisory-partition-size", Harmless),
-    ("branch", Refused),
-    ("check-nullability", Harmless),
-    ("check-ordering", Honoured),
-    ("compression-codec", Honoured),
-    ("compression-level", Honoured),
-    ("compression-strategy", Harmless),
-    ("delete-format", Harmless),
-    ("delete-granularity", Harmless),
-    ("distribution-mode", Honoured),
-    ("fanout-enabled", Harmless),
-    ("isolation-level", Honoured),
-    ("merge-schema", Honoured),
-    ("mergeSchema", Honoured),
-    ("output-sort-order-id", Refused),
-    ("output-spec-id", Honoured),
-    ("overwrite-mode", Honoured),
-    ("rewritten-file-scan-task-set-id", Refused),
-    ("snapshot-property.*", Honoured),
-    ("tag", Refused),
-    ("target-delete-file-size-bytes", Harmless),
-    ("target-file-size-bytes", Honoured),
-    ("use-merge-append-for-streaming", Harmless),
-    ("use-table-distribution-and-ordering", Flag(true)),
-    ("validate-from-snapshot-id", Honoured),
-    ("write-format", Honoured),
-];
+use crate::options::writing;
 
 /// The three sources of a value, by precedence.
 #[derive(Clone, Copy)]
@@ -54,26 +26,28 @@ pub(crate) struct Settings<'a> {
 
 impl Settings<'_> {
     /// An option, else the setting `spark.sql.iceberg.NAME`.
-    pub(crate) fn of_session(self, name: &str) -> Option<String> {
-        self.options.get(name).map(str::to_owned).or_else(|| self.conf.get(&format!("spark.sql.iceberg.{name}")))
+    pub(crate) fn of_session(self, option: OptionalText) -> Option<String> {
+        self.options.value(option).map(str::to_owned).or_else(|| self.conf.get(&format!("spark.sql.iceberg.{option}")))
     }
 
     /// The same, else a property of the table. In lower case.
-    pub(super) fn text(self, name: &str, property: &str) -> Option<String> {
-        let text = self.of_session(name).or_else(|| self.metadata.properties.get(property).cloned());
+    pub(super) fn text(self, option: OptionalText, property: &str) -> Option<String> {
+        let text = self.of_session(option).or_else(|| self.metadata.properties.get(property).cloned());
         text.map(|text| text.trim().to_ascii_lowercase())
     }
 
-    pub(super) fn number<T: FromStr>(self, name: &str, property: &str) -> Result<Option<T>, SparkError> {
-        let invalid = |text| SparkError::illegal_argument(format!("Invalid value of {name} or {property}: {text}"));
-        self.text(name, property).map(|text| text.parse().map_err(|_| invalid(text))).transpose()
+    pub(super) fn number<T: FromStr>(self, option: OptionalText, property: &str) -> Result<Option<T>, SparkError> {
+        let invalid = |text| SparkError::illegal_argument(format!("Invalid value of {option} or {property}: {text}"));
+        self.text(option, property).map(|text| text.parse().map_err(|_| invalid(text))).transpose()
     }
 
     /// Refuses the writes that need something else than our Parquet files.
     pub(crate) fn check(self) -> Result<(), SparkError> {
         self.metadata.check_writable()?;
-        self.options.check("writing iceberg", WRITE)?;
-        if let Some(format) = self.text("write-format", "write.format.default").filter(|format| format != "parquet") {
+        self.options.check("writing iceberg", writing::TABLE)?;
+        if let Some(format) =
+            self.text(writing::WRITE_FORMAT, "write.format.default").filter(|format| format != "parquet")
+        {
             return Err(SparkError::unsupported(format!("writing Iceberg data files in the format {format}")));
         }
         let refused = ["write.location-provider.impl", "encryption.key-id"];
@@ -113,8 +87,10 @@ impl Encoding {
         };
         let has_filters = metadata.properties.keys().any(|key| key.starts_with("write.parquet.bloom-filter-enabled."));
         Ok(Self {
-            codec: settings.text("compression-codec", "write.parquet.compression-codec").unwrap_or("gzip".to_owned()),
-            level: settings.number("compression-level", "write.parquet.compression-level")?,
+            codec: settings
+                .text(writing::COMPRESSION_CODEC, "write.parquet.compression-codec")
+                .unwrap_or("gzip".to_owned()),
+            level: settings.number(writing::COMPRESSION_LEVEL, "write.parquet.compression-level")?,
             group_bytes: metadata.property("write.parquet.row-group-size-bytes", 128 << 20)?.max(1),
             page_bytes: metadata.property("write.parquet.page-size-bytes", 1 << 20)?.max(1),
             filtered: schema.all_fields().map(|field| field.id).filter(|id| has_filters && is_filtered(id)).collect(),

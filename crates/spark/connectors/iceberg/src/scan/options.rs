@@ -5,33 +5,17 @@ use andiron_iceberg_metadata::metadata::TableMetadata;
 use andiron_iceberg_metadata::snapshot::{MAIN, Operation, ReferenceKind, Snapshot};
 use andiron_values::conf::Conf;
 use andiron_values::datetime::{Zone, parse_timestamp, write_local_timestamp};
-use andiron_values::options::OptionTable;
-use andiron_values::options::OptionUse::{Harmless, Honoured, Only, Refused};
 use andiron_values::{Options, SparkError};
 
-const READ: &OptionTable = &[
-    ("versionAsOf", Honoured),
-    ("timestampAsOf", Honoured),
-    ("snapshot-id", Honoured),
-    ("as-of-timestamp", Honoured),
-    ("tag", Honoured),
-    ("branch", Only("main")),
-    ("start-snapshot-id", Honoured),
-    ("end-snapshot-id", Honoured),
-    ("start-timestamp", Refused),
-    ("end-timestamp", Refused),
-    ("scan-task-set-id", Refused),
-    ("split-size", Harmless),
-    ("lookback", Harmless),
-    ("file-open-cost", Harmless),
-    ("vectorization-enabled", Harmless),
-    ("batch-size", Harmless),
-    ("locality", Harmless),
-    ("aggregate-push-down-enabled", Harmless),
-];
+use crate::options::reading;
+
+const VERSION: &str = reading::VERSION_AS_OF.key;
+const TIMESTAMP: &str = reading::TIMESTAMP_AS_OF.key;
+const TIME_MS: &str = reading::AS_OF_TIMESTAMP.key;
+const TAG: &str = reading::TAG.key;
 
 /// The options that select one snapshot.
-pub(crate) const TIME_TRAVEL: [&str; 5] = ["versionAsOf", "timestampAsOf", "snapshot-id", "as-of-timestamp", "tag"];
+pub(crate) const TIME_TRAVEL: [&str; 5] = [VERSION, TIMESTAMP, reading::SNAPSHOT_ID.key, TIME_MS, TAG];
 
 /// Checks the options of a read. Returns the snapshot to which they travel, or none for the current one.
 pub(crate) fn time_travel<'a>(
@@ -39,11 +23,11 @@ pub(crate) fn time_travel<'a>(
     metadata: &'a TableMetadata,
     options: &Options,
 ) -> Result<Option<&'a Snapshot>, SparkError> {
-    options.check("reading iceberg", READ)?;
+    options.check("reading iceberg", reading::TABLE)?;
     let given = Vec::from_iter(TIME_TRAVEL.into_iter().filter_map(|key| Some((key, options.get(key)?))));
     let id = match given[..] {
         [] => return Ok(None),
-        [("versionAsOf" | "timestampAsOf", _), ("timestampAsOf", _)] => {
+        [(VERSION | TIMESTAMP, _), (TIMESTAMP, _)] => {
             let message = "Cannot specify both version and timestamp when time travelling the table.";
             return Err(SparkError::analysis("INVALID_TIME_TRAVEL_SPEC", "42K0E", message));
         }
@@ -51,12 +35,12 @@ pub(crate) fn time_travel<'a>(
             let given = Vec::from_iter(given.iter().map(|(key, value)| format!("{key} ({value})")));
             return Err(SparkError::illegal_argument(format!("Can specify only one of {}", given.join(", "))));
         }
-        [("versionAsOf", MAIN)] => return Ok(None),
-        [("versionAsOf", text)] if let Ok(id) = text.parse() => id,
-        [(key @ ("versionAsOf" | "tag"), name)] => match metadata.refs.get(name) {
+        [(VERSION, MAIN)] => return Ok(None),
+        [(VERSION, text)] if let Ok(id) = text.parse() => id,
+        [(key @ (VERSION | TAG), name)] => match metadata.refs.get(name) {
             Some(found) if found.kind == ReferenceKind::Tag || name == MAIN => found.snapshot_id,
             Some(_) => return Err(SparkError::unsupported(format!("Iceberg's branches, such as {name}"))),
-            None if key == "tag" => {
+            None if key == TAG => {
                 let message = format!("Cannot find snapshot associated with tag name: {name}");
                 return Err(SparkError::illegal_argument(message));
             }
@@ -66,8 +50,8 @@ pub(crate) fn time_travel<'a>(
                 )));
             }
         },
-        [("timestampAsOf", text)] => current_at(metadata, parse_time_ms(conf, text)?)?,
-        [(key @ "as-of-timestamp", _)] => current_at(metadata, options.integer(key)?.unwrap_or_default())?,
+        [(TIMESTAMP, text)] => current_at(metadata, parse_time_ms(conf, text)?)?,
+        [(key @ TIME_MS, _)] => current_at(metadata, options.integer(key)?.unwrap_or_default())?,
         [(key, _)] => options.integer(key)?.unwrap_or_default(),
     };
     let missing = || SparkError::illegal_argument(format!("Cannot find snapshot with ID {id}"));
@@ -100,7 +84,7 @@ fn current_at(metadata: &TableMetadata, time_ms: i64) -> Result<i64, SparkError>
 /// The appends of an incremental read, oldest first; none for another read.
 pub(super) fn appends(metadata: &TableMetadata, options: &Options) -> Result<Option<Vec<Snapshot>>, SparkError> {
     let illegal = |message: &str| Err(SparkError::illegal_argument(message));
-    let (start, end) = match (options.integer("start-snapshot-id")?, options.integer("end-snapshot-id")?) {
+    let (start, end) = match (options.value(reading::START_SNAPSHOT_ID)?, options.value(reading::END_SNAPSHOT_ID)?) {
         (None, None) => return Ok(None),
         _ if TIME_TRAVEL.iter().any(|key| options.get(key).is_some()) => {
             return illegal(

@@ -1,29 +1,10 @@
 //! The options of a streaming read.
 
 use andiron_iceberg_metadata::snapshot::{Operation, Snapshot};
-use andiron_values::options::OptionTable;
-use andiron_values::options::OptionUse::{Flag, Harmless, Honoured, Only, Refused};
+use andiron_values::options::OptionalInteger;
 use andiron_values::{Exception, Options, SparkError};
 
-const OPTIONS: &OptionTable = &[
-    ("stream-from-timestamp", Honoured),
-    ("streaming-skip-delete-snapshots", Flag(false)),
-    ("streaming-skip-overwrite-snapshots", Flag(false)),
-    ("streaming-max-files-per-micro-batch", Honoured),
-    ("streaming-max-rows-per-micro-batch", Honoured),
-    ("branch", Only("main")),
-    ("tag", Refused),
-    ("snapshot-id", Refused),
-    ("as-of-timestamp", Refused),
-    ("versionAsOf", Refused),
-    ("timestampAsOf", Refused),
-    ("start-snapshot-id", Refused),
-    ("end-snapshot-id", Refused),
-    ("async-micro-batch-planning-enabled", Harmless),
-    ("streaming-snapshot-polling-interval-ms", Harmless),
-    ("async-queue-preload-file-limit", Harmless),
-    ("async-queue-preload-row-limit", Harmless),
-];
+use crate::options::streaming;
 
 /// What a batch can still take. It ends with the file that reaches either number.
 #[derive(Debug, Clone, Copy)]
@@ -47,22 +28,22 @@ pub(super) struct StreamOptions {
 
 impl StreamOptions {
     pub(super) fn parse(options: &Options) -> Result<Self, SparkError> {
-        options.check("a stream from iceberg", OPTIONS)?;
-        let positive = |key| match options.integer(key)? {
+        options.check("a stream from iceberg", streaming::TABLE)?;
+        let positive = |option: OptionalInteger| match options.value(option)? {
             None => Ok(u64::MAX),
             Some(number @ 1..) => Ok(number.unsigned_abs()),
             Some(number) => Err(SparkError::illegal_argument(format!(
-                "Invalid value '{number}' for option '{key}', must be positive"
+                "Invalid value '{number}' for option '{option}', must be positive"
             ))),
         };
         Ok(Self {
             limit: Limit {
-                files: positive("streaming-max-files-per-micro-batch")?,
-                rows: positive("streaming-max-rows-per-micro-batch")?,
+                files: positive(streaming::MAX_FILES_PER_MICRO_BATCH)?,
+                rows: positive(streaming::MAX_ROWS_PER_MICRO_BATCH)?,
             },
-            from_ms: options.integer("stream-from-timestamp")?.filter(|ms| *ms > 0),
-            skips_deletes: options.typed(OPTIONS).flag("streaming-skip-delete-snapshots")?,
-            skips_overwrites: options.typed(OPTIONS).flag("streaming-skip-overwrite-snapshots")?,
+            from_ms: options.value(streaming::FROM_TIMESTAMP)?.filter(|ms| *ms > 0),
+            skips_deletes: options.value(streaming::SKIP_DELETE_SNAPSHOTS)?,
+            skips_overwrites: options.value(streaming::SKIP_OVERWRITE_SNAPSHOTS)?,
         })
     }
 

@@ -7,11 +7,12 @@ use andiron_values::{SparkError, types};
 use arrow::datatypes::{DataType, Fields, TimeUnit};
 
 use crate::files::settings::Settings;
+use crate::options::writing;
 
 pub(super) fn check(settings: Settings<'_>, table: &str, given: &Fields) -> Result<(), SparkError> {
     let mut check = Check {
         is_case_sensitive: settings.conf.case_sensitive(),
-        needs_order: settings.of_session("check-ordering").is_none_or(|text| text.eq_ignore_ascii_case("true")),
+        needs_order: settings.of_session(writing::CHECK_ORDERING).is_none_or(|text| text.eq_ignore_ascii_case("true")),
         problems: Vec::new(),
     };
     check.fields(given, &settings.metadata.schema().fields, "")?;

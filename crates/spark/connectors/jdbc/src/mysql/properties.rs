@@ -3,8 +3,6 @@
 use std::time::Duration;
 
 use andiron_values::datetime::Zone;
-use andiron_values::options::OptionTable;
-use andiron_values::options::OptionUse::{Flag, Only, Refused};
 use andiron_values::{SparkError, units};
 use mysql_async::OptsBuilder;
 
@@ -13,40 +11,23 @@ use super::{ColumnRules, MySql, quote};
 use crate::driver::{Mapping, Timeout, trusted_certificates};
 use crate::escapes::tokens;
 use crate::limits::CONNECT_TIMEOUT;
+use crate::option_tables::{connection, connector_j};
 use crate::url::{Protocol, Url};
-
-/// Properties with a default, and those that name Java classes, change results, or ask for security that is not
-/// implemented.
-const PROPERTIES: &OptionTable = &[
-    ("authenticationPlugins", Refused),
-    ("clientCertificateKeyStoreUrl", Refused),
-    ("forceConnectionTimeZoneToSession", Only("false")),
-    ("keyStore", Refused),
-    ("preserveInstants", Only("true")),
-    ("sendFractionalSeconds", Only("true")),
-    ("serverRSAPublicKeyFile", Refused),
-    ("socketFactory", Refused),
-    ("socksProxyHost", Refused),
-    ("trustStore", Refused),
-    ("jdbcCompliantTruncation", Flag(true)),
-    ("tinyInt1isBit", Flag(true)),
-    ("yearIsDateType", Flag(true)),
-];
 
 /// The properties that are true or false, for which Connector/J also takes `yes` and `no`.
 const BOOLEANS: [&str; 12] = [
-    "createDatabaseIfNotExist",
-    "forceConnectionTimeZoneToSession",
-    "jdbcCompliantTruncation",
-    "preserveInstants",
-    "requireSSL",
-    "rewriteBatchedStatements",
-    "sendFractionalSeconds",
-    "tinyInt1isBit",
-    "trustServerCertificate",
-    "useSSL",
-    "verifyServerCertificate",
-    "yearIsDateType",
+    connector_j::CREATE_DATABASE_IF_NOT_EXIST.key,
+    connector_j::FORCE_TIME_ZONE.key,
+    connector_j::JDBC_COMPLIANT_TRUNCATION.key,
+    connector_j::PRESERVE_INSTANTS.key,
+    connector_j::REQUIRE_SSL.key,
+    connector_j::REWRITE_BATCHED_STATEMENTS.key,
+    connector_j::SEND_FRACTIONAL_SECONDS.key,
+    connector_j::TINY_INT_IS_BIT.key,
+    connector_j::TRUST_SERVER_CERTIFICATE.key,
+    connector_j::USE_SSL.key,
+    connector_j::VERIFY_SERVER_CERTIFICATE.key,
+    connector_j::YEAR_IS_DATE_TYPE.key,
 ];
 
 #[derive(Clone, Copy)]
@@ -77,8 +58,9 @@ impl MySql {
     pub fn new(url: &Url, mut mapping: Mapping) -> Result<Self, SparkError> {
         let url = &with_plain_booleans(url);
         let (properties, millisecond, machine_zone) = (&url.properties, Duration::from_millis(1), mapping.zone);
-        properties.check("MySQL", PROPERTIES)?;
-        let zone = properties.get("connectionTimeZone").or(properties.get("serverTimezone"));
+        properties.check("MySQL", connector_j::TABLE)?;
+        let zone =
+            properties.value(connector_j::CONNECTION_TIME_ZONE).or(properties.value(connector_j::SERVER_TIMEZONE));
         if let Some(name) = zone.filter(|name| !name.eq_ignore_ascii_case("LOCAL")) {
             let unknown =
                 || SparkError::unsupported(format!("the connectionTimeZone `{name}`: it must be LOCAL or a zone"));
@@ -86,19 +68,21 @@ impl MySql {
         }
 
         let mut setup = vec!["SET net_write_timeout = 600".to_owned()];
-        setup.extend(properties.get("sessionVariables").into_iter().flat_map(assignments));
+        setup.extend(properties.value(connector_j::SESSION_VARIABLES).into_iter().flat_map(assignments));
         setup.push("SET NAMES utf8mb4, autocommit = 1".to_owned());
-        if properties.typed(PROPERTIES).flag("jdbcCompliantTruncation")? {
+        if properties.value(connector_j::JDBC_COMPLIANT_TRUNCATION)? {
             setup.push("SET sql_mode = CONCAT(@@sql_mode, ',STRICT_TRANS_TABLES')".to_owned());
         }
-        let (mut database, creates) = (url.database.as_deref(), properties.bool("createDatabaseIfNotExist")?);
-        if let Some(name) = database.take_if(|_| creates == Some(true)).map(quote) {
+        let mut database = url.database.as_deref();
+        if properties.value(connector_j::CREATE_DATABASE_IF_NOT_EXIST)?
+            && let Some(name) = database.take().map(quote)
+        {
             setup.push(format!("CREATE DATABASE IF NOT EXISTS {name}; USE {name}"));
         }
 
         let options = OptsBuilder::default()
-            .user(properties.get("user"))
-            .pass(properties.get("password"))
+            .user(properties.value(connection::USER))
+            .pass(properties.value(connection::PASSWORD))
             .db_name(database)
             .prefer_socket(false);
         Ok(Self {
@@ -106,16 +90,16 @@ impl MySql {
             options,
             tls: tls(url)?,
             setup,
-            connect_timeout: url.duration("connectTimeout", millisecond)?.unwrap_or(CONNECT_TIMEOUT),
+            connect_timeout: url.duration(connection::CONNECT_TIMEOUT, millisecond)?.unwrap_or(CONNECT_TIMEOUT),
             timeout: Timeout::new(url, millisecond)?,
             rules: ColumnRules {
                 mapping,
-                tiny_is_boolean: properties.typed(PROPERTIES).flag("tinyInt1isBit")?,
-                year_is_date: properties.typed(PROPERTIES).flag("yearIsDateType")?,
-                zero_date: url.choice("zeroDateTimeBehavior", &ZERO_DATES)?.flatten(),
+                tiny_is_boolean: properties.value(connector_j::TINY_INT_IS_BIT)?,
+                year_is_date: properties.value(connector_j::YEAR_IS_DATE_TYPE)?,
+                zero_date: url.choice(connector_j::ZERO_DATE_TIME_BEHAVIOR, &ZERO_DATES)?,
             },
             machine_zone,
-            rewrites_batches: properties.get("rewriteBatchedStatements").and_then(units::flag) == Some(true),
+            rewrites_batches: units::flag(properties.value(connector_j::REWRITE_BATCHED_STATEMENTS)).unwrap_or(false),
         })
     }
 }
@@ -143,18 +127,23 @@ fn assignments(variables: &str) -> Vec<String> {
 }
 
 fn ssl_mode(url: &Url) -> Result<SslMode, SparkError> {
-    let is = |key: &str, value: bool| url.properties.bool(key).map(|found| found == Some(value));
-    Ok(match url.choice("sslMode", &SSL_MODES)? {
-        Some(mode) => mode,
-        None if is("useSSL", false)? => SslMode::Disabled,
-        None if is("verifyServerCertificate", true)? => SslMode::Verified,
+    let properties = &url.properties;
+    if let Some(mode) = url.optional_choice(connector_j::SSL_MODE, &SSL_MODES)? {
+        return Ok(mode);
+    }
+    Ok(match properties.value(connector_j::USE_SSL)? {
+        Some(false) => SslMode::Disabled,
+        _ if properties.value(connector_j::VERIFY_SERVER_CERTIFICATE)? => SslMode::Verified,
         // MariaDB's driver takes `useSSL` for more than MySQL's does.
-        None if url.is_mariadb && is("useSSL", true)? => match is("trustServerCertificate", true)? {
-            true => SslMode::Required,
-            false => SslMode::Verified,
-        },
-        None if is("requireSSL", true)? => SslMode::Required,
-        None => SslMode::Preferred,
+        Some(true) if url.is_mariadb => {
+            if properties.value(connector_j::TRUST_SERVER_CERTIFICATE)? {
+                SslMode::Required
+            } else {
+                SslMode::Verified
+            }
+        }
+        _ if properties.value(connector_j::REQUIRE_SSL)? => SslMode::Required,
+        _ => SslMode::Preferred,
     })
 }
 
@@ -166,12 +155,16 @@ fn tls(url: &Url) -> Result<Tls, SparkError> {
         SslMode::Verified => {}
     }
 
-    let store = |suffix: &str| url.properties.get(&format!("trustCertificateKeyStore{suffix}"));
-    let trusted = match store("Url").map(|url| url.trim_start_matches("file:")) {
-        Some(path) => {
-            trusted_certificates("trustCertificateKeyStoreUrl", Some(path), store("Type"), store("Password"))?
-        }
-        None => trusted_certificates("serverSslCert", url.properties.get("serverSslCert"), Some("PEM"), None)?,
+    let store_type = url.properties.value(connector_j::TRUST_STORE_TYPE);
+    let password = url.properties.value(connector_j::TRUST_STORE_PASSWORD);
+    let trusted = match url.properties.value(connector_j::TRUST_STORE_URL).map(|url| url.trim_start_matches("file:")) {
+        Some(path) => trusted_certificates(connector_j::TRUST_STORE_URL.key, Some(path), store_type, password)?,
+        None => trusted_certificates(
+            connector_j::SERVER_SSL_CERT.key,
+            url.properties.value(connector_j::SERVER_SSL_CERT),
+            Some("PEM"),
+            None,
+        )?,
     };
     Ok(Tls::verified(trusted))
 }

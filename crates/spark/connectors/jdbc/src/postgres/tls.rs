@@ -12,6 +12,7 @@ use tokio_postgres::config::SslMode;
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use crate::driver::trusted_certificates;
+use crate::option_tables::pgjdbc;
 use crate::url::Url;
 
 /// What is checked of the server's certificate.
@@ -53,22 +54,22 @@ const FACTORIES: [(&str, Factory); 3] = [
 
 pub(super) fn connector(url: &Url) -> Result<(Attempts, MakeRustlsConnect), SparkError> {
     let properties = &url.properties;
-    let (attempts, check) = match url.choice("sslmode", &MODES)? {
+    let (attempts, check) = match url.optional_choice(pgjdbc::SSL_MODE, &MODES)? {
         Some(chosen) => chosen,
-        None if properties.get("ssl") == Some("") || properties.bool("ssl")? == Some(true) => VERIFY_FULL,
+        None if properties.get(pgjdbc::SSL.key) == Some("") || properties.value(pgjdbc::SSL)? => VERIFY_FULL,
         None => PREFER,
     };
 
     let default_root = format!("{}/.postgresql/root.crt", std::env::home_dir().unwrap_or_default().display());
-    let root = Some(properties.get("sslrootcert").unwrap_or(&default_root)).filter(|root| *root != "system");
-    let (check, root) = match url.choice("sslfactory", &FACTORIES)?.unwrap_or(Factory::LibPq) {
+    let root = Some(properties.value(pgjdbc::SSL_ROOT_CERT).unwrap_or(&default_root)).filter(|root| *root != "system");
+    let (check, root) = match url.choice(pgjdbc::SSL_FACTORY, &FACTORIES)? {
         Factory::LibPq => (check, root),
         Factory::NonValidating => (Check::Nothing, None),
         Factory::DefaultJava => (check.max(Check::Issuer), None),
     };
     let trusted = match check {
         Check::Nothing => Vec::new(),
-        _ => trusted_certificates("sslrootcert", root, Some("PEM"), None)?,
+        _ => trusted_certificates(pgjdbc::SSL_ROOT_CERT.key, root, Some("PEM"), None)?,
     };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = Verifier::new(trusted, provider.signature_verification_algorithms, false);
@@ -78,9 +79,9 @@ pub(super) fn connector(url: &Url) -> Result<(Attempts, MakeRustlsConnect), Spar
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(ModeVerifier { verifier, check }));
 
-    let config = match (properties.get("sslcert"), properties.get("sslkey")) {
+    let config = match (properties.value(pgjdbc::SSL_CERT), properties.value(pgjdbc::SSL_KEY)) {
         (Some(chain), Some(key)) => {
-            let chain = trusted_certificates("sslcert", Some(chain), Some("PEM"), None)?;
+            let chain = trusted_certificates(pgjdbc::SSL_CERT.key, Some(chain), Some("PEM"), None)?;
             builder.with_client_auth_cert(chain, private_key(key)?).map_err(invalid_key)?
         }
         (None, None) => builder.with_no_client_auth(),

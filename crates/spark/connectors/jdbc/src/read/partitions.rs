@@ -7,6 +7,7 @@ use andiron_values::datetime::{self, Zone};
 use andiron_values::{Exception, Options, SparkError, types};
 
 use crate::driver::{Column, Driver};
+use crate::option_tables::jdbc;
 use crate::options::{position, requirement};
 
 /// The queries that one read is split into.
@@ -21,10 +22,13 @@ pub(super) struct Range<'a> {
 
 impl<'a> Range<'a> {
     pub fn parse(options: &'a Options) -> Result<Option<Self>, SparkError> {
-        let count = options.integer("numPartitions")?;
-        match (["partitionColumn", "lowerBound", "upperBound"].map(|key| options.get(key)), count) {
+        let count = options.value(jdbc::NUM_PARTITIONS)?;
+        match (
+            [jdbc::PARTITION_COLUMN, jdbc::LOWER_BOUND, jdbc::UPPER_BOUND].map(|option| options.value(option)),
+            count,
+        ) {
             ([None, None, None], _) => Ok(None),
-            ([Some(_), ..], _) if options.get("query").is_some() => Err(requirement(
+            ([Some(_), ..], _) if options.has(jdbc::QUERY) => Err(requirement(
                 "Options 'query' and 'partitionColumn' can not be specified together. \
                  Give the query as 'dbtable', in parentheses and with an alias.",
             )),

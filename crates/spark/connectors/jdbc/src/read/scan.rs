@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::decode::RowSink;
 use crate::driver::{Driver, Mapping, Queries};
+use crate::option_tables::jdbc;
 use crate::options;
 
 /// The connections of one scan. Beyond them, adjacent partitions are read one after another.
@@ -65,7 +66,7 @@ impl Operator for JdbcScan {
             let mut sink = RowSink::new(schema, scan.driver.zones(), sender)?;
             let mut connection = scan.driver.connect().await?;
             let queries = Queries {
-                init: scan.statements.options.get("sessionInitStatement"),
+                init: scan.statements.options.value(jdbc::SESSION_INIT_STATEMENT),
                 statements: scan.connections().nth(partition).unwrap_or_default(),
                 parameters: &scan.parameters,
             };

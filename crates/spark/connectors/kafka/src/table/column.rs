@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use andiron_client::ConsumerRecord;
 use andiron_codecs::json::{InferRules, Inference, JsonReadOptions};
+use andiron_codecs::options::{avro_read, parsing};
 use andiron_codecs::parse_mode::ParseMode;
 use andiron_codecs::protobuf;
 use andiron_codecs::registry::{self, RegistryClients, SchemaRegistry};
 use andiron_plan::spec::{CastMode, DataType, Expr, Literal, StructField, StructType};
 use andiron_values::conf::Conf;
 use andiron_values::{Options, SparkError, settings};
+
+use super::options::{PartOptions, topic_table};
 
 /// The name of the corrupt record column during inference, which tells it from a field of the records.
 const CORRUPT: &str = "\0corrupt";
@@ -18,6 +21,15 @@ const CORRUPT: &str = "\0corrupt";
 pub(super) enum Part {
     Key,
     Value,
+}
+
+impl Part {
+    pub(super) fn options(self) -> PartOptions {
+        match self {
+            Self::Key => PartOptions::KEY,
+            Self::Value => PartOptions::VALUE,
+        }
+    }
 }
 
 pub(super) struct Column<'a> {
@@ -46,11 +58,15 @@ impl<'a> Column<'a> {
             Part::Value => ("value", sample.iter().filter_map(|record| record.value.as_deref()).collect()),
         };
         let of_function = registry::option(options, "subject").filter(|_| part == Part::Value);
-        let subject = options.get(&format!("{name}Subject")).or(of_function);
+        let subject = options.value(part.options().subject).or(of_function);
         let subject = subject.map_or_else(|| format!("{topic}-{name}"), str::to_owned);
-        let schema = options.get(&format!("{name}Schema"));
+        let schema = options.value(part.options().schema);
 
-        let is_of_values = |key: &str| ["avroSchema", "schemaHints"].iter().any(|name| key.eq_ignore_ascii_case(name));
+        let is_of_values = |key: &str| {
+            [avro_read::AVRO_SCHEMA.key, topic_table::SCHEMA_HINTS.key]
+                .iter()
+                .any(|name| key.eq_ignore_ascii_case(name))
+        };
         let applies = |key: &str| (part == Part::Value || !is_of_values(key)) && key != super::TARGET_SCHEMA;
         let mut options = Options::new(options.iter().filter(|(key, _)| applies(key)));
         options.set("schema.registry.subject", &subject);
@@ -76,7 +92,7 @@ impl<'a> Column<'a> {
     /// Whether these are values that have hints or are mostly objects.
     pub(super) fn looks_like_json(&self) -> bool {
         let objects = self.sample.iter().filter(|bytes| bytes.trim_ascii_start().starts_with(b"{")).count();
-        self.part == Part::Value && (2 * objects >= self.sample.len() || self.options.get("schemaHints").is_some())
+        self.part == Part::Value && (2 * objects >= self.sample.len() || self.options.has(topic_table::SCHEMA_HINTS))
     }
 
     /// Serialized numbers are often valid UTF-8, but have zero bytes.
@@ -96,7 +112,7 @@ impl<'a> Column<'a> {
     }
 
     pub(super) fn hints(&self) -> Result<StructType, SparkError> {
-        match self.options.get("schemaHints").map(andiron_plan::types::schema_from_text).transpose()? {
+        match self.options.value(topic_table::SCHEMA_HINTS).map(andiron_plan::types::schema_from_text).transpose()? {
             None => Ok(StructType::default()),
             Some(DataType::Struct(hints)) => Ok(hints),
             Some(_) => {
@@ -109,7 +125,7 @@ impl<'a> Column<'a> {
     pub(super) fn inferred(&self, conf: &Conf) -> Result<Option<Inferred>, SparkError> {
         let mut read = JsonReadOptions::parse(&self.options, conf.time_settings()?)?;
         let mut corrupt_column = std::mem::replace(&mut read.corrupt_record_column, CORRUPT.to_owned());
-        if self.options.get("columnNameOfCorruptRecord").is_none()
+        if !self.options.has(parsing::CORRUPT_COLUMN)
             && let Some(name) = conf.given(settings::CORRUPT_RECORD_COLUMN)
         {
             corrupt_column = name;

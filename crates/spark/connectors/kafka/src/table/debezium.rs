@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use andiron_client::ConsumerRecord;
 use andiron_codecs::debezium::{self, Columns, OWN_COLUMNS};
+use andiron_codecs::options::{avro_read, parsing};
 use andiron_connector_api::connector::{BoundedRows, ConnectorSession};
 use andiron_plan::spec::{DataType, Expr, Relation, RelationNode, StructField, StructType};
 use andiron_plan::sql::expression;
 use andiron_plan::types::{struct_from_text, to_json};
+use andiron_streaming::kafka::options::kafka_source;
 use andiron_tables::changes;
 use andiron_tables::widening::{Growth, grown, grown_fields};
 use andiron_values::{Options, SparkError};
@@ -15,8 +17,9 @@ use arrow::array::AsArray as _;
 use futures::TryStreamExt as _;
 
 use super::column::{Column, Part, call, with_registry_note};
+use super::options::topic_table;
 
-pub const OPTION: &str = "debezium";
+pub const OPTION: &str = topic_table::DEBEZIUM.key;
 
 /// The option with the columns that the batches of a mirror have had.
 pub const SEEN_COLUMNS: &str = "andiron.debezium.columns";
@@ -46,8 +49,12 @@ fn schema_option(options: &Options, name: &str) -> Result<StructType, SparkError
 
 /// The first option that asks for the records as they are.
 fn conflict(options: &Options) -> Option<&'static str> {
-    let allowed: [(&str, &[&str]); 4] =
-        [("includeRaw", &["false"]), ("mode", &["failfast"]), ("valueFormat", &["json", "avro"]), ("avroSchema", &[])];
+    let allowed: [(&str, &[&str]); 4] = [
+        (topic_table::INCLUDE_RAW.key, &["false"]),
+        (parsing::MODE.key, &["failfast"]),
+        (topic_table::VALUE_FORMAT.key, &["json", "avro"]),
+        (avro_read::AVRO_SCHEMA.key, &[]),
+    ];
     let is_other =
         |name, values: &[&str]| options.get(name).is_some_and(|it| !values.contains(&it.to_lowercase().as_str()));
     allowed.into_iter().find(|(name, values)| is_other(name, values)).map(|(name, _)| name)
@@ -56,7 +63,7 @@ fn conflict(options: &Options) -> Option<&'static str> {
 /// Whether the table has the changes as rows. With `auto` a mirror's table decides, or else the sample.
 pub(super) fn is_wanted(topic: &str, sample: &[ConsumerRecord], options: &Options) -> Result<bool, SparkError> {
     let is_auto = options.get(OPTION).is_some_and(|value| value.eq_ignore_ascii_case("auto"));
-    if !is_auto && options.bool(OPTION)? != Some(true) {
+    if !is_auto && !options.value(topic_table::DEBEZIUM)? {
         return Ok(false);
     }
     let target = target(options)?;
@@ -87,7 +94,8 @@ pub(super) fn is_wanted(topic: &str, sample: &[ConsumerRecord], options: &Option
         }
     }
     // A schema that is no struct, or that describes the envelope, is one for the plain table.
-    let given = ["valueSchema", "schemaHints"].map(|name| schema_option(options, name).ok());
+    let given =
+        [topic_table::VALUE_SCHEMA.key, topic_table::SCHEMA_HINTS.key].map(|name| schema_option(options, name).ok());
     let is_of_envelope = |it: &StructField| ENVELOPE.contains(&it.name.as_str()) && found.field(&it.name).is_none();
     let is_of_rows = given.iter().all(|given| given.as_ref().is_some_and(|it| !it.fields.iter().any(is_of_envelope)));
     Ok(!sample.is_empty() && balance >= 0 && is_of_rows)
@@ -102,7 +110,7 @@ pub(super) async fn table(
     is_latest: bool,
 ) -> Result<Relation, SparkError> {
     let [key, value] = [Part::Key, Part::Value].map(|part| Column::new(part, topic, &[], options));
-    let is_mirror = options.get(super::TARGET_SCHEMA).is_some();
+    let is_mirror = options.has(topic_table::TARGET_SCHEMA);
     let row = row_type(&value, sample, options, is_mirror)?;
     let decoder = |column: &Column<'_>, input, part: debezium::Part| {
         let mut options = column.options.clone();
@@ -145,7 +153,7 @@ pub(super) fn row_type(
     options: &Options,
     is_mirror: bool,
 ) -> Result<StructType, SparkError> {
-    let mut found = schema_option(options, "valueSchema")?;
+    let mut found = schema_option(options, topic_table::VALUE_SCHEMA.key)?;
     if value.schema.is_none() {
         found = schema_option(options, SEEN_COLUMNS)?;
         let mut columns = Columns::new(value.registry()?);
@@ -222,7 +230,7 @@ pub async fn columns_after(
     options: &Options,
     rows: &BoundedRows,
 ) -> Result<Option<String>, SparkError> {
-    let value = Column::new(Part::Value, options.get("subscribe").unwrap_or_default(), &[], options);
+    let value = Column::new(Part::Value, options.value(kafka_source::SUBSCRIBE).unwrap_or_default(), &[], options);
     if value.schema.is_some() || rows.rows_max == Some(0) {
         return Ok(None);
     }

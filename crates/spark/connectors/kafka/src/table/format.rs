@@ -1,6 +1,7 @@
 //! Chooses how keys and values are decoded: by an option, by their subject in the registry, or by a sample.
 
 use andiron_codecs::json::WHOLE_OBJECTS;
+use andiron_codecs::options::{avro_read, parsing};
 use andiron_plan::spec::{DataType, Expr};
 use andiron_plan::types::to_json;
 use andiron_values::conf::Conf;
@@ -11,8 +12,8 @@ use super::target::Target;
 
 /// The expression that decodes a column of the Kafka source.
 pub(super) fn decoded(column: &Column<'_>, target: Option<&Target>, conf: &Conf) -> Result<Expr, SparkError> {
-    let Column { name, topic, subject, options, .. } = column;
-    let format = options.get(&format!("{name}Format")).map(str::to_lowercase);
+    let Column { part, name, topic, subject, options, .. } = column;
+    let format = options.value(part.options().format).map(str::to_lowercase);
     let format = format.as_deref().or(column.schema.and(Some("json")));
     let text = || target.map_or_else(|| column.text(), |target| target.text(column));
     match format {
@@ -24,7 +25,7 @@ pub(super) fn decoded(column: &Column<'_>, target: Option<&Target>, conf: &Conf)
             return Err(SparkError::illegal_argument(message));
         }
     }
-    if let Some(target) = target.filter(|_| options.get("avroSchema").is_none())
+    if let Some(target) = target.filter(|_| !options.has(avro_read::AVRO_SCHEMA))
         && let Some(call) = target.decoded(column, format, conf)?
     {
         return Ok(call);
@@ -34,7 +35,7 @@ pub(super) fn decoded(column: &Column<'_>, target: Option<&Target>, conf: &Conf)
     }
 
     let missing = |message| SparkError::plain(Exception::Analysis, message);
-    if matches!(format, Some("avro" | "protobuf")) || options.get(&format!("{name}Subject")).is_some() {
+    if matches!(format, Some("avro" | "protobuf")) || options.has(part.options().subject) {
         return Err(missing(format!(
             "The schema registry has no subject {subject} for the {name}s of the topic {topic}."
         )));
@@ -74,12 +75,12 @@ fn registered(column: &Column<'_>, format: Option<&str>) -> Result<Option<Expr>,
 
 /// Unless the user has asked for nulls, a value of another type fails the query, and so does text after an object.
 fn make_strict(options: &mut Options, default_mode: &str) {
-    let mode = options.get("mode").map(str::to_uppercase);
+    let mode = options.get(parsing::MODE.key).map(str::to_uppercase);
     if mode.is_none() {
-        options.set("mode", default_mode);
+        options.set(parsing::MODE.key, default_mode);
     }
     if mode.is_none_or(|mode| mode == "FAILFAST") {
-        options.set(WHOLE_OBJECTS, "true");
+        options.set(WHOLE_OBJECTS.key, "true");
     }
 }
 
@@ -92,6 +93,6 @@ fn json(column: &Column<'_>, conf: &Conf) -> Result<Option<Expr>, SparkError> {
     let Some(inferred) = column.inferred(conf)? else { return Ok(None) };
     let shows_malformed = inferred.schema.field(&inferred.corrupt_column).is_some();
     make_strict(&mut options, if shows_malformed { "PERMISSIVE" } else { "FAILFAST" });
-    options.set("columnNameOfCorruptRecord", inferred.corrupt_column);
+    options.set(parsing::CORRUPT_COLUMN.key, inferred.corrupt_column);
     Ok(Some(call("from_json", column.text(), &to_json(&DataType::Struct(inferred.schema)), options.iter())))
 }

@@ -10,9 +10,9 @@ use andiron_values::conf::Conf;
 use andiron_values::{Options, SparkError};
 
 use super::column::{Column, Part};
+use super::options::{PartOptions, topic_table};
 use super::{connect, debezium, find_topic, format, sample, table_options};
 
-const HINTS: &str = "schemaHints";
 const ROW: &str = "row";
 
 fn setting(table: &str) -> String {
@@ -28,13 +28,15 @@ pub fn keep(conf: &Conf, table: &str, types: &StructType) {
 pub(super) fn apply(conf: &Conf, table: &str, options: &mut Options) -> Result<(), SparkError> {
     let Some(types) = conf.get(&setting(table)) else { return Ok(()) };
     for StructField { name, data_type, .. } in struct_from_text(&types)?.fields {
-        let is_given = ["Format", "Schema", "Subject"].iter().any(|it| options.get(&format!("{name}{it}")).is_some());
+        let part = if name == "key" { Part::Key } else { Part::Value };
+        let PartOptions { format, schema, subject } = part.options();
+        let is_given = options.has(format) || options.has(schema) || options.has(subject);
         match data_type {
             _ if name == ROW => {}
             DataType::Struct(kept) => add_hints(table, kept, options)?,
-            _ if is_given || name == "value" && options.get(HINTS).is_some() => {}
-            DataType::Binary => options.set(format!("{name}Format"), "binary"),
-            _ => options.set(format!("{name}Format"), "string"),
+            _ if is_given || part == Part::Value && options.has(topic_table::SCHEMA_HINTS) => {}
+            DataType::Binary => options.set(format.key, "binary"),
+            _ => options.set(format.key, "string"),
         }
     }
     Ok(())
@@ -42,7 +44,9 @@ pub(super) fn apply(conf: &Conf, table: &str, options: &mut Options) -> Result<(
 
 /// [`apply`] for a table with the option `debezium`.
 pub(super) fn apply_to_changes(conf: &Conf, table: &str, options: &mut Options) -> Result<(), SparkError> {
-    let Some(types) = conf.get(&setting(table)).filter(|_| options.get("valueSchema").is_none()) else { return Ok(()) };
+    let Some(types) = conf.get(&setting(table)).filter(|_| !options.has(topic_table::VALUE_SCHEMA)) else {
+        return Ok(());
+    };
     match struct_from_text(&types)?.field(ROW).map(|row| &row.data_type) {
         Some(DataType::Struct(kept)) => add_hints(table, kept.clone(), options),
         _ => Ok(()),
@@ -52,7 +56,8 @@ pub(super) fn apply_to_changes(conf: &Conf, table: &str, options: &mut Options) 
 fn add_hints(table: &str, mut kept: StructType, options: &mut Options) -> Result<(), SparkError> {
     let hints = Column::new(Part::Value, table, &[], options).hints()?;
     kept.fields.retain(|field| !has_field(&hints, field));
-    options.set(HINTS, to_json(&DataType::structure(hints.fields.into_iter().chain(kept.fields))));
+    options
+        .set(topic_table::SCHEMA_HINTS.key, to_json(&DataType::structure(hints.fields.into_iter().chain(kept.fields))));
     Ok(())
 }
 
@@ -70,7 +75,8 @@ pub async fn types(
     let options = table_options(session, of_server, &read.options);
     let topic = find_topic(&*connect(session, &options).await?, read.table).await?;
     let sample = sample(session, &topic, &options).await?;
-    let lacks_values = options.integer("sampleSize")? != Some(0) && sample.iter().all(|record| record.value.is_none());
+    let lacks_values =
+        options.value(topic_table::SAMPLE_SIZE)? != 0 && sample.iter().all(|record| record.value.is_none());
     if debezium::is_wanted(&topic, &sample, &options)? {
         let (value, held) = (Column::new(Part::Value, &topic, &[], &options), earlier.field(ROW));
         if value.schema.is_some() {
@@ -86,8 +92,9 @@ pub async fn types(
     let mut types = StructType::default();
     for part in [Part::Value, Part::Key] {
         let (column, is_value) = (Column::new(part, &topic, &sample, &options), part == Part::Value);
-        let format = options.get(&format!("{}Format", column.name));
-        let is_json = is_value && format.map_or(options.get(HINTS).is_some(), |it| it.eq_ignore_ascii_case("json"));
+        let format = options.value(part.options().format);
+        let is_json =
+            is_value && format.map_or(options.has(topic_table::SCHEMA_HINTS), |it| it.eq_ignore_ascii_case("json"));
         if column.schema.is_some() || format.is_some() && !is_json {
             continue;
         }

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 
 use andiron_codecs::json::{JsonReadOptions, JsonReader};
 use andiron_codecs::lossless;
+use andiron_codecs::options::{from_protobuf, json_read, parsing};
 use andiron_codecs::registry::AnySchema;
 use andiron_connector_api::connector::REPEATED_PATHS;
 use andiron_plan::spec::{DataType, Expr, NamedExpr, Relation, RelationNode, StructField, StructType};
@@ -15,6 +16,7 @@ use andiron_values::datetime::Zone;
 use andiron_values::{Options, SparkError};
 
 use super::column::{Column, Part, call, with_registry_note};
+use super::options::topic_table;
 
 /// The key in a column's metadata for the name of its field, where the column's own name does not tell it. It is
 /// empty for a column that has the whole value.
@@ -25,8 +27,6 @@ const PREFIX: &str = "value_";
 /// The only field of a struct for a record without fields, which Parquet cannot store. It is always null.
 /// The name is that of `from_protobuf`.
 const PLACEHOLDER: &str = "__dummy_field_in_empty_struct";
-
-const RETAIN_EMPTY: &str = "retain.empty.message.types";
 
 /// The depth below which inferred JSON is stored as text. Readers of a schema refuse one that is much deeper.
 const INFERRED_DEPTH_MAX: usize = 28;
@@ -43,19 +43,23 @@ pub(super) struct Target {
 impl Target {
     /// None without the option. With it, Protobuf messages without fields are kept by default.
     pub(super) fn of(options: &mut Options) -> Result<Option<Self>, SparkError> {
-        let Some(text) = options.get(super::TARGET_SCHEMA) else { return Ok(None) };
+        let Some(text) = options.value(topic_table::TARGET_SCHEMA) else { return Ok(None) };
         let columns = if text.is_empty() { StructType::default() } else { struct_from_text(text)? };
-        if options.get(RETAIN_EMPTY).is_none() {
-            options.set(RETAIN_EMPTY, "true");
+        if !options.has(from_protobuf::RETAIN_EMPTY_MESSAGE_TYPES) {
+            options.set(from_protobuf::RETAIN_EMPTY_MESSAGE_TYPES.key, "true");
         }
         let mut reserved = vec!["key", "partition", "offset", "timestamp", "headers"];
-        if options.bool("includeRaw")? == Some(true) {
+        if options.value(topic_table::INCLUDE_RAW)? {
             reserved.extend(["raw_key", "raw_value"]);
         } else if columns.field("raw_key").is_none() {
             // That column marks a table with upserts.
             reserved.push("raw_key");
         }
-        Ok(Some(Self { columns, reserved, rescued: options.get("rescuedRecordColumn").map(str::to_owned) }))
+        Ok(Some(Self {
+            columns,
+            reserved,
+            rescued: options.value(json_read::RESCUED_RECORD_COLUMN).map(str::to_owned),
+        }))
     }
 
     /// The expression that decodes keys or values. None if neither the table nor a schema nor JSON gives them a type.
@@ -287,8 +291,8 @@ fn decoder(column: &Column<'_>, target: &DataType, is_json: bool, mut options: O
     options.set(lossless::JSON_OPTION, is_json.to_string());
     let url = andiron_codecs::registry::option(&options, "url").unwrap_or_default().to_owned();
     options.set("schema.registry.url", url);
-    if options.get("mode").is_none() {
-        options.set("mode", "FAILFAST");
+    if !options.has(parsing::MODE) {
+        options.set(parsing::MODE.key, "FAILFAST");
     }
     call("from_json", column.bytes(), &to_json(target), options.iter())
 }

@@ -17,14 +17,13 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use futures::{StreamExt as _, TryStreamExt as _};
 use scylla::client::pager::TypedRowStream;
-use scylla::statement::Consistency;
 use scylla::statement::prepared::PreparedStatement;
 use scylla::value::Row;
 
 use super::decode;
 use super::encode::Cells;
 use super::filters::Selection;
-use super::options::{OPTIONS, TableOptions};
+use super::options::{TableOptions, cassandra};
 use super::table::{Role, Table, quoted};
 use crate::destination::failure;
 use crate::settings::Settings as _;
@@ -86,7 +85,7 @@ impl Reader {
         filters: &[Expr],
     ) -> Result<Vec<Arc<dyn PartitionStream>>, SparkError> {
         let (table, settings) = (Table::open(&self.options).await?, &self.options.settings);
-        let filters = if settings.typed(OPTIONS).flag("pushdown")? { filters } else { &[] };
+        let filters = if settings.value(cassandra::PUSHDOWN)? { filters } else { &[] };
         let Selection { conditions, values } = match Selection::of_keys(&table, filters) {
             Some(selection) => selection,
             None if has_murmur3_tokens(&table).await == Some(true) => {
@@ -100,10 +99,8 @@ impl Reader {
         let columns = joined(fields.iter().map(|field| quoted(field.name())), ", ");
         let clause = if conditions.is_empty() { String::new() } else { format!(" WHERE {}", conditions.join(" AND ")) };
         let mut select = table.prepare(&format!("SELECT {columns} FROM {}{clause}", table.cql_name)).await?;
-        select.set_consistency(
-            self.options.consistency("spark.cassandra.input.consistency.level", Consistency::LocalOne)?,
-        );
-        select.set_page_size(settings.count("spark.cassandra.input.fetch.sizeInRows", 1)?.unwrap_or(1000) as i32);
+        select.set_consistency(self.options.consistency(cassandra::INPUT_CONSISTENCY_LEVEL)?);
+        select.set_page_size(settings.count(cassandra::FETCH_ROWS, 1)? as i32);
         select.set_is_idempotent(true);
 
         let scan = Arc::new(Scan { table, select, schema: Arc::clone(schema) });

@@ -7,6 +7,7 @@ use std::time::Duration;
 use andiron_connector_api::connector::{DataWriter, Pending, WriteTask};
 use andiron_plan::spec::SaveMode;
 use andiron_planner::resolved::BatchStream;
+use andiron_values::options::{OptionalInteger, OptionalText};
 use andiron_values::{Exception, Options, SparkError};
 use arrow::array::RecordBatch;
 use arrow::datatypes::Schema;
@@ -21,7 +22,7 @@ use scylla::statement::prepared::PreparedStatement;
 use tokio::time::Instant;
 
 use super::encode::{Cells, type_name};
-use super::options::{OPTIONS, TableOptions};
+use super::options::{TableOptions, cassandra};
 use super::table::{Column, Role, Table, quoted};
 use crate::destination::{Destination, excerpt, failure};
 use crate::limits::RETRY_PAUSE;
@@ -36,8 +37,8 @@ enum Using {
 }
 
 impl Using {
-    fn new(settings: &Options, option: &str, setting: &str) -> Result<Self, SparkError> {
-        Ok(match (settings.get(option), settings.integer(setting)?) {
+    fn new(settings: &Options, option: OptionalText, setting: OptionalInteger) -> Result<Self, SparkError> {
+        Ok(match (settings.value(option), settings.value(setting)?) {
             (Some(text), _) => text.parse().map_or_else(|_| Self::Column(text.to_owned()), Self::Constant),
             (None, None | Some(0)) => Self::Default,
             (None, Some(constant)) => Self::Constant(constant),
@@ -65,35 +66,36 @@ pub(super) struct Output {
 
 impl Output {
     pub(super) fn new(options: TableOptions, mode: SaveMode) -> Result<Self, SparkError> {
-        const BATCH_ROWS: &str = "spark.cassandra.output.batch.size.rows";
-        const THROUGHPUT: &str = "spark.cassandra.output.throughputMBPerSec";
-
         let settings = &options.settings;
-        if mode == SaveMode::Overwrite && !settings.typed(OPTIONS).flag("confirm.truncate")? {
+        if mode == SaveMode::Overwrite && !settings.value(cassandra::CONFIRM_TRUNCATE)? {
             let message = "You are attempting to use overwrite mode which will truncate this table prior to inserting data. \
                 Set the option \"confirm.truncate\" to true, or use the mode \"Append\" to change existing rows.";
             return Err(SparkError::plain(Exception::Unsupported, message));
         }
 
-        let if_not_exists = settings.typed(OPTIONS).flag("spark.cassandra.output.ifNotExists")?;
-        let batch_rows = if settings.get(BATCH_ROWS) == Some("auto") { None } else { settings.count(BATCH_ROWS, 1)? };
-        let batch_bytes = settings.count("spark.cassandra.output.batch.size.bytes", 1)?.unwrap_or(1024);
-        let throughput = settings.get(THROUGHPUT).map(|text| {
+        let if_not_exists = settings.value(cassandra::OUTPUT_IF_NOT_EXISTS)?;
+        let batch_rows = if settings.get(cassandra::BATCH_ROWS.key) == Some("auto") {
+            None
+        } else {
+            settings.optional_count(cassandra::BATCH_ROWS, 1)?
+        };
+        let batch_bytes = settings.count(cassandra::BATCH_BYTES, 1)?;
+        let throughput = settings.value(cassandra::THROUGHPUT).map(|text| {
             text.parse::<f64>()
                 .ok()
                 .filter(|mb| *mb >= 1e-6)
-                .ok_or_else(|| invalid(THROUGHPUT, text, "a positive number"))
+                .ok_or_else(|| invalid(cassandra::THROUGHPUT.key, text, "a positive number"))
         });
         Ok(Self {
-            consistency: options.consistency("spark.cassandra.output.consistency.level", Consistency::LocalQuorum)?,
-            ttl: Using::new(settings, "ttl", "spark.cassandra.output.ttl")?,
-            timestamp: Using::new(settings, "writetime", "spark.cassandra.output.timestamp")?,
+            consistency: options.consistency(cassandra::OUTPUT_CONSISTENCY_LEVEL)?,
+            ttl: Using::new(settings, cassandra::TTL, cassandra::OUTPUT_TTL)?,
+            timestamp: Using::new(settings, cassandra::WRITETIME, cassandra::OUTPUT_TIMESTAMP)?,
             if_not_exists,
-            ignores_nulls: settings.typed(OPTIONS).flag("spark.cassandra.output.ignoreNulls")?,
+            ignores_nulls: settings.value(cassandra::OUTPUT_IGNORE_NULLS)?,
             // One row that exists would make Cassandra skip its whole batch.
             batch_rows_max: if if_not_exists { 1 } else { batch_rows.unwrap_or(usize::MAX).min(u16::MAX.into()) },
             batch_bytes_max: if batch_rows.is_some() { usize::MAX } else { batch_bytes },
-            concurrency: settings.count("spark.cassandra.output.concurrent.writes", 1)?.unwrap_or(5),
+            concurrency: settings.count(cassandra::OUTPUT_CONCURRENT_WRITES, 1)?,
             retries: options.retries()?,
             bytes_per_second: throughput.transpose()?.map(|mb| mb * f64::from(1 << 20)),
             options,

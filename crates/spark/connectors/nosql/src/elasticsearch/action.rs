@@ -8,6 +8,7 @@ use andiron_values::json_text::write_text;
 use andiron_values::{Options, SparkError};
 
 use super::document::Encoder;
+use super::options::es;
 use crate::destination::{excerpt, failure};
 use crate::settings::{Settings as _, invalid};
 use crate::value::{MACHINE_ZONE, Row, Value};
@@ -45,30 +46,32 @@ pub(super) struct Actions {
 impl Actions {
     pub(super) fn new(settings: &Options) -> Result<Self, SparkError> {
         let given = |key: &str| settings.get(key).map(str::trim).filter(|value| !value.is_empty());
-        let resource = given("es.resource.write").or(given("es.resource"));
+        let resource = given(es::RESOURCE_WRITE.key).or(given(es::RESOURCE.key));
         let resource = resource
             .ok_or_else(|| SparkError::illegal_argument("resource must be specified for Elasticsearch resources."))?;
-        let operation = settings.choice("es.write.operation", &OPERATIONS)?;
-        if matches!(operation.action, "update" | "delete") && given("es.mapping.id").is_none() {
-            let name = given("es.write.operation").unwrap_or_default();
+        let operation = settings.choice(es::WRITE_OPERATION, &OPERATIONS)?;
+        if matches!(operation.action, "update" | "delete") && given(es::MAPPING_ID.key).is_none() {
+            let name = given(es::WRITE_OPERATION.key).unwrap_or_default();
             return Err(SparkError::illegal_argument(format!(
                 "Operation [{name}] requires an id but none (es.mapping.id) was specified"
             )));
         }
 
-        let mapped = [("_id", "es.mapping.id"), ("routing", "es.mapping.routing"), ("version", "es.mapping.version")];
+        let mapped =
+            [("_id", es::MAPPING_ID.key), ("routing", es::MAPPING_ROUTING.key), ("version", es::MAPPING_VERSION.key)];
         let mut parameters: Vec<_> =
             mapped.iter().filter_map(|(name, key)| Some((*name, given(key)?.to_owned()))).collect();
-        if given("es.mapping.version").is_some() {
-            parameters.push(("version_type", format!("<{}>", given("es.mapping.version.type").unwrap_or("external"))));
+        if given(es::MAPPING_VERSION.key).is_some() {
+            let version_type = given(es::MAPPING_VERSION_TYPE.key).unwrap_or(es::MAPPING_VERSION_TYPE.default);
+            parameters.push(("version_type", format!("<{version_type}>")));
         }
         if let Some(retries) =
-            settings.count("es.update.retry.on.conflict", 0)?.filter(|_| operation.action == "update")
+            settings.optional_count(es::UPDATE_RETRY_ON_CONFLICT, 0)?.filter(|_| operation.action == "update")
         {
             parameters.push(("retry_on_conflict", format!("<{retries}>")));
         }
         let index = index_parts(resource)
-            .ok_or_else(|| invalid("es.resource", resource, "the name of one index, or a pattern with {field}"))?;
+            .ok_or_else(|| invalid(es::RESOURCE.key, resource, "the name of one index, or a pattern with {field}"))?;
         Ok(Self { operation, index, parameters, encoder: Encoder::new(settings) })
     }
 

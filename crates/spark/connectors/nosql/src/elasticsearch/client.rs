@@ -15,7 +15,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value as Json;
 
 use super::failures;
-use super::options::{duration, flag};
+use super::options::{duration, es, flag};
 use crate::destination::{excerpt, failure};
 use crate::limits::RESPONSE_BYTES_MAX;
 use crate::settings::{Settings as _, invalid, with_port};
@@ -47,11 +47,11 @@ impl Node {
             return Err(SparkError::illegal_argument(message));
         }
         let (scheme, rest) = address.split_once("://").unwrap_or(("http", address));
-        let scheme = if flag(settings, "es.net.ssl", false) { "https" } else { scheme };
+        let scheme = if flag(settings, es::SSL) { "https" } else { scheme };
         let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let uri = format!("{scheme}://{}", with_port(host, settings.count("es.port", 1)?.unwrap_or(9200)));
+        let uri = format!("{scheme}://{}", with_port(host, settings.count(es::PORT, 1)?));
         let origin = uri.parse().ok().filter(|uri: &hyper::Uri| uri.port().is_some()).and_then(|uri| Origin::of(&uri));
-        let origin = origin.ok_or_else(|| invalid("es.nodes", &uri, "a host with an optional scheme and port"))?;
+        let origin = origin.ok_or_else(|| invalid(es::NODES.key, &uri, "a host with an optional scheme and port"))?;
 
         let tls = |name: &str| {
             let name = name.replace("password", "pass");
@@ -59,10 +59,10 @@ impl Node {
             Some(value.strip_prefix("file://").filter(|_| name.ends_with("location")).unwrap_or(value).to_owned())
         };
         let mut http = HttpClient::new(&origin, RESPONSE_BYTES_MAX, tls).map_err(SparkError::illegal_argument)?;
-        http.read_timeout = duration(settings, "es.http.timeout", "1m")?;
+        http.read_timeout = duration(settings, es::HTTP_TIMEOUT)?;
         http.connect_timeout = http.read_timeout;
 
-        let path = settings.get("es.nodes.path.prefix").unwrap_or(path).trim_matches('/');
+        let path = settings.value(es::NODES_PATH_PREFIX).unwrap_or(path).trim_matches('/');
         Ok(Self { origin, prefix: if path.is_empty() { "/".to_owned() } else { format!("/{path}/") }, http })
     }
 
@@ -77,21 +77,20 @@ impl Node {
 
 impl Client {
     pub(super) fn new(settings: &Options) -> Result<Self, SparkError> {
-        let nodes = settings.list("es.nodes", "localhost");
+        let nodes = settings.list(es::NODES);
         let nodes =
             nodes.iter().map(|address| Node::new(address, settings).map(Arc::new)).collect::<Result<Vec<_>, _>>()?;
         if nodes.is_empty() {
-            return Err(invalid("es.nodes", "", "a list of hosts"));
+            return Err(invalid(es::NODES.key, "", "a list of hosts"));
         }
-        let trusts_any = flag(settings, "es.net.ssl.cert.allow.self.signed", false)
-            && settings.get("es.net.ssl.truststore.location").is_none();
+        let trusts_any = flag(settings, es::ALLOW_SELF_SIGNED) && !settings.has(es::SSL_TRUSTSTORE_LOCATION);
         if trusts_any && nodes.iter().any(|node| node.origin.is_https) {
             let error = SparkError::unsupported("the option `es.net.ssl.cert.allow.self.signed` for Elasticsearch");
             return Err(error.with_note("Name the certificate with es.net.ssl.truststore.location."));
         }
 
-        let login = settings.get("es.net.http.auth.user").filter(|user| !user.is_empty()).map(|user| {
-            let password = settings.get("es.net.http.auth.pass").unwrap_or_default();
+        let login = settings.value(es::HTTP_AUTH_USER).filter(|user| !user.is_empty()).map(|user| {
+            let password = settings.value(es::HTTP_AUTH_PASS);
             format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
         });
         let given = settings.iter().filter_map(|(key, value)| Some((key.strip_prefix("es.net.http.header.")?, value)));
@@ -103,7 +102,7 @@ impl Client {
                 SparkError::illegal_argument(format!("es.net.http.header.{name} is no valid HTTP header"))
             })?;
         }
-        Ok(Self { nodes, headers, retries: settings.count("es.http.retries", 0)?.unwrap_or(3) })
+        Ok(Self { nodes, headers, retries: settings.count(es::HTTP_RETRIES, 0)? })
     }
 
     fn request(

@@ -4,7 +4,7 @@ use andiron_values::json_text::write_text;
 use andiron_values::{Options, SparkError};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
-use super::options::flag;
+use super::options::{es, flag};
 use crate::destination::failure;
 use crate::settings::Settings as _;
 use crate::value::Value;
@@ -19,9 +19,9 @@ pub(super) struct Encoder {
 impl Encoder {
     pub(super) fn new(settings: &Options) -> Self {
         Self {
-            writes_nulls: flag(settings, "es.spark.dataframe.write.null", false),
-            included: settings.list("es.mapping.include", ""),
-            excluded: settings.list("es.mapping.exclude", ""),
+            writes_nulls: flag(settings, es::WRITE_NULL),
+            included: settings.list(es::MAPPING_INCLUDE),
+            excluded: settings.list(es::MAPPING_EXCLUDE),
         }
     }
 

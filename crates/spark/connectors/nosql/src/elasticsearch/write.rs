@@ -15,7 +15,7 @@ use serde_json::{Value as Json, json};
 
 use super::action::Actions;
 use super::client::{Client, escaped, is_busy, reason};
-use super::options::{bytes, duration, flag};
+use super::options::{bytes, duration, es, flag};
 use crate::destination::{Destination, failure};
 use crate::settings::Settings as _;
 use crate::value::Rows;
@@ -53,21 +53,21 @@ impl Bulk {
 
 impl Output {
     pub(super) fn new(settings: &Options) -> Result<Self, SparkError> {
-        let pipeline = settings.get("es.ingest.pipeline").filter(|name| !name.is_empty());
+        let pipeline = settings.value(es::INGEST_PIPELINE).filter(|name| !name.is_empty());
         let pipeline = pipeline.map(|name| format!("&pipeline={}", escaped(name))).unwrap_or_default();
         // A negative count means as many as the limit allows.
-        let retries = settings.integer("es.batch.write.retry.count")?.unwrap_or(3).try_into().unwrap_or(usize::MAX);
-        let retries = retries.min(settings.count("es.batch.write.retry.limit", 0)?.unwrap_or(50));
+        let retries = settings.value(es::RETRY_COUNT)?.try_into().unwrap_or(usize::MAX);
+        let retries = retries.min(settings.count(es::RETRY_LIMIT, 0)?);
         Ok(Self {
             actions: Actions::new(settings)?,
             client: Client::new(settings)?,
             bulk_path: format!("_bulk?filter_path=error,items.*.status,items.*.error{pipeline}"),
-            creates_index: flag(settings, "es.index.auto.create", true),
-            refreshes: flag(settings, "es.batch.write.refresh", true),
-            bulk_entries_max: settings.count("es.batch.size.entries", 0)?.unwrap_or(1000),
-            bulk_bytes_max: bytes(settings, "es.batch.size.bytes", "1mb")?,
-            retries: settings.choice("es.batch.write.retry.policy", &[("simple", retries), ("none", 0)])?,
-            retry_pause: duration(settings, "es.batch.write.retry.wait", "10s")?,
+            creates_index: flag(settings, es::INDEX_AUTO_CREATE),
+            refreshes: flag(settings, es::REFRESH),
+            bulk_entries_max: settings.count(es::BATCH_SIZE_ENTRIES, 0)?,
+            bulk_bytes_max: bytes(settings, es::BATCH_SIZE_BYTES)?,
+            retries: settings.choice(es::RETRY_POLICY, &[("simple", retries), ("none", 0)])?,
+            retry_pause: duration(settings, es::RETRY_WAIT)?,
         })
     }
 

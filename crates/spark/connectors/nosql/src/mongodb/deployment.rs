@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
 use super::connection::{Connection, failed};
-use super::uri::Uri;
+use super::uri::{Uri, uri_options};
 use crate::destination::failure;
 use crate::limits::{MEMBERS_MAX, PRIMARY_HEAD_START, RETRY_PAUSE};
 use crate::settings::Settings as _;
@@ -49,18 +49,16 @@ enum Probe {
 impl Deployment {
     pub(super) fn new(uri: Uri) -> Result<Self, SparkError> {
         let options = &uri.options;
-        let millis = |key, least, default| {
-            options.count(key, least).map(|ms| Duration::from_millis(ms.unwrap_or(default) as u64))
-        };
+        let millis = |option| options.count(option, 0).map(|ms| Duration::from_millis(ms as u64));
         Ok(Self {
             tls: uri.tls()?,
             is_direct: options
-                .bool("directConnection")?
-                .unwrap_or(uri.hosts.len() == 1 && options.get("replicaSet").is_none()),
-            connect_timeout: options.timeout("connectTimeoutMS", 10_000)?,
-            selection_timeout: millis("serverSelectionTimeoutMS", 0, 30_000)?,
-            socket_timeout: options.timeout("socketTimeoutMS", 0)?,
-            heartbeat_interval: millis("heartbeatFrequencyMS", 0, 10_000)?.max(RETRY_PAUSE),
+                .value(uri_options::DIRECT_CONNECTION)?
+                .unwrap_or(uri.hosts.len() == 1 && !options.has(uri_options::REPLICA_SET)),
+            connect_timeout: options.timeout(uri_options::CONNECT_TIMEOUT_MS)?,
+            selection_timeout: millis(uri_options::SERVER_SELECTION_TIMEOUT_MS)?,
+            socket_timeout: options.timeout(uri_options::SOCKET_TIMEOUT_MS)?,
+            heartbeat_interval: millis(uri_options::HEARTBEAT_FREQUENCY_MS)?.max(RETRY_PAUSE),
             topology: Mutex::default(),
             uri,
         })
@@ -116,7 +114,8 @@ impl Deployment {
         let mut connection = self.open(host).await?;
         self.observe(&connection.hello).map_err(|reason| failed(host, reason))?;
         if let Some((user, password)) = &self.uri.login {
-            let source = self.uri.options.get("authSource").or(self.uri.database.as_deref()).unwrap_or("admin");
+            let source =
+                self.uri.options.value(uri_options::AUTH_SOURCE).or(self.uri.database.as_deref()).unwrap_or("admin");
             if let Err(error) = connection.log_in(user, password, source).await {
                 return if connection.is_lost { Err(error) } else { Ok(Probe::LoginRefused(error)) };
             }
@@ -130,7 +129,8 @@ impl Deployment {
 
     /// Learns from a server's description of itself. Fails unless it takes writes.
     fn observe(&self, hello: &Document) -> Result<(), &'static str> {
-        if self.uri.options.get("replicaSet").is_some_and(|name| hello.get_str("setName").ok() != Some(name)) {
+        let replica_set = self.uri.options.value(uri_options::REPLICA_SET);
+        if replica_set.is_some_and(|name| hello.get_str("setName").ok() != Some(name)) {
             return Err("not a member of the replica set that the connection string names");
         }
         let mut topology = self.topology.lock();

@@ -2,20 +2,39 @@
 
 use andiron_security::secret::Secret;
 use andiron_security::tls::{Tls, TlsSettings};
-use andiron_values::options::OptionTable;
-use andiron_values::options::OptionUse::{Flag, Only, Refused};
-use andiron_values::{Options, SparkError};
+use andiron_values::options::Flag;
+use andiron_values::{Options, SparkError, option_table};
 use percent_encoding::percent_decode_str;
 
 use crate::settings::with_port;
 
-pub(super) const OPTIONS: &OptionTable = &[
-    ("authMechanism", Only("SCRAM-SHA-256")),
-    ("loadBalanced", Only("false")),
-    ("proxyHost", Refused),
-    ("tlsAllowInvalidCertificates", Only("false")),
-    ("retryWrites", Flag(true)),
-];
+option_table! {
+    pub(super) mod uri_options {
+        "authSource" as AUTH_SOURCE: Text;
+        "replicaSet" as REPLICA_SET: Text;
+        "directConnection" as DIRECT_CONNECTION: Flag;
+        "connectTimeoutMS" as CONNECT_TIMEOUT_MS: Integer(10_000);
+        "serverSelectionTimeoutMS" as SERVER_SELECTION_TIMEOUT_MS: Integer(30_000);
+        "socketTimeoutMS" as SOCKET_TIMEOUT_MS: Integer(0);
+        "heartbeatFrequencyMS" as HEARTBEAT_FREQUENCY_MS: Integer(10_000);
+        "w" as W: Text;
+        "journal" as JOURNAL: Flag;
+        "wTimeoutMS" as W_TIMEOUT_MS: Integer;
+        "tls" as TLS: Flag(false);
+        "ssl" as SSL: Flag(false);
+        "tlsAllowInvalidHostnames" as TLS_ALLOW_INVALID_HOSTNAMES: Flag(false);
+        "sslInvalidHostNameAllowed" as SSL_INVALID_HOST_NAME_ALLOWED: Flag(false);
+        "tlsInsecure" as TLS_INSECURE: Flag(false);
+        "tlsCAFile" as TLS_CA_FILE: Text;
+        "tlsCertificateKeyFile" as TLS_CERTIFICATE_KEY_FILE: Text;
+        "tlsCertificateKeyFilePassword" as TLS_CERTIFICATE_KEY_FILE_PASSWORD: Text;
+        "authMechanism": Only("SCRAM-SHA-256");
+        "loadBalanced": Only("false");
+        "proxyHost": Refused;
+        "tlsAllowInvalidCertificates": Only("false");
+        "retryWrites" as RETRY_WRITES: Flag(true);
+    }
+}
 
 pub(super) struct Uri {
     /// Each with its port.
@@ -49,28 +68,32 @@ impl Uri {
         for (key, value) in query.split(['&', ';']).filter_map(|pair| pair.split_once('=')) {
             options.set(key, decoded(value)?);
         }
-        options.check("a connection to MongoDB", OPTIONS)?;
+        options.check("a connection to MongoDB", uri_options::TABLE)?;
 
         let namespace = decoded(namespace)?;
         let mut names = namespace.splitn(2, '.').map(|name| (!name.is_empty()).then(|| name.to_owned()));
         Ok(Self { hosts, login, database: names.next().flatten(), collection: names.next().flatten(), options })
     }
 
-    fn any_is_true(&self, keys: &[&str]) -> Result<bool, SparkError> {
-        keys.iter().try_fold(false, |any, key| Ok(any | (self.options.bool(key)? == Some(true))))
+    fn any_is_true(&self, flags: &[Flag]) -> Result<bool, SparkError> {
+        flags.iter().try_fold(false, |any, flag| Ok(any | self.options.value(*flag)?))
     }
 
     pub(super) fn tls(&self) -> Result<Option<Tls>, SparkError> {
-        if !self.any_is_true(&["tls", "ssl"])? {
+        if !self.any_is_true(&[uri_options::TLS, uri_options::SSL])? {
             return Ok(None);
         }
-        let any_name = self.any_is_true(&["tlsAllowInvalidHostnames", "sslInvalidHostNameAllowed", "tlsInsecure"])?;
+        let any_name = self.any_is_true(&[
+            uri_options::TLS_ALLOW_INVALID_HOSTNAMES,
+            uri_options::SSL_INVALID_HOST_NAME_ALLOWED,
+            uri_options::TLS_INSECURE,
+        ])?;
         let tls = TlsSettings::read(|name| {
             let value = match name {
                 "ssl.truststore.type" | "ssl.keystore.type" => Some("PEM"),
-                "ssl.truststore.location" => self.options.get("tlsCAFile"),
-                "ssl.keystore.location" => self.options.get("tlsCertificateKeyFile"),
-                "ssl.key.password" => self.options.get("tlsCertificateKeyFilePassword"),
+                "ssl.truststore.location" => self.options.value(uri_options::TLS_CA_FILE),
+                "ssl.keystore.location" => self.options.value(uri_options::TLS_CERTIFICATE_KEY_FILE),
+                "ssl.key.password" => self.options.value(uri_options::TLS_CERTIFICATE_KEY_FILE_PASSWORD),
                 "ssl.endpoint.identification.algorithm" => any_name.then_some(""),
                 _ => None,
             };

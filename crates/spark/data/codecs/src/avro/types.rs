@@ -4,6 +4,7 @@ use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_schemas::avro::{DataKind, DataSchema, Logical};
 use andiron_values::{Options, SparkError};
 
+use crate::options::avro_read;
 use crate::records::{COLUMNS_MAX, TYPE_DEPTH_MAX};
 
 /// The options for Avro types that have no direct Spark equivalent.
@@ -18,12 +19,12 @@ pub struct Shape {
 impl Shape {
     /// Parses the options `recursiveFieldMaxDepth` and `enableStableIdentifiersForUnionType`.
     pub fn parse(options: &Options) -> Result<Self, SparkError> {
-        let recursion_max = options.integer("recursiveFieldMaxDepth")?.unwrap_or(-1);
+        let recursion_max = options.value(avro_read::RECURSIVE_FIELD_MAX_DEPTH)?;
         if recursion_max > 15 {
             return Err(SparkError::illegal_argument("Valid range of recursiveFieldMaxDepth is 0 - 15."));
         }
         Ok(Self {
-            stable_unions: options.bool("enableStableIdentifiersForUnionType")?.unwrap_or(false),
+            stable_unions: options.value(avro_read::STABLE_UNIONS)?,
             recursion_max: usize::try_from(recursion_max).unwrap_or(0),
         })
     }

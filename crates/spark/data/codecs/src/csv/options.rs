@@ -1,11 +1,11 @@
 //! The options for reading CSV, and the parsers that the writer's options share.
 
 use andiron_values::datetime::{TimeFormats, TimeSettings};
-use andiron_values::options::TypedOptions;
+use andiron_values::options::{Integer, Text};
 use andiron_values::{Options, SparkError};
 use serde::{Deserialize, Serialize};
 
-use crate::csv::option_tables::CSV_READ;
+use crate::options::{csv_read, csv_separator, parsing};
 use crate::parse_mode::{ParseMode, sampling_ratio};
 
 /// How a quote that is neither escaped nor closing is handled within a quoted value.
@@ -99,20 +99,20 @@ pub struct CsvReadOptions {
 }
 
 /// Parses an option that is one character. An empty string means that the marker is not used.
-pub(super) fn marker(options: TypedOptions<'_>, key: &str) -> Result<String, SparkError> {
-    match options.text(key)? {
+pub(super) fn marker(options: &Options, option: Text) -> Result<String, SparkError> {
+    match options.value(option) {
         "\u{0}" => Ok(String::new()),
         text if text.chars().count() <= 1 => Ok(text.to_owned()),
         _ => Err(SparkError::plain(
             andiron_values::Exception::Spark,
-            format!("{key} cannot be more than one character."),
+            format!("{option} cannot be more than one character."),
         )),
     }
 }
 
 /// Parses the option `sep`, with Java escapes such as `\t`.
 pub(super) fn separator(options: &Options) -> Result<String, SparkError> {
-    let text = options.get("sep").or_else(|| options.get("delimiter")).unwrap_or(",");
+    let text = options.value(csv_separator::SEP).unwrap_or(options.value(csv_separator::DELIMITER));
     if text.is_empty() {
         return Err(SparkError::new(
             andiron_values::Exception::IllegalArgument,
@@ -169,24 +169,23 @@ impl CsvReadOptions {
         corrupt_column: &str,
         settings: impl Into<TimeSettings>,
     ) -> Result<Self, SparkError> {
-        options.check("reading csv", CSV_READ)?;
-        let typed = options.typed(CSV_READ);
+        options.check("reading csv", csv_read::TABLE)?;
 
         let mut placeholders = Vec::new();
         let delimiter = CsvFormat::byte_of(&mut placeholders, &separator(options)?);
-        let quote = CsvFormat::byte_of(&mut placeholders, &marker(typed, "quote")?);
-        let escape = CsvFormat::byte_of(&mut placeholders, &marker(typed, "escape")?);
-        let escape_escape = match marker(typed, "charToEscapeQuoteEscaping")?.as_str() {
+        let quote = CsvFormat::byte_of(&mut placeholders, &marker(options, csv_read::QUOTE)?);
+        let escape = CsvFormat::byte_of(&mut placeholders, &marker(options, csv_read::ESCAPE)?);
+        let escape_escape = match marker(options, csv_read::CHAR_TO_ESCAPE_QUOTE_ESCAPING)?.as_str() {
             "" if quote == escape => 0,
             "" => escape,
             text => CsvFormat::byte_of(&mut placeholders, text),
         };
-        let comment = match marker(typed, "comment")?.as_str() {
+        let comment = match marker(options, csv_read::COMMENT)?.as_str() {
             "" => None,
             text => Some(CsvFormat::byte_of(&mut placeholders, text)),
         };
 
-        let unescaped = typed.text("unescapedQuoteHandling")?.to_ascii_uppercase();
+        let unescaped = options.value(csv_read::UNESCAPED_QUOTE_HANDLING).to_ascii_uppercase();
         let unescaped_quotes = match unescaped.as_str() {
             "STOP_AT_CLOSING_QUOTE" => UnescapedQuotes::StopAtClosingQuote,
             "STOP_AT_DELIMITER" => UnescapedQuotes::StopAtDelimiter,
@@ -200,10 +199,12 @@ impl CsvReadOptions {
             }
         };
 
-        let size = |key: &str| typed.number(key).map(|size| usize::try_from(size).ok());
-        let text = |key: &str| typed.text(key).map(str::to_owned);
-        let (trim_leading, trim_trailing) =
-            (typed.flag("ignoreLeadingWhiteSpace")?, typed.flag("ignoreTrailingWhiteSpace")?);
+        let size = |option: Integer| options.value(option).map(|size| usize::try_from(size).ok());
+        let text = |option: Text| options.value(option).to_owned();
+        let (trim_leading, trim_trailing) = (
+            options.value(csv_read::IGNORE_LEADING_WHITE_SPACE)?,
+            options.value(csv_read::IGNORE_TRAILING_WHITE_SPACE)?,
+        );
         Ok(Self {
             format: CsvFormat {
                 delimiter,
@@ -215,23 +216,23 @@ impl CsvReadOptions {
                 trim_trailing,
                 is_plain: !trim_leading && !trim_trailing && comment.is_none() && placeholders.is_empty(),
                 unescaped_quotes,
-                max_columns: size("maxColumns")?.unwrap_or(20_480),
-                max_chars: size("maxCharsPerColumn")?,
+                max_columns: size(csv_read::MAX_COLUMNS)?.unwrap_or(csv_read::MAX_COLUMNS.default as usize),
+                max_chars: size(csv_read::MAX_CHARS_PER_COLUMN)?,
                 placeholders,
             },
-            header: typed.flag("header")?,
-            infer_schema: typed.flag("inferSchema")?,
-            enforce_schema: typed.flag("enforceSchema")?,
+            header: options.value(csv_read::HEADER)?,
+            infer_schema: options.value(csv_read::INFER_SCHEMA)?,
+            enforce_schema: options.value(csv_read::ENFORCE_SCHEMA)?,
             sampling_ratio: sampling_ratio(options)?,
-            multi_line: typed.flag("multiLine")?,
+            multi_line: options.value(csv_read::MULTI_LINE)?,
             mode: ParseMode::parse(options),
-            corrupt_column: options.get("columnNameOfCorruptRecord").unwrap_or(corrupt_column).to_owned(),
-            null_value: text("nullValue")?,
-            empty_value: text("emptyValue")?,
-            nan_value: text("nanValue")?,
-            positive_inf: text("positiveInf")?,
-            negative_inf: text("negativeInf")?,
-            prefer_date: typed.flag("preferDate")?,
+            corrupt_column: options.value(parsing::CORRUPT_COLUMN).unwrap_or(corrupt_column).to_owned(),
+            null_value: text(csv_read::NULL_VALUE),
+            empty_value: text(csv_read::EMPTY_VALUE),
+            nan_value: text(csv_read::NAN_VALUE),
+            positive_inf: text(csv_read::POSITIVE_INF),
+            negative_inf: text(csv_read::NEGATIVE_INF),
+            prefer_date: options.value(csv_read::PREFER_DATE)?,
             times: TimeFormats::for_reading(options, settings.into())?,
         })
     }

@@ -3,6 +3,7 @@
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_values::datetime::{TimeFormats, TimeSettings};
 use andiron_values::number::write_java_decimal;
+use andiron_values::options::Text;
 use andiron_values::print::Printer;
 use andiron_values::{Options, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::columns::unsupported_type;
 use super::options::{marker, separator};
-use crate::csv::option_tables::CSV_WRITE;
+use crate::options::csv_write;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct CsvWriteOptions {
@@ -35,29 +36,28 @@ pub struct CsvWriteOptions {
 impl CsvWriteOptions {
     /// Parses the options, with Spark's defaults for absent ones.
     pub fn parse(options: &Options, settings: impl Into<TimeSettings>) -> Result<Self, SparkError> {
-        options.check("writing csv", CSV_WRITE)?;
-        let typed = options.typed(CSV_WRITE);
-        let text = |key: &str| typed.text(key).map(str::to_owned);
-        let (quote, escape) = (marker(typed, "quote")?, marker(typed, "escape")?);
-        let escape_escape = match marker(typed, "charToEscapeQuoteEscaping")? {
+        options.check("writing csv", csv_write::TABLE)?;
+        let text = |option: Text| options.value(option).to_owned();
+        let (quote, escape) = (marker(options, csv_write::QUOTE)?, marker(options, csv_write::ESCAPE)?);
+        let escape_escape = match marker(options, csv_write::CHAR_TO_ESCAPE_QUOTE_ESCAPING)? {
             unset if unset.is_empty() && quote != escape => escape.clone(),
             other => other,
         };
 
         Ok(Self {
-            header: typed.flag("header")?,
+            header: options.value(csv_write::HEADER)?,
             delimiter: separator(options)?,
             quote,
             escape,
             escape_escape,
-            comment: marker(typed, "comment")?,
-            quote_all: typed.flag("quoteAll")?,
-            escape_quotes: typed.flag("escapeQuotes")?,
-            trim_leading: typed.flag("ignoreLeadingWhiteSpace")?,
-            trim_trailing: typed.flag("ignoreTrailingWhiteSpace")?,
-            null_value: text("nullValue")?,
-            empty_value: text("emptyValue")?,
-            line_end: text("lineSep")?,
+            comment: marker(options, csv_write::COMMENT)?,
+            quote_all: options.value(csv_write::QUOTE_ALL)?,
+            escape_quotes: options.value(csv_write::ESCAPE_QUOTES)?,
+            trim_leading: options.value(csv_write::IGNORE_LEADING_WHITE_SPACE)?,
+            trim_trailing: options.value(csv_write::IGNORE_TRAILING_WHITE_SPACE)?,
+            null_value: text(csv_write::NULL_VALUE),
+            empty_value: text(csv_write::EMPTY_VALUE),
+            line_end: text(csv_write::LINE_SEP),
             times: TimeFormats::for_writing(options, settings.into())?,
         })
     }

@@ -1,15 +1,16 @@
 //! Converts a value to the type of its column, if that loses nothing and can mean only one thing.
 
 use andiron_plan::spec::DataType as SparkType;
+use andiron_values::options::OptionalText;
 use andiron_values::{Options, SparkError, types};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 
 use super::schema::{Schema, date, timestamp, variable_decimal};
 use super::value::{Value, decimal_text, significand, unscaled};
+use crate::options::change_records;
 
-const PLACEHOLDER: &str = "__debezium_unavailable_value";
-/// In an array of UUIDs it is the UUID of that name.
+/// In an array of UUIDs the placeholder is the UUID of its default text.
 const PLACEHOLDER_UUID: &str = "b68a35a7-17ad-35b3-af2a-ae46edb4545a";
 
 /// Java prints a double with at most so many digits.
@@ -28,16 +29,16 @@ pub(super) struct Rules {
     has_precise_decimals: Option<bool>,
 }
 
-fn choice<T: Copy>(options: &Options, name: &str, values: &[(&str, T)]) -> Result<Option<T>, SparkError> {
-    let Some(given) = options.get(name) else { return Ok(None) };
+fn choice<T: Copy>(options: &Options, option: OptionalText, values: &[(&str, T)]) -> Result<Option<T>, SparkError> {
+    let Some(given) = options.value(option) else { return Ok(None) };
     let found = values.iter().find(|(word, _)| word.eq_ignore_ascii_case(given)).map(|(_, value)| Some(*value));
     let words = Vec::from_iter(values.iter().map(|(word, _)| *word)).join(", ");
-    found.ok_or_else(|| SparkError::illegal_argument(format!("the option `{name}` is one of {words}, not {given}")))
+    found.ok_or_else(|| SparkError::illegal_argument(format!("the option `{option}` is one of {words}, not {given}")))
 }
 
 impl Rules {
     pub(super) fn parse(options: &Options) -> Result<Self, SparkError> {
-        let text = options.get("unavailable.value.placeholder").unwrap_or(PLACEHOLDER);
+        let text = options.value(change_records::PLACEHOLDER);
         if text.is_empty() || text.starts_with("hex:") {
             return Err(SparkError::unsupported("an `unavailable.value.placeholder` that is empty or in hex"));
         }
@@ -46,8 +47,8 @@ impl Rules {
         let modes = [("precise", true), ("string", false), ("double", false)];
         Ok(Self {
             placeholders: [text.to_owned(), BASE64_STANDARD.encode(text), hstore, PLACEHOLDER_UUID.to_owned()],
-            unit_ns: choice(options, "timestampUnit", &units)?,
-            has_precise_decimals: choice(options, "decimal.handling.mode", &modes)?,
+            unit_ns: choice(options, change_records::TIMESTAMP_UNIT, &units)?,
+            has_precise_decimals: choice(options, change_records::DECIMAL_HANDLING_MODE, &modes)?,
         })
     }
 

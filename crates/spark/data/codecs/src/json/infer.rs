@@ -12,6 +12,7 @@ use super::records::text_of;
 use super::strict::StrictParser;
 use super::tape::{TapeNode, Token};
 use crate::csv::number::precision_and_scale;
+use crate::options::json_read;
 use crate::parse_mode::{ParseMode, malformed};
 
 /// The options of schema inference.
@@ -26,13 +27,12 @@ pub struct InferRules {
 
 impl InferRules {
     pub fn parse(options: &Options, read: JsonReadOptions) -> Result<Self, SparkError> {
-        let flag = |key: &str| Ok::<bool, SparkError>(options.bool(key)?.unwrap_or(false));
         Ok(Self {
             options: read,
             mode: ParseMode::parse(options),
-            prefers_decimal: flag("prefersDecimal")?,
-            infer_timestamp: flag("inferTimestamp")?,
-            drop_all_null: flag("dropFieldIfAllNull")?,
+            prefers_decimal: options.value(json_read::PREFERS_DECIMAL)?,
+            infer_timestamp: options.value(json_read::INFER_TIMESTAMP)?,
+            drop_all_null: options.value(json_read::DROP_FIELD_IF_ALL_NULL)?,
         })
     }
 }

@@ -1,11 +1,15 @@
 //! The options of `from_json` and `to_json`.
 
 use andiron_values::datetime::{TimeFormats, TimeSettings, Zone};
+use andiron_values::options::Flag;
 use andiron_values::{Options, SparkError};
 use serde::{Deserialize, Serialize};
 
-/// The option for [`JsonReadOptions::keeps_objects_whole`].
-pub const WHOLE_OBJECTS: &str = "andiron.whole.objects";
+use crate::options::{json_read, json_write, parsing, to_json};
+use crate::parse_mode::ParseMode;
+
+/// The internal option for [`JsonReadOptions::keeps_objects_whole`].
+pub const WHOLE_OBJECTS: Flag = Flag { key: "andiron.whole.objects", default: false };
 
 /// How `from_json` handles a malformed row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -62,14 +66,14 @@ impl JsonReadOptions {
             corrupt_record_column: "_corrupt_record".to_owned(),
             rescued_record_column: None,
             times: TimeFormats::new(zone),
-            unquoted_names: false,
-            single_quotes: true,
-            leading_zeros: false,
-            non_numeric_numbers: true,
-            any_escape: false,
-            control_characters: false,
-            comments: false,
-            primitives_as_string: false,
+            unquoted_names: json_read::ALLOW_UNQUOTED_FIELD_NAMES.default,
+            single_quotes: json_read::ALLOW_SINGLE_QUOTES.default,
+            leading_zeros: json_read::ALLOW_NUMERIC_LEADING_ZEROS.default,
+            non_numeric_numbers: json_read::ALLOW_NON_NUMERIC_NUMBERS.default,
+            any_escape: json_read::ALLOW_ANY_ESCAPE.default,
+            control_characters: json_read::ALLOW_UNQUOTED_CONTROL_CHARS.default,
+            comments: json_read::ALLOW_COMMENTS.default,
+            primitives_as_string: json_read::PRIMITIVES_AS_STRING.default,
             lone_surrogates: true,
             lossy_text: true,
             keeps_objects_whole: false,
@@ -82,45 +86,36 @@ impl JsonReadOptions {
     /// Parses the options, with Spark's defaults for absent ones.
     pub fn parse(options: &Options, settings: impl Into<TimeSettings>) -> Result<Self, SparkError> {
         let mut read = Self { times: TimeFormats::for_reading(options, settings.into())?, ..Self::new(Zone::UTC) };
-        if let Some(mode) = options.get("mode") {
-            read.mode = match mode.to_ascii_uppercase().as_str() {
-                "FAILFAST" => JsonMode::FailFast,
-                "DROPMALFORMED" => {
-                    return Err(SparkError::analysis(
-                        "PARSE_MODE_UNSUPPORTED",
-                        "42601",
-                        "The function `from_json` doesn't support the DROPMALFORMED mode. Acceptable modes are PERMISSIVE and FAILFAST.",
-                    )
-                    .with("funcName", "`from_json`")
-                    .with("mode", "DROPMALFORMED"));
-                }
-                // Spark treats an unknown mode as PERMISSIVE.
-                _ => JsonMode::Permissive,
-            };
-        }
+        read.mode = match ParseMode::parse(options) {
+            ParseMode::FailFast => JsonMode::FailFast,
+            ParseMode::DropMalformed => {
+                return Err(SparkError::analysis(
+                    "PARSE_MODE_UNSUPPORTED",
+                    "42601",
+                    "The function `from_json` doesn't support the DROPMALFORMED mode. Acceptable modes are PERMISSIVE and FAILFAST.",
+                )
+                .with("funcName", "`from_json`")
+                .with("mode", "DROPMALFORMED"));
+            }
+            ParseMode::Permissive => JsonMode::Permissive,
+        };
 
-        if let Some(name) = options.get("columnNameOfCorruptRecord") {
+        if let Some(name) = options.value(parsing::CORRUPT_COLUMN) {
             name.clone_into(&mut read.corrupt_record_column);
         }
-        read.rescued_record_column = options.get("rescuedRecordColumn").map(str::to_owned);
-        read.keeps_objects_whole = options.bool(WHOLE_OBJECTS)?.unwrap_or(false);
+        read.rescued_record_column = options.value(json_read::RESCUED_RECORD_COLUMN).map(str::to_owned);
+        read.keeps_objects_whole = options.value(WHOLE_OBJECTS)?;
         read.lossy_text = !read.keeps_objects_whole;
-        read.is_us_locale = options.get("locale").is_none_or(|locale| locale.eq_ignore_ascii_case("en-US"));
+        read.is_us_locale = options.value(json_read::LOCALE).eq_ignore_ascii_case("en-US");
 
-        for (key, flag) in [
-            ("allowUnquotedFieldNames", &mut read.unquoted_names),
-            ("allowSingleQuotes", &mut read.single_quotes),
-            ("allowNumericLeadingZeros", &mut read.leading_zeros),
-            ("allowNonNumericNumbers", &mut read.non_numeric_numbers),
-            ("allowBackslashEscapingAnyCharacter", &mut read.any_escape),
-            ("allowUnquotedControlChars", &mut read.control_characters),
-            ("allowComments", &mut read.comments),
-            ("primitivesAsString", &mut read.primitives_as_string),
-        ] {
-            if let Some(value) = options.bool(key)? {
-                *flag = value;
-            }
-        }
+        read.unquoted_names = options.value(json_read::ALLOW_UNQUOTED_FIELD_NAMES)?;
+        read.single_quotes = options.value(json_read::ALLOW_SINGLE_QUOTES)?;
+        read.leading_zeros = options.value(json_read::ALLOW_NUMERIC_LEADING_ZEROS)?;
+        read.non_numeric_numbers = options.value(json_read::ALLOW_NON_NUMERIC_NUMBERS)?;
+        read.any_escape = options.value(json_read::ALLOW_ANY_ESCAPE)?;
+        read.control_characters = options.value(json_read::ALLOW_UNQUOTED_CONTROL_CHARS)?;
+        read.comments = options.value(json_read::ALLOW_COMMENTS)?;
+        read.primitives_as_string = options.value(json_read::PRIMITIVES_AS_STRING)?;
         Ok(read)
     }
 }
@@ -141,10 +136,10 @@ impl JsonWriteOptions {
     /// Parses the options, with Spark's defaults for absent ones.
     pub fn parse(options: &Options, settings: impl Into<TimeSettings>) -> Result<Self, SparkError> {
         let mut write = Self { times: TimeFormats::for_writing(options, settings.into())?, ..Self::new(Zone::UTC) };
-        if let Some(value) = options.bool("ignoreNullFields")? {
+        if let Some(value) = options.value(json_write::IGNORE_NULL_FIELDS)? {
             write.ignore_null_fields = value;
         }
-        if options.bool("pretty")? == Some(true) {
+        if options.bool(to_json::PRETTY.key)? == Some(true) {
             return Err(SparkError::unsupported("the option pretty of to_json"));
         }
         Ok(write)

@@ -4,6 +4,7 @@ use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_schemas::protobuf::data::{Field, Kind, Schema};
 use andiron_values::{Exception, Options, SparkError};
 
+use crate::options::from_protobuf;
 use crate::records::{COLUMNS_MAX, TYPE_DEPTH_MAX};
 
 /// The options of `from_protobuf`.
@@ -30,22 +31,21 @@ pub(super) const DUMMY: &str = "__dummy_field_in_empty_struct";
 
 impl Choices {
     pub fn parse(options: &Options) -> Result<Self, SparkError> {
-        let is_set = |key: &str| Ok::<_, SparkError>(options.bool(key)?.unwrap_or(false));
-        if is_set("convert.any.fields.to.json")? {
+        if options.bool(from_protobuf::ANY_TO_JSON.key)?.unwrap_or(false) {
             return Err(SparkError::unsupported("the option `convert.any.fields.to.json` for from_protobuf"));
         }
-        let levels = options.integer("recursive.fields.max.depth")?.unwrap_or(-1);
+        let levels = options.value(from_protobuf::RECURSIVE_FIELDS_MAX_DEPTH)?;
         if levels > 10 {
             return Err(SparkError::illegal_argument("Valid range of recursive.fields.max.depth is 0 - 10."));
         }
 
         Ok(Self {
             recursion_max: usize::try_from(levels).ok(),
-            emits_defaults: is_set("emit.default.values")?,
-            enums_as_ints: is_set("enums.as.ints")?,
-            widens_unsigned: is_set("upcast.unsigned.ints")?,
-            unwraps: is_set("unwrap.primitive.wrapper.types")?,
-            retains_empty: is_set("retain.empty.message.types")?,
+            emits_defaults: options.value(from_protobuf::EMIT_DEFAULT_VALUES)?,
+            enums_as_ints: options.value(from_protobuf::ENUMS_AS_INTS)?,
+            widens_unsigned: options.value(from_protobuf::UPCAST_UNSIGNED_INTS)?,
+            unwraps: options.value(from_protobuf::UNWRAP_PRIMITIVE_WRAPPER_TYPES)?,
+            retains_empty: options.value(from_protobuf::RETAIN_EMPTY_MESSAGE_TYPES)?,
             checks_utf8: false,
         })
     }

@@ -8,6 +8,7 @@ use super::{
     DAY_US, ParserPolicy, Pattern, Purpose, Temporal, Zone, parse_date, parse_timestamp, parse_timestamp_ntz,
     pattern::Parsed, write_date, write_json_timestamp,
 };
+use crate::options::{OptionalText, times};
 use crate::{Exception, Options, SparkError};
 
 /// The session settings that affect the parsing and formatting of dates and timestamps.
@@ -46,8 +47,7 @@ impl TimeFormats {
     }
 
     pub fn for_reading(options: &Options, settings: TimeSettings) -> Result<Self, SparkError> {
-        let fallback =
-            options.bool("enableDateTimeParsingFallback")?.unwrap_or(settings.policy == ParserPolicy::Legacy);
+        let fallback = options.value(times::PARSING_FALLBACK)?.unwrap_or(settings.policy == ParserPolicy::Legacy);
         Ok(Self { fallback, ..Self::of_options(options, settings, true)? })
     }
 
@@ -56,15 +56,15 @@ impl TimeFormats {
     }
 
     fn of_options(options: &Options, settings: TimeSettings, is_parsing: bool) -> Result<Self, SparkError> {
-        let pattern = |key: &str, is_ntz: bool| {
+        let pattern = |option: OptionalText, is_ntz: bool| {
             let purpose = Purpose { policy: settings.policy, is_parsing, is_ntz, is_option: true };
-            options.get(key).map(|text| Pattern::new(text, purpose))
+            options.value(option).map(|text| Pattern::new(text, purpose))
         };
         Ok(Self {
-            zone: options.get("timeZone").map(Zone::of_session).transpose()?.unwrap_or(settings.zone),
-            date: pattern("dateFormat", false),
-            timestamp: pattern("timestampFormat", false),
-            timestamp_ntz: pattern("timestampNTZFormat", true),
+            zone: options.value(times::TIME_ZONE).map(Zone::of_session).transpose()?.unwrap_or(settings.zone),
+            date: pattern(times::DATE_FORMAT, false),
+            timestamp: pattern(times::TIMESTAMP_FORMAT, false),
+            timestamp_ntz: pattern(times::TIMESTAMP_NTZ_FORMAT, true),
             fallback: false,
             prefers_ntz: settings.prefers_ntz,
         })

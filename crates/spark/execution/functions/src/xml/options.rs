@@ -2,34 +2,37 @@
 
 use std::borrow::Cow;
 
+use andiron_codecs::options::parsing;
 use andiron_codecs::parse_mode::ParseMode;
 use andiron_values::conf::Conf;
 use andiron_values::datetime::TimeFormats;
-use andiron_values::options::OptionTable;
-use andiron_values::options::OptionUse::{Flag, Only, Refused, Text};
-use andiron_values::{Options, SparkError, settings};
+use andiron_values::options::Text;
+use andiron_values::{Options, SparkError, option_table, settings};
 use serde::{Deserialize, Serialize};
 
 use crate::xml::document::{Document, Kind, is_space};
 
-const OPTIONS: &OptionTable = &[
-    ("rowValidationXSDPath", Refused),
-    ("deadLetterTopic", Refused),
-    ("singleVariantColumn", Refused),
-    ("locale", Only("en-US")),
-    ("wildcardColName", Text("xs_any")),
-    ("rowTag", Text("ROW")),
-    ("valueTag", Text("_VALUE")),
-    ("attributePrefix", Text("_")),
-    ("arrayElementName", Text("item")),
-    ("indent", Text("    ")),
-    ("inferSchema", Flag(true)),
-    ("prefersDecimal", Flag(false)),
-    ("validateName", Flag(true)),
-    ("excludeAttribute", Flag(false)),
-    ("ignoreNamespace", Flag(false)),
-    ("ignoreSurroundingSpaces", Flag(true)),
-];
+option_table! {
+    mod xml_format {
+        "rowValidationXSDPath": Refused;
+        "deadLetterTopic": Refused;
+        "singleVariantColumn": Refused;
+        "locale": Only("en-US");
+        "wildcardColName" as WILDCARD_COL_NAME: Text("xs_any");
+        "rowTag" as ROW_TAG: Text("ROW");
+        "valueTag" as VALUE_TAG: Text("_VALUE");
+        "attributePrefix" as ATTRIBUTE_PREFIX: Text("_");
+        "arrayElementName" as ARRAY_ELEMENT_NAME: Text("item");
+        "indent" as INDENT: Text("    ");
+        "inferSchema" as INFER_SCHEMA: Flag(true);
+        "prefersDecimal" as PREFERS_DECIMAL: Flag(false);
+        "validateName" as VALIDATE_NAME: Flag(true);
+        "excludeAttribute" as EXCLUDE_ATTRIBUTE: Flag(false);
+        "ignoreNamespace" as IGNORE_NAMESPACE: Flag(false);
+        "ignoreSurroundingSpaces" as IGNORE_SURROUNDING_SPACES: Flag(true);
+        "nullValue" as NULL_VALUE: Text;
+    }
+}
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct XmlOptions {
@@ -57,7 +60,7 @@ pub struct XmlOptions {
 impl XmlOptions {
     /// `function` is a name in SQL, `reading xml` or `writing xml`.
     pub fn parse(function: &str, options: &Options, conf: &Conf) -> Result<Self, SparkError> {
-        options.check(function, OPTIONS)?;
+        options.check(function, xml_format::TABLE)?;
         let (mode, writes) = (ParseMode::parse(options), matches!(function, "to_xml" | "writing xml"));
         if mode == ParseMode::DropMalformed && matches!(function, "from_xml" | "schema_of_xml") {
             let message = format!(
@@ -66,9 +69,9 @@ impl XmlOptions {
             return Err(SparkError::analysis("PARSE_MODE_UNSUPPORTED", "42601", message));
         }
 
-        let (typed, times) = (options.typed(OPTIONS), conf.time_settings()?);
-        let text = |key| typed.text(key).map(str::to_owned);
-        let corrupt = options.get("columnNameOfCorruptRecord").map(str::to_owned);
+        let times = conf.time_settings()?;
+        let text = |option: Text| options.value(option).to_owned();
+        let corrupt = options.value(parsing::CORRUPT_COLUMN).map(str::to_owned);
         let parsed = Self {
             times: if writes {
                 TimeFormats::for_writing(options, times)?
@@ -78,19 +81,19 @@ impl XmlOptions {
             fails_fast: mode == ParseMode::FailFast,
             drops_malformed: mode == ParseMode::DropMalformed,
             corrupt_record_column: corrupt.unwrap_or_else(|| conf.value(settings::CORRUPT_RECORD_COLUMN)),
-            wildcard_column: text("wildcardColName")?,
-            row_tag: text("rowTag")?.trim().to_owned(),
-            value_tag: text("valueTag")?,
-            attribute_prefix: text("attributePrefix")?,
-            array_element_name: text("arrayElementName")?,
-            indent: text("indent")?,
-            null_value: options.get("nullValue").map(str::to_owned),
-            infers_types: typed.flag("inferSchema")?,
-            prefers_decimal: typed.flag("prefersDecimal")?,
-            validates_names: typed.flag("validateName")?,
-            excludes_attributes: typed.flag("excludeAttribute")?,
-            ignores_namespace: typed.flag("ignoreNamespace")?,
-            trims: typed.flag("ignoreSurroundingSpaces")?,
+            wildcard_column: text(xml_format::WILDCARD_COL_NAME),
+            row_tag: text(xml_format::ROW_TAG).trim().to_owned(),
+            value_tag: text(xml_format::VALUE_TAG),
+            attribute_prefix: text(xml_format::ATTRIBUTE_PREFIX),
+            array_element_name: text(xml_format::ARRAY_ELEMENT_NAME),
+            indent: text(xml_format::INDENT),
+            null_value: options.value(xml_format::NULL_VALUE).map(str::to_owned),
+            infers_types: options.value(xml_format::INFER_SCHEMA)?,
+            prefers_decimal: options.value(xml_format::PREFERS_DECIMAL)?,
+            validates_names: options.value(xml_format::VALIDATE_NAME)?,
+            excludes_attributes: options.value(xml_format::EXCLUDE_ATTRIBUTE)?,
+            ignores_namespace: options.value(xml_format::IGNORE_NAMESPACE)?,
+            trims: options.value(xml_format::IGNORE_SURROUNDING_SPACES)?,
             case_sensitive: conf.case_sensitive(),
         };
 

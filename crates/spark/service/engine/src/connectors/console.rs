@@ -7,13 +7,16 @@ use andiron_connector_api::connector::{
 use andiron_planner::Resolved;
 use andiron_planner::show::{cells_of, table_text};
 use andiron_values::limits::CONSOLE_BYTES_MAX;
-use andiron_values::options::OptionTable;
-use andiron_values::options::OptionUse::{Flag, Integer};
-use andiron_values::{Options, SparkError};
+use andiron_values::{Options, SparkError, option_table};
 use arrow::array::RecordBatch;
 use futures::StreamExt;
 
-const OPTIONS: &OptionTable = &[("numRows", Integer(20)), ("truncate", Flag(true))];
+option_table! {
+    mod console_options {
+        "numRows" as NUM_ROWS: Integer(20);
+        "truncate" as TRUNCATE: Flag(true);
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Console;
@@ -62,9 +65,9 @@ struct ConsoleSink {
 
 impl ConsoleSink {
     fn new(options: &Options) -> Result<Self, SparkError> {
-        let rows = options.typed(OPTIONS).number("numRows")?.max(0) as usize;
+        let rows = options.value(console_options::NUM_ROWS)?.max(0) as usize;
         // Cells are truncated to 20 characters; 0 disables truncation.
-        let truncate = if options.typed(OPTIONS).flag("truncate")? { 20 } else { 0 };
+        let truncate = if options.value(console_options::TRUNCATE)? { 20 } else { 0 };
         Ok(Self { rows, truncate })
     }
 

@@ -7,21 +7,27 @@ use andiron_connector_api::connector::{Capability, Connector, ConnectorSession, 
 use andiron_operators::MemoryTable;
 use andiron_stateful::{DEFAULT_STORE, StoreId, StoredState, Variable};
 use andiron_store::Location;
-use andiron_values::options::{OptionTable, OptionUse};
-use andiron_values::{Exception, Options, SparkError};
+use andiron_values::{Exception, Options, SparkError, option_table};
 use arrow::array::{ArrayRef, Int32Array, Int64Array, RecordBatch, StringViewArray};
 use datafusion::catalog::TableProvider;
 use serde_json::Value;
 
-const OPTIONS: &OptionTable = &[
-    ("readChangeFeed", OptionUse::Only("false")),
-    ("changeStartBatchId", OptionUse::Refused),
-    ("changeEndBatchId", OptionUse::Refused),
-    ("snapshotStartBatchId", OptionUse::Refused),
-    ("snapshotPartitionId", OptionUse::Refused),
-    ("readRegisteredTimers", OptionUse::Flag(false)),
-    ("flattenCollectionTypes", OptionUse::Flag(true)),
-];
+option_table! {
+    mod state_options {
+        "batchId" as BATCH_ID: Text;
+        "operatorId" as OPERATOR_ID: Integer(0);
+        "storeName" as STORE_NAME: Text;
+        "joinSide" as JOIN_SIDE: Text("none");
+        "stateVarName" as STATE_VAR_NAME: Text;
+        "readChangeFeed": Only("false");
+        "changeStartBatchId": Refused;
+        "changeEndBatchId": Refused;
+        "snapshotStartBatchId": Refused;
+        "snapshotPartitionId": Refused;
+        "readRegisteredTimers" as READ_REGISTERED_TIMERS: Flag(false);
+        "flattenCollectionTypes" as FLATTEN_COLLECTION_TYPES: Flag(true);
+    }
+}
 
 /// The rows of one store after one batch.
 #[derive(Debug)]
@@ -62,26 +68,28 @@ fn variable(
     options: &Options,
     declared: &Value,
 ) -> Result<Option<Variable>, SparkError> {
-    let chosen =
-        match (options.get("stateVarName").map(str::trim), options.typed(OPTIONS).flag("readRegisteredTimers")?) {
-            (Some(_), true) => {
-                let message = "The options ['readRegisteredTimers', 'stateVarName'] cannot be specified together.";
-                return Err(error("CONFLICT_OPTIONS", "42613", message.to_owned()));
-            }
-            (Some(name), false) => declared.get(name).ok_or_else(|| {
-                invalid_option("stateVarName", "WITH_MESSAGE", &format!("The operator has no variable {name}."))
-            })?,
-            (None, _) if declared.is_null() => return Ok(None),
-            (None, true) => &Value::Null,
-            (None, false) => {
-                return Err(error(
-                    "REQUIRED_OPTION_UNSPECIFIED",
-                    "42601",
-                    "'stateVarName' must be specified.".to_owned(),
-                ));
-            }
-        };
-    let flattens = options.typed(OPTIONS).flag("flattenCollectionTypes")?;
+    let chosen = match (
+        options.value(state_options::STATE_VAR_NAME).map(str::trim),
+        options.value(state_options::READ_REGISTERED_TIMERS)?,
+    ) {
+        (Some(_), true) => {
+            let message = "The options ['readRegisteredTimers', 'stateVarName'] cannot be specified together.";
+            return Err(error("CONFLICT_OPTIONS", "42613", message.to_owned()));
+        }
+        (Some(name), false) => declared.get(name).ok_or_else(|| {
+            invalid_option(
+                state_options::STATE_VAR_NAME.key,
+                "WITH_MESSAGE",
+                &format!("The operator has no variable {name}."),
+            )
+        })?,
+        (None, _) if declared.is_null() => return Ok(None),
+        (None, true) => &Value::Null,
+        (None, false) => {
+            return Err(error("REQUIRED_OPTION_UNSPECIFIED", "42601", "'stateVarName' must be specified.".to_owned()));
+        }
+    };
+    let flattens = options.value(state_options::FLATTEN_COLLECTION_TYPES)?;
     Variable::new(chosen, flattens, session.conf(), session.user_code()).map(Some)
 }
 
@@ -165,15 +173,18 @@ struct Selection {
 
 impl Selection {
     fn of(options: &Options) -> Result<Self, SparkError> {
-        options.check("reading statestore", OPTIONS)?;
-        let (batch, operator) = (id(options, "batchId")?, id(options, "operatorId")?.unwrap_or(0) as usize);
+        options.check("reading statestore", state_options::TABLE)?;
+        let (batch, operator) = (
+            id(options, state_options::BATCH_ID.key)?,
+            id(options, state_options::OPERATOR_ID.key)?.unwrap_or(state_options::OPERATOR_ID.default) as usize,
+        );
 
-        let store = options.get("storeName").map_or(DEFAULT_STORE, str::trim);
+        let store = options.value(state_options::STORE_NAME).map_or(DEFAULT_STORE, str::trim);
         if store.is_empty() {
-            return Err(invalid_option("storeName", "IS_EMPTY", "cannot be empty."));
+            return Err(invalid_option(state_options::STORE_NAME.key, "IS_EMPTY", "cannot be empty."));
         }
 
-        match options.get("joinSide").unwrap_or("none") {
+        match options.value(state_options::JOIN_SIDE) {
             "none" => Ok(Self { batch, operator, store: store.to_owned(), is_join_side: false }),
             "left" | "right" if store != DEFAULT_STORE => {
                 let message = "The options ['joinSide', 'storeName'] cannot be specified together.";
@@ -182,7 +193,7 @@ impl Selection {
             side @ ("left" | "right") => {
                 Ok(Self { batch, operator, store: format!("{side}-keyWithIndexToValue"), is_join_side: true })
             }
-            _ => Err(invalid_option("joinSide", "WITH_MESSAGE", "Valid values are left,right,none")),
+            _ => Err(invalid_option(state_options::JOIN_SIDE.key, "WITH_MESSAGE", "Valid values are left,right,none")),
         }
     }
 
@@ -217,7 +228,7 @@ impl Selection {
         if stores.is_empty() || self.is_join_side || self.store == DEFAULT_STORE {
             return error("FAILED_TO_READ_STATE_SCHEMA", "42K03", format!("Failed to read the state schema. {reason}"));
         }
-        invalid_option("storeName", "WITH_MESSAGE", &reason)
+        invalid_option(state_options::STORE_NAME.key, "WITH_MESSAGE", &reason)
     }
 }
 

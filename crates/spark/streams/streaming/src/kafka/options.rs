@@ -1,12 +1,60 @@
-//! The Kafka source's options, with Spark's names, defaults and validation errors.
+//! The options of the Kafka source and sink, with Spark's names, defaults and validation errors.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use andiron_values::options::{Flag, Integer, OptionalInteger, OptionalText};
+use andiron_values::{Options, option_table};
 use indexmap::IndexMap;
 
 use super::{OffsetJsonError, Offsets, TopicPartition, offsets_from_json, partitions_from_json, timestamps_from_json};
-use crate::limits::MAX_TRIGGER_DELAY_MS;
 use crate::time::duration_ms;
+
+option_table! {
+    /// The options of both the source and the sink. The client gets them without their prefix.
+    pub mod kafka_client {
+        "kafka.bootstrap.servers" as BOOTSTRAP_SERVERS: Text;
+        "kafka.*": Honoured;
+    }
+
+    /// The defaults of `startingOffsets` and `groupIdPrefix` depend on the [`Mode`]. Each refusal has Spark's own message.
+    pub mod kafka_source {
+        "subscribe" as SUBSCRIBE: Text;
+        "subscribePattern" as SUBSCRIBE_PATTERN: Text;
+        "assign" as ASSIGN: Text;
+        "startingOffsets" as STARTING_OFFSETS: Text;
+        "startingTimestamp" as STARTING_TIMESTAMP: Text;
+        "startingOffsetsByTimestamp" as STARTING_OFFSETS_BY_TIMESTAMP: Text;
+        "startingOffsetsByTimestampStrategy" as ON_NO_MATCH: Text("error");
+        "endingOffsets" as ENDING_OFFSETS: Text("latest");
+        "endingTimestamp" as ENDING_TIMESTAMP: Text;
+        "endingOffsetsByTimestamp" as ENDING_OFFSETS_BY_TIMESTAMP: Text;
+        "failOnDataLoss" as FAIL_ON_DATA_LOSS: Flag(true);
+        "includeHeaders" as INCLUDE_HEADERS: Flag(false);
+        "maxOffsetsPerTrigger" as MAX_OFFSETS_PER_TRIGGER: Integer;
+        "minOffsetsPerTrigger" as MIN_OFFSETS_PER_TRIGGER: Integer;
+        "maxTriggerDelay" as MAX_TRIGGER_DELAY: Text("15m");
+        "minPartitions" as MIN_PARTITIONS: Integer;
+        "maxRecordsPerPartition" as MAX_RECORDS_PER_PARTITION: Integer;
+        "groupIdPrefix" as GROUP_ID_PREFIX: Text;
+        "fetchOffset.numRetries" as FETCH_OFFSET_NUM_RETRIES: Integer(3);
+        "fetchOffset.retryIntervalMs" as FETCH_OFFSET_RETRY_INTERVAL_MS: Integer(1_000);
+        "kafkaConsumer.pollTimeoutMs" as POLL_TIMEOUT_MS: Integer(120_000);
+        "commitOffsets" as COMMIT_OFFSETS: Flag;
+        "deadLetterTopic": Honoured;
+        "kafka.auto.offset.reset" as AUTO_OFFSET_RESET: Refused;
+        "kafka.key.deserializer" as KEY_DESERIALIZER: Refused;
+        "kafka.value.deserializer" as VALUE_DESERIALIZER: Refused;
+        "kafka.enable.auto.commit" as ENABLE_AUTO_COMMIT: Refused;
+        "kafka.interceptor.classes" as INTERCEPTOR_CLASSES: Refused;
+    }
+
+    pub mod kafka_sink {
+        "topic" as TOPIC: Text;
+        "kafka.transactional.id" as TRANSACTIONAL_ID: Text;
+        "kafka.key.serializer" as KEY_SERIALIZER: Refused;
+        "kafka.value.serializer" as VALUE_SERIALIZER: Refused;
+    }
+}
 
 /// Whether the source is read once or as a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -206,7 +254,7 @@ pub enum OptionError {
     /// A number, word or duration that does not parse.
     #[error("Invalid value '{value}' for Kafka source option '{name}': {expected} expected")]
     BadValue {
-        name: &'static str,
+        name: String,
         value: String,
         /// A description of the valid values.
         expected: &'static str,
@@ -216,38 +264,29 @@ pub enum OptionError {
     Json(#[from] OffsetJsonError),
 }
 
-/// The options by their names in lower case.
-struct RawOptions(BTreeMap<String, String>);
-
-impl RawOptions {
-    fn new<'a>(options: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
-        Self(options.into_iter().map(|(name, value)| (name.to_ascii_lowercase(), value.to_owned())).collect())
-    }
-
-    fn get(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str)
-    }
-
-    fn long(&self, name: &'static str) -> Result<Option<i64>, OptionError> {
-        self.get(name).map(|v| v.trim().parse().map_err(|_| bad_value(name, v, "a number"))).transpose()
-    }
-
-    fn flag(&self, name: &'static str, default: bool) -> Result<bool, OptionError> {
-        // Python's str(True) is "True".
-        match self.get(name).map(|v| (v, v.trim().to_ascii_lowercase())) {
-            None => Ok(default),
-            Some((_, word)) if word == "true" => Ok(true),
-            Some((_, word)) if word == "false" => Ok(false),
-            Some((value, _)) => Err(bad_value(name, value, "true or false")),
-        }
-    }
+/// Restates an error of [`Options::value`] in the source's words, which have the key in lower case.
+fn unreadable(raw: &Options, key: &str, expected: &'static str) -> OptionError {
+    bad_value(&key.to_ascii_lowercase(), raw.get(key).unwrap_or_default(), expected)
 }
 
-fn bad_value(name: &'static str, value: &str, expected: &'static str) -> OptionError {
-    OptionError::BadValue { name, value: value.to_owned(), expected }
+fn long(raw: &Options, option: Integer) -> Result<i64, OptionError> {
+    raw.value(option).map_err(|_| unreadable(raw, option.key, "a number"))
 }
 
-const SET_BY_SPARK: [&str; 2] = ["enable.auto.commit", "interceptor.classes"];
+fn optional_long(raw: &Options, option: OptionalInteger) -> Result<Option<i64>, OptionError> {
+    raw.value(option).map_err(|_| unreadable(raw, option.key, "a number"))
+}
+
+fn flag(raw: &Options, option: Flag) -> Result<bool, OptionError> {
+    raw.value(option).map_err(|_| unreadable(raw, option.key, "true or false"))
+}
+
+fn bad_value(name: &str, value: &str, expected: &'static str) -> OptionError {
+    OptionError::BadValue { name: name.to_owned(), value: value.to_owned(), expected }
+}
+
+const CLIENT_PREFIX: &str = "kafka.";
+const SET_BY_SPARK: [OptionalText; 2] = [kafka_source::ENABLE_AUTO_COMMIT, kafka_source::INTERCEPTOR_CLASSES];
 
 impl KafkaSourceOptions {
     /// Parses and validates a reader's options. Names are case-insensitive.
@@ -255,55 +294,38 @@ impl KafkaSourceOptions {
     /// # Errors
     /// On options that contradict each other, are missing, or do not parse.
     pub fn read<'a>(options: impl IntoIterator<Item = (&'a str, &'a str)>, mode: Mode) -> Result<Self, OptionError> {
-        let raw = RawOptions::new(options);
+        let raw = Options::new(options);
         let subscription = subscription(&raw)?;
 
-        let positive = |name, error: OptionError| match raw.long(name)? {
+        let positive = |option, error: OptionError| match optional_long(&raw, option)? {
             Some(n) if n <= 0 => Err(error),
             n => Ok(n),
         };
-        let min_partitions = positive("minpartitions", OptionError::MinPartitions)?;
-        let max_records_per_partition = positive("maxrecordsperpartition", OptionError::MaxRecordsPerPartition)?;
+        let min_partitions = positive(kafka_source::MIN_PARTITIONS, OptionError::MinPartitions)?;
+        let max_records_per_partition =
+            positive(kafka_source::MAX_RECORDS_PER_PARTITION, OptionError::MaxRecordsPerPartition)?;
         let client = client_options(&raw)?;
 
-        let max = raw.long("maxoffsetspertrigger")?;
-        let min = raw.long("minoffsetspertrigger")?;
+        let max = optional_long(&raw, kafka_source::MAX_OFFSETS_PER_TRIGGER)?;
+        let min = optional_long(&raw, kafka_source::MIN_OFFSETS_PER_TRIGGER)?;
         if let (Some(min), Some(max)) = (min, max)
             && min > max
         {
             return Err(OptionError::MinAboveMax { min, max });
         }
 
-        if mode == Mode::Stream {
-            if raw.get("endingoffsets").is_some() || raw.get("endingoffsetsbytimestamp").is_some() {
-                return Err(OptionError::EndingOffsetInStream);
-            }
-            if raw.get("endingtimestamp").is_some() {
-                return Err(OptionError::EndingTimestampInStream);
-            }
-        }
-
-        let default_start = if mode == Mode::Stream { OffsetRule::Latest } else { OffsetRule::Earliest };
-        let starting =
-            offset_rule(&raw, ["startingtimestamp", "startingoffsetsbytimestamp", "startingoffsets"], default_start)?;
-        let ending =
-            offset_rule(&raw, ["endingtimestamp", "endingoffsetsbytimestamp", "endingoffsets"], OffsetRule::Latest)?;
-        if mode == Mode::Batch {
-            check_batch_bounds(&starting, &ending)?;
-        }
-
-        let on_no_match = match raw.get("startingoffsetsbytimestampstrategy").map(str::to_ascii_lowercase).as_deref() {
-            None | Some("error") => OnNoMatch::Error,
-            Some("latest") => OnNoMatch::Latest,
-            Some(other) => {
-                return Err(bad_value("startingOffsetsByTimestampStrategy", other, "error or latest"));
+        let (starting, ending) = bounds(&raw, mode)?;
+        let on_no_match = match raw.value(kafka_source::ON_NO_MATCH).to_ascii_lowercase().as_str() {
+            "error" => OnNoMatch::Error,
+            "latest" => OnNoMatch::Latest,
+            other => {
+                return Err(bad_value(kafka_source::ON_NO_MATCH.key, other, "error or latest"));
             }
         };
-        let max_trigger_delay_ms = match raw.get("maxtriggerdelay") {
-            None => MAX_TRIGGER_DELAY_MS,
-            Some(text) => duration_ms(text).ok_or_else(|| bad_value("maxTriggerDelay", text, "a duration"))?,
-        };
-        let retries = raw.long("fetchoffset.numretries")?.unwrap_or(3);
+        let delay = raw.value(kafka_source::MAX_TRIGGER_DELAY);
+        let max_trigger_delay_ms =
+            duration_ms(delay).ok_or_else(|| bad_value(kafka_source::MAX_TRIGGER_DELAY.key, delay, "a duration"))?;
+        let retries = long(&raw, kafka_source::FETCH_OFFSET_NUM_RETRIES)?;
 
         Ok(Self {
             subscription,
@@ -311,27 +333,59 @@ impl KafkaSourceOptions {
             starting,
             ending,
             on_no_match,
-            fail_on_data_loss: raw.flag("failondataloss", true)?,
-            include_headers: raw.flag("includeheaders", false)?,
+            fail_on_data_loss: flag(&raw, kafka_source::FAIL_ON_DATA_LOSS)?,
+            include_headers: flag(&raw, kafka_source::INCLUDE_HEADERS)?,
             max_offsets_per_trigger: max,
             min_offsets_per_trigger: min,
             max_trigger_delay_ms,
             min_partitions,
             max_records_per_partition,
-            group_id_prefix: raw.get("groupidprefix").map_or_else(
+            group_id_prefix: raw.value(kafka_source::GROUP_ID_PREFIX).map_or_else(
                 || if mode == Mode::Stream { "spark-kafka-source" } else { "spark-kafka-relation" }.to_owned(),
                 str::to_owned,
             ),
             fetch_offset_retries: i32::try_from(retries)
-                .map_err(|_| bad_value("fetchOffset.numRetries", &retries.to_string(), "a number"))?,
-            fetch_offset_retry_interval_ms: raw.long("fetchoffset.retryintervalms")?.unwrap_or(1_000),
-            poll_timeout_ms: raw.long("kafkaconsumer.polltimeoutms")?.unwrap_or(120_000),
+                .map_err(|_| bad_value(kafka_source::FETCH_OFFSET_NUM_RETRIES.key, &retries.to_string(), "a number"))?,
+            fetch_offset_retry_interval_ms: long(&raw, kafka_source::FETCH_OFFSET_RETRY_INTERVAL_MS)?,
+            poll_timeout_ms: long(&raw, kafka_source::POLL_TIMEOUT_MS)?,
         })
     }
 }
 
-fn subscription(raw: &RawOptions) -> Result<Subscription, OptionError> {
-    let (topics, pattern, assign) = (raw.get("subscribe"), raw.get("subscribepattern"), raw.get("assign"));
+/// Returns where a read starts and where it ends.
+fn bounds(raw: &Options, mode: Mode) -> Result<(OffsetRule, OffsetRule), OptionError> {
+    if mode == Mode::Stream {
+        if raw.has(kafka_source::ENDING_OFFSETS) || raw.has(kafka_source::ENDING_OFFSETS_BY_TIMESTAMP) {
+            return Err(OptionError::EndingOffsetInStream);
+        }
+        if raw.has(kafka_source::ENDING_TIMESTAMP) {
+            return Err(OptionError::EndingTimestampInStream);
+        }
+    }
+
+    let default_start = if mode == Mode::Stream { "latest" } else { "earliest" };
+    let starting = offset_rule(
+        raw.value(kafka_source::STARTING_TIMESTAMP),
+        raw.value(kafka_source::STARTING_OFFSETS_BY_TIMESTAMP),
+        raw.value(kafka_source::STARTING_OFFSETS).unwrap_or(default_start),
+    )?;
+    let ending = offset_rule(
+        raw.value(kafka_source::ENDING_TIMESTAMP),
+        raw.value(kafka_source::ENDING_OFFSETS_BY_TIMESTAMP),
+        raw.value(kafka_source::ENDING_OFFSETS),
+    )?;
+    if mode == Mode::Batch {
+        check_batch_bounds(&starting, &ending)?;
+    }
+    Ok((starting, ending))
+}
+
+fn subscription(raw: &Options) -> Result<Subscription, OptionError> {
+    let (topics, pattern, assign) = (
+        raw.value(kafka_source::SUBSCRIBE),
+        raw.value(kafka_source::SUBSCRIBE_PATTERN),
+        raw.value(kafka_source::ASSIGN),
+    );
     match (topics, pattern, assign) {
         (None, None, None) => Err(OptionError::NoSubscription),
         (Some(text), None, None) => {
@@ -359,28 +413,28 @@ fn subscription(raw: &RawOptions) -> Result<Subscription, OptionError> {
     }
 }
 
-fn client_options(raw: &RawOptions) -> Result<ClientSettings, OptionError> {
-    let has = |name: &str| raw.0.contains_key(&format!("kafka.{name}"));
-    if has("auto.offset.reset") {
+fn client_options(raw: &Options) -> Result<ClientSettings, OptionError> {
+    if raw.has(kafka_source::AUTO_OFFSET_RESET) {
         return Err(OptionError::AutoOffsetReset);
     }
-    if has("key.deserializer") {
+    if raw.has(kafka_source::KEY_DESERIALIZER) {
         return Err(OptionError::KeyDeserializer);
     }
-    if has("value.deserializer") {
+    if raw.has(kafka_source::VALUE_DESERIALIZER) {
         return Err(OptionError::ValueDeserializer);
     }
-    if let Some(name) = SET_BY_SPARK.into_iter().find(|name| has(name)) {
-        return Err(OptionError::Unsupported(name));
+    if let Some(option) = SET_BY_SPARK.into_iter().find(|option| raw.has(*option)) {
+        return Err(OptionError::Unsupported(option.key.trim_start_matches(CLIENT_PREFIX)));
     }
-    if !has("bootstrap.servers") {
+    if !raw.has(kafka_client::BOOTSTRAP_SERVERS) {
         return Err(OptionError::NoBootstrapServers);
     }
     Ok(ClientSettings(without_prefix(raw)))
 }
 
-fn without_prefix(raw: &RawOptions) -> IndexMap<String, String> {
-    raw.0.iter().filter_map(|(k, v)| Some((k.strip_prefix("kafka.")?.to_owned(), v.clone()))).collect()
+fn without_prefix(raw: &Options) -> IndexMap<String, String> {
+    let property = |key: &str| key.to_ascii_lowercase().strip_prefix(CLIENT_PREFIX).map(str::to_owned);
+    raw.iter().filter_map(|(key, value)| Some((property(key)?, value.to_owned()))).collect()
 }
 
 /// The producer's settings of a sink: every `kafka.*` option without its prefix.
@@ -390,33 +444,30 @@ fn without_prefix(raw: &RawOptions) -> IndexMap<String, String> {
 pub fn sink_client_options<'a>(
     options: impl IntoIterator<Item = (&'a str, &'a str)>,
 ) -> Result<IndexMap<String, String>, OptionError> {
-    let raw = RawOptions::new(options);
-    let has = |name: &str| raw.0.contains_key(&format!("kafka.{name}"));
-    if has("key.serializer") {
+    let raw = Options::new(options);
+    if raw.has(kafka_sink::KEY_SERIALIZER) {
         return Err(OptionError::KeySerializer);
     }
-    if has("value.serializer") {
+    if raw.has(kafka_sink::VALUE_SERIALIZER) {
         return Err(OptionError::ValueSerializer);
     }
-    if !has("bootstrap.servers") {
+    if !raw.has(kafka_client::BOOTSTRAP_SERVERS) {
         return Err(OptionError::NoBootstrapServers);
     }
     Ok(without_prefix(&raw))
 }
 
-fn offset_rule(raw: &RawOptions, names: [&'static str; 3], default: OffsetRule) -> Result<OffsetRule, OptionError> {
-    let [time, times, offsets] = names;
-    if let Some(text) = raw.get(time) {
+fn offset_rule(time: Option<&str>, times: Option<&str>, offsets: &str) -> Result<OffsetRule, OptionError> {
+    if let Some(text) = time {
         return Ok(OffsetRule::Timestamp(text.trim().parse().map_err(|_| OptionError::NotALong(text.to_owned()))?));
     }
-    if let Some(text) = raw.get(times) {
+    if let Some(text) = times {
         return Ok(OffsetRule::ByTimestamp(timestamps_from_json(text)?));
     }
-    match raw.get(offsets).map(str::trim) {
-        None => Ok(default),
-        Some(word) if word.eq_ignore_ascii_case("earliest") => Ok(OffsetRule::Earliest),
-        Some(word) if word.eq_ignore_ascii_case("latest") => Ok(OffsetRule::Latest),
-        Some(text) => Ok(OffsetRule::Specific(offsets_from_json(text)?)),
+    match offsets.trim() {
+        word if word.eq_ignore_ascii_case("earliest") => Ok(OffsetRule::Earliest),
+        word if word.eq_ignore_ascii_case("latest") => Ok(OffsetRule::Latest),
+        text => Ok(OffsetRule::Specific(offsets_from_json(text)?)),
     }
 }
 

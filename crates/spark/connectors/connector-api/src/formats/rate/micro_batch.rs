@@ -1,7 +1,8 @@
 //! The `rate-micro-batch` source: the same number of rows in each batch, with a time that advances by batch.
 
 use andiron_streaming::machine::OffsetText;
-use andiron_values::SparkError;
+use andiron_values::options::Integer;
+use andiron_values::{SparkError, option_table};
 use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,16 @@ use crate::connector::{
     BoundedRows, Capability, Connector, ConnectorSession, Endpoint, MicroBatchSource, Pending, SourceRead,
     StreamingSource, refuse_schema,
 };
+
+option_table! {
+    /// `rowsPerBatch` is required: without it, the error is that for 0.
+    mod batch_options {
+        "rowsPerBatch" as ROWS_PER_BATCH: Integer;
+        "startTimestamp" as START_TIMESTAMP: Integer(0);
+        "advanceMillisPerBatch" as ADVANCE_MILLIS_PER_BATCH: Integer(1000);
+        "numPartitions": Honoured;
+    }
+}
 
 /// The connector `rate-micro-batch`, for streaming reads only.
 #[derive(Debug)]
@@ -59,15 +70,15 @@ struct Source {
 impl Source {
     fn new(session: &dyn ConnectorSession, read: &SourceRead) -> Result<Self, SparkError> {
         refuse_schema(read)?;
-        let time = |option: &str, default: i64| match read.options.integer(option)?.unwrap_or(default) {
-            value @ ..0 => Err(invalid(value, option, "be non-negative")),
+        let time = |option: Integer| match read.options.value(option)? {
+            value @ ..0 => Err(invalid(value, option.key, "be non-negative")),
             value => Ok(value),
         };
         Ok(Self {
-            rows: positive(read, "rowsPerBatch", 0)?,
+            rows: positive(read, Integer { key: batch_options::ROWS_PER_BATCH.key, default: 0 })?,
             partitions: partitions(session, read)?,
-            start_ms: time("startTimestamp", 0)?,
-            advance_ms: time("advanceMillisPerBatch", 1000)?,
+            start_ms: time(batch_options::START_TIMESTAMP)?,
+            advance_ms: time(batch_options::ADVANCE_MILLIS_PER_BATCH)?,
             has_one_batch: false,
             latest: None,
         })
