@@ -106,7 +106,7 @@ impl EngineProcess {
         andiron_engine::make_entries_private(&options.warehouse_dir);
         let mut options = options.clone();
         let warehouse = crate::iceberg::warehouse_below(&options.warehouse_dir);
-        options.settings.entry(andiron_iceberg_metadata::catalogs::DEFAULT_WAREHOUSE.to_owned()).or_insert(warehouse);
+        options.settings.entry(andiron_engine::settings::ICEBERG_WAREHOUSE.key.to_owned()).or_insert(warehouse);
         Self::listen_in(Cluster::default(), sockets, &options, connect_url, protection)
     }
 

@@ -11,8 +11,9 @@ use andiron_broker::config::{BrokerConfig, Listener};
 use andiron_engine::EngineOptions;
 use andiron_engine::conf::{Conf, Settings};
 use andiron_engine::options::redacted;
-use andiron_engine::settings::{CATALOG_PREFIX, DEFAULT_CATALOG, DELTA_PROPERTY_DEFAULTS, Definition, WAREHOUSE_DIR};
-use andiron_iceberg_metadata::catalogs::DEFAULT_WAREHOUSE;
+use andiron_engine::settings::{
+    CATALOG_PREFIX, DEFAULT_CATALOG, DELTA_PROPERTY_DEFAULTS, Definition, ICEBERG_WAREHOUSE, WAREHOUSE_DIR,
+};
 use andiron_metadata::config::SESSION_PREFIXES;
 use andiron_security::tls::ClientAuth;
 
@@ -118,7 +119,7 @@ fn session_settings(config: &BrokerConfig) -> Settings {
         tracing::warn!("config {} is ignored: there is no catalog {default}", DEFAULT_CATALOG.key);
         conf.unset(DEFAULT_CATALOG.key);
     }
-    conf.insert(DEFAULT_WAREHOUSE, crate::iceberg::warehouse(config));
+    conf.insert(ICEBERG_WAREHOUSE.key, crate::iceberg::warehouse(config));
     conf.all()
 }
 

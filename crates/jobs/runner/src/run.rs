@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use andiron_engine::conf::{Conf, Settings};
-use andiron_engine::job::{BUILDER_WAREHOUSE_DIR, JobLease, JobRun, is_shared};
+use andiron_engine::job::{JobLease, JobRun, is_shared};
 use andiron_engine::query::StreamingQuery;
 use andiron_engine::settings::{self, Definition as Setting};
 use andiron_engine::{Exception, Session, SparkError};
@@ -90,7 +90,7 @@ fn session_settings(given: &Settings) -> Result<Settings, SparkError> {
     let conf = Conf::default();
     for (key, value) in given {
         if key == settings::WAREHOUSE_DIR.key {
-            conf.set(BUILDER_WAREHOUSE_DIR, value)?;
+            conf.set(settings::BUILDER_WAREHOUSE_DIR.key, value)?;
             conf.insert(key, value);
         } else if Setting::find(key).is_none_or(|setting| setting.check_modifiable().is_ok()) {
             conf.set(key, value)?;

@@ -6,7 +6,7 @@ use andiron_client::Secret;
 use andiron_console::host::{Engine, History, Query, Restriction, Table};
 use andiron_console::limits::SQL_BYTES_MAX;
 use andiron_console::{ApiError, Code};
-use andiron_engine::restriction::{CONFINED, READABLE_TOPICS};
+use andiron_engine::settings::{CONFINED, READABLE_TOPICS};
 use andiron_jobs::api::{Request, Response, RewindPlan};
 
 use super::progress;
@@ -85,9 +85,9 @@ impl Engine for LocalEngine {
     ) -> Result<Table, ApiError> {
         let session = SparkSession::connect(self.url.expose(), user).await.map_err(api_error)?;
         if let Some(Restriction { topics, is_confined }) = restriction {
-            session.set(READABLE_TOPICS, &topics.join(",")).await.map_err(api_error)?;
+            session.set(READABLE_TOPICS.key, &topics.join(",")).await.map_err(api_error)?;
             if is_confined {
-                session.set(CONFINED, "true").await.map_err(api_error)?;
+                session.set(CONFINED.key, "true").await.map_err(api_error)?;
             }
         }
         let mut result = session.sql(statement, i32::try_from(rows_max).ok()).await.map_err(api_error)?;

@@ -14,6 +14,7 @@ use andiron_streaming::limits::POLLING_DELAY_MS;
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
 use andiron_values::limits::KAFKA_CLIENTS_MAX;
+use andiron_values::settings::KAFKA_ALIASES;
 use async_trait::async_trait;
 use futures::stream::{BoxStream, StreamExt};
 use indexmap::IndexMap;
@@ -191,9 +192,6 @@ impl KafkaConnector for Sockets {
     }
 }
 
-/// The setting with addresses that stand for others in `bootstrap.servers`: `ALIAS=ADDRESS`, separated by commas.
-const ALIASES: &str = "spark.andiron.kafka.aliases";
-
 /// The prefix of the settings that give a client property to the tables of topics.
 const TABLE_PROPERTIES: &str = "spark.andiron.kafka.table.kafka.";
 const PROTOCOL: &str = "security.protocol";
@@ -208,7 +206,7 @@ fn login_properties(conf: &Conf) -> IndexMap<String, String> {
 /// The connector for a session with these settings. In a job, a client that names no protocol logs in as the tables do.
 pub fn for_session(connector: Arc<dyn KafkaConnector>, conf: &Conf) -> Arc<dyn KafkaConnector> {
     let login = conf.job().map(|_| login_properties(conf)).unwrap_or_default();
-    match conf.get(ALIASES) {
+    match conf.value(KAFKA_ALIASES) {
         None if login.is_empty() => connector,
         aliases => Arc::new(SessionConnector { connector, aliases: aliases.unwrap_or_default(), login }),
     }

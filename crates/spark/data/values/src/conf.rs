@@ -97,7 +97,7 @@ impl Conf {
 
     /// The value of a setting, or else its default.
     pub fn value<T: Value>(&self, setting: Setting<T>) -> T {
-        let Some(definition) = Definition::find(setting.key) else { return T::default() };
+        let Some(definition) = Definition::find_any(setting.key) else { return T::default() };
         let read = |text: &str| T::read(text, &definition.value_type);
         let given = self.get(setting.key).and_then(|text| read(&text));
         given.or_else(|| read(definition.default(self.version())?)).unwrap_or_default()

@@ -140,6 +140,31 @@ constants! {
     SINK_LOG_DELETION: bool = "spark.sql.streaming.fileSink.log.deletion";
     IGNORE_SINK_LOG: bool = "spark.sql.streaming.fileStreamSink.ignoreMetadata";
     COMMIT_OFFSETS: bool = "spark.andiron.kafka.commitOffsets";
+    REWIND_HOURS: i64 = "spark.andiron.rewind.hours";
+
+    // Addresses stand for others in `bootstrap.servers`: `ALIAS=ADDRESS`, separated by commas.
+    KAFKA_ALIASES: Option<String> = "spark.andiron.kafka.aliases";
+    // A server gives its sessions this warehouse for the catalog `iceberg`.
+    ICEBERG_WAREHOUSE: Option<String> = "spark.andiron.iceberg.warehouse";
+    // `andiron run` passes on the static `spark.sql.warehouse.dir` of a program's builder. Unlike one that SET names,
+    // this warehouse does not hide the server's.
+    BUILDER_WAREHOUSE_DIR: Option<String> = "spark.andiron.builder.warehouse.dir";
+    // `andiron run` passes on the program's `defaultParallelism`. Without it, no rows are divided into slices.
+    DEFAULT_PARALLELISM: Option<i64> = "spark.andiron.defaultParallelism";
+    // `andiron run --fresh` started the server at this time since the epoch.
+    FRESH_SINCE_MS: Option<i64> = "spark.andiron.freshSinceMs";
+    // The query of a view gets its DEFAULT COLLATION by this setting.
+    VIEW_COLLATION: Option<String> = "spark.andiron.view.collation";
+    // Any value confines a session to queries over the tables of topics, so that it reaches no file and no other system.
+    CONFINED: Option<String> = "spark.andiron.restriction.confined";
+    // Only these topics, separated by commas, are tables. Without the setting all are.
+    READABLE_TOPICS: Option<String> = "spark.andiron.restriction.topics";
+    // With exactly `true`, the start of a query completes a rewind whose job was removed.
+    REWIND_COMPLETE: String = "spark.andiron.rewind.complete";
+    // Tests shorten the hours of `REWIND_HOURS`.
+    REWIND_HOUR_MS: i64 = "spark.andiron.rewind.hourMs";
+    // Tests end the first attempt of a rewind before its first step, the second before its second, and so on.
+    REWIND_INTERRUPTS: bool = "spark.andiron.rewind.interrupts";
 
     DELTA_AUTO_MERGE: bool = "spark.databricks.delta.schema.autoMerge.enabled";
     DELTA_ARBITRARY_PROPERTIES: bool = "spark.databricks.delta.allowArbitraryProperties.enabled";

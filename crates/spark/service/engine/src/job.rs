@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use andiron_analyzer::ResolverSession;
-pub use andiron_catalog::BUILDER_WAREHOUSE_DIR;
 use andiron_connector_api::connector::TopicPosition;
 use andiron_jobs::job::{Position, Query};
 use andiron_store::Location;

@@ -54,6 +54,7 @@ use andiron_planner::resolved::OutputColumn;
 use andiron_planner::summary::Summaries;
 use andiron_values::datetime::Zone;
 use andiron_values::limits::PLAN_DEPTH_MAX;
+use andiron_values::settings::VIEW_COLLATION;
 use andiron_values::{Exception, SparkError, settings};
 use datafusion::common::DFSchema;
 use datafusion::execution::context::SessionState;
@@ -64,7 +65,7 @@ use parking_lot::Mutex;
 
 use crate::expressions::{
     aggregates, aliases, calls, coerce, file_properties, generator_calls, items, metadata, operands, outer,
-    python_calls, scope, strings, udts, windows,
+    python_calls, scope, udts, windows,
 };
 use crate::kept::Kept;
 use crate::names;
@@ -188,7 +189,7 @@ impl<'a> Resolver<'a> {
             state: session.runner().context().state(),
             rules: CastRules { ansi: session.conf().ansi(), zone },
             case_sensitive: session.conf().case_sensitive(),
-            default_collation: session.conf().get(strings::DEFAULT_COLLATION),
+            default_collation: session.conf().value(VIEW_COLLATION),
             ids: ColumnIds::default(),
             outer: Outer::default(),
             known: Mutex::default(),

@@ -3,14 +3,11 @@
 use std::collections::HashSet;
 
 use andiron_plan::spec::{Describe, Show, Statement};
+use andiron_values::settings::READABLE_TOPICS;
 use andiron_values::{Options, SparkError};
 
 use crate::metastore::{namespaces, views};
-pub use crate::session::CONFINED;
 use crate::session::CatalogSession;
-
-/// The setting with the names of the topics that are tables, separated by commas. Without it all are.
-pub const READABLE_TOPICS: &str = "spark.andiron.restriction.topics";
 
 const BOOTSTRAP_SERVERS: &str = "kafka.bootstrap.servers";
 
@@ -124,7 +121,7 @@ pub fn table_read(
 
 /// The readable topic of exactly this name, or else the only one that differs in case.
 fn readable_topic(session: &CatalogSession, table: &str) -> Result<String, SparkError> {
-    let Some(readable) = session.conf().get(READABLE_TOPICS) else { return Ok(table.to_owned()) };
+    let Some(readable) = session.conf().value(READABLE_TOPICS) else { return Ok(table.to_owned()) };
     let similar: Vec<&str> = readable.split_terminator(',').filter(|name| name.eq_ignore_ascii_case(table)).collect();
     match similar[..] {
         [only] => Ok(only.to_owned()),
@@ -135,7 +132,7 @@ fn readable_topic(session: &CatalogSession, table: &str) -> Result<String, Spark
 
 /// Removes the names of the topics that the session may not read.
 pub fn only_readable(session: &CatalogSession, mut topics: Vec<String>) -> Vec<String> {
-    if let Some(readable) = session.conf().get(READABLE_TOPICS) {
+    if let Some(readable) = session.conf().value(READABLE_TOPICS) {
         let readable: HashSet<&str> = readable.split(',').collect();
         topics.retain(|name| readable.contains(name.as_str()));
     }

@@ -14,14 +14,6 @@ use parking_lot::RwLock;
 use crate::cache::Cache;
 use crate::temporary::{Catalog, TemporaryView, Views};
 
-/// The setting by which `andiron run` passes on the static `spark.sql.warehouse.dir` of a program's builder. Unlike one
-/// that SET names, this warehouse does not hide the server's.
-pub const BUILDER_WAREHOUSE_DIR: &str = "spark.andiron.builder.warehouse.dir";
-
-/// The setting that confines a session to queries over the tables of topics, so that it reaches no file and no other
-/// system.
-pub const CONFINED: &str = "spark.andiron.restriction.confined";
-
 /// State that all sessions of an engine share.
 pub struct SharedState {
     /// The directory of managed tables, unless a session sets `spark.sql.warehouse.dir`.
@@ -87,7 +79,7 @@ impl CatalogSession {
     }
 
     pub(crate) fn is_confined(&self) -> bool {
-        self.conf.get(CONFINED).is_some()
+        self.conf.value(settings::CONFINED).is_some()
     }
 
     pub fn catalog(&self) -> &Catalog {
@@ -120,9 +112,9 @@ impl CatalogSession {
         }
     }
 
-    /// [`Conf::set`], the effect of [`BUILDER_WAREHOUSE_DIR`], and the refusal of a default catalog that has no plug-in.
+    /// [`Conf::set`], the effect of the builder's warehouse, and the refusal of a default catalog that has no plug-in.
     pub fn set_setting(&self, key: &str, value: &str) -> Result<(), SparkError> {
-        if key == BUILDER_WAREHOUSE_DIR {
+        if key == settings::BUILDER_WAREHOUSE_DIR.key {
             Location::parse_catalog(value, &self.conf)?;
             self.conf.insert(settings::WAREHOUSE_DIR.key, value);
         }
@@ -154,7 +146,7 @@ impl CatalogSession {
 
     /// The warehouses in which a name is looked up, in order: the session's, and after a builder's also the server's.
     pub(crate) fn warehouses(&self) -> Result<Vec<Location>, SparkError> {
-        let (own, of_builder) = (self.warehouse()?, self.conf.get(BUILDER_WAREHOUSE_DIR));
+        let (own, of_builder) = (self.warehouse()?, self.conf.value(settings::BUILDER_WAREHOUSE_DIR));
         if of_builder.is_none() || of_builder != self.conf.given(settings::WAREHOUSE_DIR) {
             return Ok(vec![own]);
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
-use andiron_values::settings::CATALOG_PREFIX;
+use andiron_values::settings::{CATALOG_PREFIX, ICEBERG_WAREHOUSE};
 
 use crate::Properties;
 use crate::catalog::{Catalog, Identifier};
@@ -13,8 +13,6 @@ use crate::catalogs::rest::Rest;
 
 /// The catalog over the server's warehouse, unless a session defines one of this name.
 pub const DEFAULT_CATALOG: &str = "iceberg";
-/// The setting by which a server gives its sessions that warehouse.
-pub const DEFAULT_WAREHOUSE: &str = "spark.andiron.iceberg.warehouse";
 
 const SESSION_CATALOG: &str = "spark_catalog";
 /// The values of `spark.sql.catalog.NAME` for an Iceberg catalog.
@@ -45,7 +43,7 @@ pub fn names(conf: &Conf) -> Vec<String> {
 pub fn is_implicit(conf: &Conf, name: &str) -> bool {
     name == DEFAULT_CATALOG
         && conf.get(&format!("{CATALOG_PREFIX}{name}")).is_none()
-        && conf.get(DEFAULT_WAREHOUSE).is_some()
+        && conf.value(ICEBERG_WAREHOUSE).is_some()
 }
 
 /// None if the name is not that of an Iceberg catalog, and an error if its kind is not supported. Does no I/O.
@@ -67,7 +65,7 @@ pub fn named(conf: &Conf, name: &str) -> Result<Option<Arc<dyn Catalog>>, SparkE
         }
         None if is_implicit(conf, name) => {
             properties.insert("type".to_owned(), "hadoop".to_owned());
-            properties.extend(conf.get(DEFAULT_WAREHOUSE).map(|warehouse| ("warehouse".to_owned(), warehouse)));
+            properties.extend(conf.value(ICEBERG_WAREHOUSE).map(|warehouse| ("warehouse".to_owned(), warehouse)));
         }
         None => return Ok(None),
     }

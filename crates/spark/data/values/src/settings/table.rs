@@ -5,7 +5,7 @@
 //! 3. The default. `~` is none, and `false;4.0=true` changes with Spark 4.0.
 //! 4. The [`Scope`]: `static`, `kept` or `-`.
 //! 5. Another key, whose value applies unless this one is set.
-//! 6. The [`Support`]: `honoured`, `harmless`, or `only` and the supported values, where `~` is none.
+//! 6. The [`Support`]: `honoured`, `unlisted`, `harmless`, or `only` and the supported values, where `~` is none.
 //! 7. The operations that refuse other values. Without any, setting such a value fails.
 
 use std::collections::HashMap;
@@ -55,6 +55,9 @@ pub enum Scope {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Support {
     Honoured,
+    /// The engine reads it, but treats its key as an unknown one otherwise: a session takes any value and shows no
+    /// default, and the server's configuration cannot set it.
+    Unlisted,
     /// Without effect, and no right result depends on it.
     Harmless,
     /// Any value but these, which are separated by `|`, would change results and is refused.
@@ -74,8 +77,12 @@ pub struct Definition {
 }
 
 impl Definition {
-    /// Finds a setting by either of its keys. Keys are case-sensitive.
+    /// Finds a setting by either of its keys, unless it is [`Support::Unlisted`]. Keys are case-sensitive.
     pub fn find(key: &str) -> Option<&'static Self> {
+        Self::find_any(key).filter(|definition| definition.support != Support::Unlisted)
+    }
+
+    pub(crate) fn find_any(key: &str) -> Option<&'static Self> {
         BY_KEY.get(key).copied()
     }
 
@@ -96,6 +103,7 @@ impl Definition {
         };
         let support = match support {
             "honoured" => Support::Honoured,
+            "unlisted" => Support::Unlisted,
             "harmless" => Support::Harmless,
             only => Support::Only(only.strip_prefix("only ")?),
         };

@@ -1,7 +1,8 @@
 //! Checks the table against itself and against the constants.
 
 use super::table::{DEFINITIONS, rows};
-use super::{CONSTANTS, Definition, SparkVersion, Support};
+use super::{CONSTANTS, Definition, REWIND_HOUR_MS, SparkVersion, Support};
+use crate::conf::Conf;
 
 const VERSIONS: [SparkVersion; 2] = [SparkVersion::V3_5, SparkVersion { major: 4, minor: 3 }];
 
@@ -9,7 +10,7 @@ const VERSIONS: [SparkVersion; 2] = [SparkVersion::V3_5, SparkVersion { major: 4
 fn every_row_is_read_and_has_values_of_its_type() {
     assert_eq!(DEFINITIONS.len(), rows().count());
     for definition in DEFINITIONS.iter() {
-        assert!(std::ptr::eq(Definition::find(definition.key).unwrap(), definition), "{} twice", definition.key);
+        assert!(std::ptr::eq(Definition::find_any(definition.key).unwrap(), definition), "{} twice", definition.key);
         let supported = if let Support::Only(values) = definition.support { values } else { "~" };
         let defaults = VERSIONS.into_iter().filter_map(|version| definition.default(version));
         for value in defaults.chain(supported.split('|').filter(|value| *value != "~")) {
@@ -21,7 +22,7 @@ fn every_row_is_read_and_has_values_of_its_type() {
 #[test]
 fn constants_have_the_types_of_their_rows() {
     for (key, rust_type) in CONSTANTS {
-        let definition = Definition::find(key).unwrap();
+        let definition = Definition::find_any(key).unwrap();
         let inner = rust_type.strip_prefix("Option<").and_then(|rest| rest.strip_suffix('>'));
         assert!(VERSIONS.iter().all(|version| definition.default(*version).is_none() == inner.is_some()), "{key}");
 
@@ -38,4 +39,12 @@ fn a_default_changes_with_the_version() {
     let defaults =
         [(3, 5), (4, 0), (4, 1), (5, 0)].map(|(major, minor)| definition.default(SparkVersion { major, minor }));
     assert_eq!(defaults, ["false", "false", "true", "true"].map(Some));
+}
+
+#[test]
+fn an_unlisted_setting_is_an_unknown_key_to_clients() {
+    let conf = Conf::default();
+    assert_eq!(conf.value(REWIND_HOUR_MS), 3_600_000);
+    assert_eq!(conf.get_or_default(REWIND_HOUR_MS.key), None);
+    assert_eq!(conf.set(REWIND_HOUR_MS.key, "short"), Ok(()));
 }

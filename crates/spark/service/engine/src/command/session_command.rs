@@ -3,13 +3,13 @@
 use andiron_analyzer::routines::references::References;
 use andiron_analyzer::routines::variables;
 use andiron_analyzer::{ResolverSession, resolve};
-use andiron_catalog::{BUILDER_WAREHOUSE_DIR, functions};
+use andiron_catalog::functions;
 use andiron_plan::spec::{RoutineStatement as Routine, Statement, StructField, TableChange, TableOperation};
 use andiron_plan::sql::{self, name_parts};
 use andiron_values::SparkError;
 use andiron_values::conf::SparkVersion;
 use andiron_values::error::quote_name;
-use andiron_values::settings::{CURRENT_NAMESPACE, WAREHOUSE_DIR};
+use andiron_values::settings::{BUILDER_WAREHOUSE_DIR, CURRENT_NAMESPACE, WAREHOUSE_DIR};
 
 use super::{CommandOutcome, boxed_statement, done, function_command, indirect, table_command, variable_command};
 
@@ -56,8 +56,8 @@ pub(super) fn set(session: &ResolverSession, key: &str, value: &str) -> Result<(
 
 /// `RESET key`.
 pub(super) fn reset(session: &ResolverSession, key: &str) -> Result<(), SparkError> {
-    if [WAREHOUSE_DIR.key, BUILDER_WAREHOUSE_DIR].contains(&key) {
-        set_warehouse(session, session.conf().get(BUILDER_WAREHOUSE_DIR).as_deref());
+    if [WAREHOUSE_DIR.key, BUILDER_WAREHOUSE_DIR.key].contains(&key) {
+        set_warehouse(session, session.conf().value(BUILDER_WAREHOUSE_DIR).as_deref());
         return Ok(());
     }
     session.conf().reset(key)

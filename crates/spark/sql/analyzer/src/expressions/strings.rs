@@ -9,9 +9,6 @@ use super::names::for_errors;
 use super::scope::{Scope, Typed};
 use crate::strings::{Strength, Value, calls, names, padding, precedence};
 
-/// The setting by which the query of a view gets its DEFAULT COLLATION.
-pub const DEFAULT_COLLATION: &str = "spark.andiron.view.collation";
-
 impl From<Typed> for Value {
     fn from(Typed { expr, data_type }: Typed) -> Self {
         Self { expr, data_type }

@@ -15,6 +15,7 @@ use andiron_plan::types::simple_string;
 use andiron_planner::Resolved;
 use andiron_planner::column_ids::ColumnIds;
 use andiron_values::error::quote_name;
+use andiron_values::settings::{CONFINED, VIEW_COLLATION};
 use andiron_values::{Exception, Options, SparkError, settings, types};
 use datafusion::common::runtime::SpawnedTask;
 use futures::future::BoxFuture;
@@ -22,7 +23,6 @@ use futures::future::BoxFuture;
 use super::coerce::sql_name;
 use super::items::Item;
 use super::project::{aliased, renamed};
-use super::strings::DEFAULT_COLLATION;
 use super::{Names, Resolver};
 use crate::routines::lookup;
 use crate::session::ResolverSession;
@@ -227,7 +227,7 @@ impl Resolver<'_> {
 
         // The query that the table stands for calls the registry, which the user's own cannot.
         let session = self.session.with_settings(&self.session.conf().settings());
-        session.conf().unset(restriction::CONFINED);
+        session.conf().unset(CONFINED.key);
         let query = namespace.query(&session, defaults, read).await?;
         resolve_owned(session, self.ids.clone(), query, names.clone(), depth).await
     }
@@ -318,8 +318,8 @@ impl Resolver<'_> {
         let stored = view.settings.clone().filter(|_| !self.session.conf().value(settings::CURRENT_SETTINGS_FOR_VIEWS));
         let settings = stored.unwrap_or_else(|| self.session.conf().settings());
         let session = self.session.with_settings(&settings);
-        session.conf().unset(DEFAULT_COLLATION);
-        view.view.collation.iter().for_each(|collation| session.conf().insert(DEFAULT_COLLATION, collation));
+        session.conf().unset(VIEW_COLLATION.key);
+        view.view.collation.iter().for_each(|collation| session.conf().insert(VIEW_COLLATION.key, collation));
         let rows = resolve_owned(session, self.ids.clone(), view.view.query.clone(), inner, depth);
         nested(rows, names).await
     }

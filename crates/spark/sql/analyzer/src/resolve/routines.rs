@@ -6,6 +6,7 @@ use andiron_catalog::routines::Function;
 use andiron_connector_api::connector::Pending;
 use andiron_plan::spec::{self, DataType as SparkType};
 use andiron_planner::Resolved;
+use andiron_values::settings::VIEW_COLLATION;
 
 use andiron_values::{SparkError, types};
 use futures::FutureExt as _;
@@ -69,7 +70,7 @@ impl Resolver<'_> {
     ) -> BoxFuture<'static, Result<Body, SparkError>> {
         let (context, is_stored) = (ViewContext::of_function(&function, is_new, names), names.is_stored);
         let (session, ids) = (self.session.with_settings(&function.settings), self.ids.clone());
-        session.conf().unset(super::strings::DEFAULT_COLLATION);
+        session.conf().unset(VIEW_COLLATION.key);
         let resolve = async move {
             let names = Names { view: Some(context?), is_stored, ..Names::default() };
             Resolver { ids, ..Resolver::new(&session)? }.own_body(function, &names, depth).await

@@ -7,6 +7,7 @@ use andiron_operators::MemoryTable;
 use andiron_plan::spec::{CastMode, DataType, Expr, Literal, RelationNode as Node, SetOperationKind, walk};
 use andiron_planner::{Resolved, layout};
 use andiron_values::SparkError;
+use andiron_values::settings::DEFAULT_PARALLELISM;
 use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::LogicalPlan;
 
@@ -14,8 +15,6 @@ use super::scope::column;
 use super::{Names, Resolver, hidden, partitions};
 use crate::names::canonical;
 
-/// `defaultParallelism` of the program, which `andiron run` sets. Without it nothing is divided.
-const PARALLELISM: &str = "spark.andiron.defaultParallelism";
 const PARTITION_ID: &str = "spark_partition_id";
 /// The functions that are resolved to a call of `rand`.
 const CALL_RAND: [&str; 2] = ["random", "uniform"];
@@ -78,7 +77,7 @@ impl Resolver<'_> {
             matches!(expr, Expr::Window(_)) || is_random(&name) || CALL_RAND.contains(&name.as_str())
         };
         let slices = match any(&is_id) {
-            true => self.session.conf().get(PARALLELISM).and_then(|count| count.parse().ok()),
+            true => self.session.conf().value(DEFAULT_PARALLELISM).and_then(|count| count.try_into().ok()),
             false => names.slices.filter(|_| is_narrow(node) && !any(&is_positional)),
         };
         (slices != names.slices).then(|| Box::new(Names { slices, ..names.clone() }))

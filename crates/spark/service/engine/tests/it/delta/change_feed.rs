@@ -159,7 +159,7 @@ async fn table_changes_reads_only_delta_tables_and_none_in_a_confined_session() 
         assert_eq!(program.answer(&format!("SELECT n FROM table_changes({arguments})")).await, expected, "{arguments}");
     }
 
-    program.session.conf().insert(andiron_engine::restriction::CONFINED, "true");
+    program.session.conf().insert(andiron_engine::settings::CONFINED.key, "true");
     assert_eq!(program.answer("SELECT n FROM table_changes('t', 0)").await, "INSUFFICIENT_PERMISSIONS");
     assert_eq!(program.changes("n", "warehouse/t", "0").await, "INSUFFICIENT_PERMISSIONS");
 }
