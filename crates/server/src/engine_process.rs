@@ -155,7 +155,8 @@ impl EngineProcess {
         let local = LocalEngine { url: Secret::new(&start.connect_url), token, metrics: metrics.clone(), runs_jobs };
         let local = (!start.connect_url.is_empty()).then(|| Arc::new(local));
         let (stop, stopped) = oneshot::channel();
-        let (workers, jobs) = (cluster.workers, cluster.jobs);
+        let workers = cluster.workers;
+        let jobs = cluster.jobs;
         let supervise =
             Supervisor { start, withheld_variables, metrics: metrics.clone(), workers, jobs, connections }.run(stopped);
         Ok(Self { accepting, stop, supervising: tokio::spawn(supervise), metrics, local })

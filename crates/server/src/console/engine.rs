@@ -92,7 +92,8 @@ impl Engine for LocalEngine {
         }
         let mut result = session.sql(statement, i32::try_from(rows_max).ok()).await.map_err(api_error)?;
 
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         while let Some(chunk) = result.next_text().await.map_err(api_error)? {
             bytes += chunk
                 .iter()

@@ -36,12 +36,14 @@ pub(crate) async fn table(
         None => newest.clone(),
     };
 
-    let (mut files, mut keeps_columns) = (Vec::new(), true);
+    let mut files = Vec::new();
+    let mut keeps_columns = true;
     if let Some((start, end)) = range(session, &history, &read, options)? {
         history.commit(start)?;
-        let first = match read.version() == Some(start) {
-            true => read.state()?.clone(),
-            false => definition_at(&newest.log, start).await?.ok_or_else(|| history.unavailable(start))?,
+        let first = if read.version() == Some(start) {
+            read.state()?.clone()
+        } else {
+            definition_at(&newest.log, start).await?.ok_or_else(|| history.unavailable(start))?
         };
         let is_mapped =
             mapping::is_mapped(&first.configuration())? || mapping::is_mapped(&read.state()?.configuration())?;
@@ -104,7 +106,8 @@ fn bound(
             Err(_) => Err(options::illegal(by_version.key, text, "must be greater than or equal to zero")),
         },
         (None, Some(text)) => {
-            let (time_ms, may_be_late) = (parse_timestamp_ms(session, text)?, allows_late_start(session));
+            let time_ms = parse_timestamp_ms(session, text)?;
+            let may_be_late = allows_late_start(session);
             let find = if side == "starting" { History::version_from } else { History::version_at };
             Ok(Some((find(history, time_ms, may_be_late)?, Some(time_ms))))
         }
@@ -157,14 +160,18 @@ impl Feed<'_> {
         let Self { start, end, read, .. } = *self;
         check_recorded(&first, start, [start, end])?;
         let has_columns = |state: &TableState| state.metadata["schemaString"] == self.state.metadata["schemaString"];
-        let (mut files, mut definition, mut keeps_columns) = (Vec::new(), first.clone(), has_columns(&first));
+        let mut files = Vec::new();
+        let mut definition = first.clone();
+        let mut keeps_columns = has_columns(&first);
 
         for version in start..=end {
             let actions = read.log.read_commit(version).await?.ok_or_else(|| history.unavailable(version))?;
             for protocol in actions.iter().filter_map(|action| action.get("protocol")) {
                 features::check_readable(read.table_url().as_str(), protocol)?;
             }
-            if let Some(changed) = TableState::set_by(&actions).filter(|_| version > start) {
+            if let Some(changed) = TableState::set_by(&actions)
+                && version > start
+            {
                 check_recorded(&changed, version, [start, end])?;
                 self.check_schema(&changed, version)?;
                 keeps_columns &= has_columns(&changed);
@@ -178,7 +185,8 @@ impl Feed<'_> {
 
     /// Fails unless the later of that version and the one that is read has only added columns to the other.
     fn check_schema(&self, found: &TableState, version: u64) -> Result<(), SparkError> {
-        let (&Self { start, end, state, .. }, read_version) = (self, self.read.version().unwrap_or(0));
+        let &Self { start, end, state, .. } = self;
+        let read_version = self.read.version().unwrap_or(0);
         let (old, new) = if version <= read_version { (found, state) } else { (state, found) };
         if !self.checks_schemas
             || (evolution::keeps_mapping(old, new)? && evolution::has_fields_of(&new.schema()?, &old.schema()?))
@@ -186,9 +194,10 @@ impl Feed<'_> {
             return Ok(());
         }
 
-        let (class, advice) = match version == start {
-            true => ("DATA_SCHEMA", "Start at a version that has these columns."),
-            false => ("SCHEMA_CHANGE", "Read the changes before that version and those from it on separately."),
+        let (class, advice) = if version == start {
+            ("DATA_SCHEMA", "Start at a version that has these columns.")
+        } else {
+            ("SCHEMA_CHANGE", "Read the changes before that version and those from it on separately.")
         };
         let message = format!(
             "The changes of the versions {start} to {end} cannot be read with the columns of version {read_version} ({}), \

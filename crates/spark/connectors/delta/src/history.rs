@@ -221,7 +221,9 @@ impl History {
     /// The version that was the newest at a time, which must not be before the first commit.
     pub fn version_at(&self, time_ms: i64, may_be_late: bool) -> Result<u64, SparkError> {
         let Commit { version, timestamp_ms } = self.commit_at(time_ms, self.earliest)?;
-        let (requested, found, text) = (self.java_text(time_ms), self.java_text(timestamp_ms), self.text(timestamp_ms));
+        let requested = self.java_text(time_ms);
+        let found = self.java_text(timestamp_ms);
+        let text = self.text(timestamp_ms);
         let message = if timestamp_ms > time_ms {
             format!(
                 "The provided timestamp ({requested}) is before the earliest version available to this\ntable ({found}). \
@@ -248,7 +250,9 @@ impl History {
         if version < self.latest || may_be_late {
             return Ok(version + 1);
         }
-        let (requested, found, text) = (self.java_text(time_ms), self.java_text(timestamp_ms), self.text(timestamp_ms));
+        let requested = self.java_text(time_ms);
+        let found = self.java_text(timestamp_ms);
+        let text = self.text(timestamp_ms);
         let message = format!(
             "The provided timestamp ({requested}) is after the latest version available to this\ntable ({found}). Please use \
              a timestamp before or at {text}."

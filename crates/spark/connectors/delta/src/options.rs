@@ -103,7 +103,8 @@ pub(super) fn txn(session: &dyn ConnectorSession, options: &Options) -> Result<O
         _ => return Err(refused("MISSING_DATAFRAME_WRITE_OPTIONS", "txnVersion and txnAppId")),
     }
 
-    let (app_id, version) = (settings::DELTA_TXN_APP_ID, settings::DELTA_TXN_VERSION);
+    let app_id = settings::DELTA_TXN_APP_ID;
+    let version = settings::DELTA_TXN_VERSION;
     let names = format!("{} and {}", app_id.key, version.key);
     match (session.conf().value(app_id), session.conf().value(version)) {
         (Some(app_id), Some(version)) => Ok(Some(Txn { app_id, version })),
@@ -163,8 +164,12 @@ pub(super) fn optimizes_write(
 /// The properties of a table that the write creates: its options `delta.*`, then TBLPROPERTIES.
 pub(super) fn table_properties(write: &DeltaWrite) -> Vec<(String, String)> {
     let options = write.options.iter().filter(|(key, _)| key.to_ascii_lowercase().starts_with("delta."));
-    let options = options.filter(|_| write.streaming.is_none()).map(|(key, value)| (key.to_owned(), value.to_owned()));
-    options.chain(write.table.properties.iter().filter(|(key, _)| key != clustering::PROPERTY).cloned()).collect()
+    let mut properties = Vec::new();
+    if write.streaming.is_none() {
+        properties.extend(options.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    }
+    properties.extend(write.table.properties.iter().filter(|(key, _)| key != clustering::PROPERTY).cloned());
+    properties
 }
 
 /// Whether only partitions that get rows are overwritten.
@@ -198,9 +203,11 @@ pub(super) fn write(session: &dyn ConnectorSession, path: &str, request: &SinkWr
     let merge_schema = merge_schema(session, options)?;
     let overwrite = request.mode == SaveMode::Overwrite;
     let overwrite_schema = options.value(writing::OVERWRITE_SCHEMA)?;
-    let replaced = match options.value(writing::REPLACE_WHERE).filter(|_| overwrite) {
-        Some(sql) => Some(Replaced { sql: sql.to_owned(), condition: andiron_plan::sql::expression(sql)? }),
-        None => request.table.replaced.clone(),
+    let replaced = match options.value(writing::REPLACE_WHERE) {
+        Some(sql) if overwrite => {
+            Some(Replaced { sql: sql.to_owned(), condition: andiron_plan::sql::expression(sql)? })
+        }
+        _ => request.table.replaced.clone(),
     };
 
     if replaced.is_some() {

@@ -272,7 +272,9 @@ fn plan_existing_table(
             return Err(partitions_differ(&requested, &partition_by));
         }
         // INSERT fills in null for a column that is not listed; `save` needs the partition columns.
-        if let Some(name) = partition_by.iter().find(is_missing).filter(|_| !write.table.by_name) {
+        if let Some(name) = partition_by.iter().find(is_missing)
+            && !write.table.by_name
+        {
             return Err(schema::partition_column_not_found(incoming, name));
         }
         merged

@@ -170,7 +170,9 @@ impl DeltaSource {
 
     /// The end of a batch that begins after `from`; none if there is nothing new.
     async fn end_of_batch(&mut self, from: Offset, mut limit: Limit) -> Result<Option<Offset>, SparkError> {
-        let (mut at, mut end, mut is_empty) = (from, None, true);
+        let mut at = from;
+        let mut end = None;
+        let mut is_empty = true;
         while self.end_version.is_none_or(|end_version| at.version < end_version)
             && let Some(changes) = self.changes(at).await?
         {
@@ -225,13 +227,15 @@ impl DeltaSource {
     ) -> Result<Vec<FileRows>, SparkError> {
         // The definition is loaded again if the table may have been replaced.
         let mut definition = self.definition.take().filter(|(at, _)| *at == start).map(|(_, state)| state);
-        if let Some(commit) = self.loaded_commit.filter(|_| definition.is_some())
+        if let Some(commit) = self.loaded_commit
+            && definition.is_some()
             && !self.log.has_commit(commit).await?
         {
             definition = None;
         }
 
-        let (mut at, mut parts) = (start, Vec::new());
+        let mut at = start;
+        let mut parts = Vec::new();
         while at.version < end.version || (at.version == end.version && at.index < end.index) {
             let changes = self.changes(at).await?;
             let changes = changes.ok_or_else(|| SparkError::internal(format!("version {} is gone", at.version)))?;
@@ -254,7 +258,9 @@ impl DeltaSource {
         }
 
         let mut rows = Vec::new();
-        if let Some(((last, _), state)) = parts.last().zip(definition.as_ref()).filter(|_| self.options.change_feed) {
+        if let Some(((last, _), state)) = parts.last().zip(definition.as_ref())
+            && self.options.change_feed
+        {
             let history = History::of_log(session, &self.log, *last, Some(state)).await?;
             for (version, files) in &parts {
                 rows.extend(feed_reader::changed_rows(files, history.commit(*version)?, state)?);
@@ -376,7 +382,8 @@ impl MicroBatchSource for DeltaSource {
         end: &str,
     ) -> Result<BoundedRows, SparkError> {
         self.last_batch = Instant::now();
-        let (end, is_first) = (self.offset(end)?, start.is_none());
+        let end = self.offset(end)?;
+        let is_first = start.is_none();
         let start = match start.map_or_else(|| self.start.clone(), |text| self.offset(text))? {
             // The first batch may run again when the table is newer, so its end tells which version it reads whole.
             Offset { is_snapshot: true, .. } if is_first => {
@@ -398,7 +405,8 @@ impl MicroBatchSource for DeltaSource {
             file_column = Some(name.to_owned());
         }
         let batch: Pending<'_, _> = Box::pin(self.batch(session, start, end));
-        let (files, schema) = (batch.await?.into(), Arc::clone(&self.stream.schema));
+        let files = batch.await?.into();
+        let schema = Arc::clone(&self.stream.schema);
         let scan = FileScan { reader: Arc::clone(&self.reader), files, schema, file_column };
         BoundedRows::of_tables(vec![Arc::new(scan)], &self.stream.schema)
     }

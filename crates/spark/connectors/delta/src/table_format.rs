@@ -180,7 +180,8 @@ async fn create_table(
 }
 
 fn schema_mismatch(path: &str, declared: &StructType, existing: &StructType) -> SparkError {
-    let (declared, existing) = (tree_string(declared, None), tree_string(existing, None));
+    let declared = tree_string(declared, None);
+    let existing = tree_string(existing, None);
     let message = format!(
         "The specified schema does not match the existing schema at {path}.\n\n== Specified ==\n{declared}\n\n\
          == Existing ==\n{existing}"
@@ -214,7 +215,8 @@ pub(super) async fn schema_at(path: &str, conf: &Conf) -> Result<Option<StructTy
 /// Fails if CREATE TABLE over an existing table specifies other partition columns or properties than it has.
 async fn check_definition(session: &dyn ConnectorSession, path: &str, create: &CreateTable) -> Result<(), SparkError> {
     let state = open(path, session.conf()).await?.ok_or_else(|| not_a_table(path))?.state()?.clone();
-    let (specified, existing) = (create.partitioning.join(", "), state.partition_by().join(", "));
+    let specified = create.partitioning.join(", ");
+    let existing = state.partition_by().join(", ");
     if !specified.is_empty() && !schema::same_name(&specified, &existing) {
         let message = format!(
             "The specified partitioning does not match the existing partitioning at {path}.\n\n== Specified ==\n{specified}\n\n\

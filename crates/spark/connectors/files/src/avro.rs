@@ -65,7 +65,8 @@ impl FileFormat for Avro {
     }
 
     fn reader(&self, conf: &Conf, options: &Options, columns: StructType) -> Result<Arc<dyn RowReader>, SparkError> {
-        let (shape, case_sensitive) = (Shape::parse(options)?, conf.case_sensitive());
+        let shape = Shape::parse(options)?;
+        let case_sensitive = conf.case_sensitive();
         Ok(Arc::new(AvroFileReader {
             assumes_legacy: conf.check("old dates in avro").is_err(),
             reader_schema: reader_schema(options)?,

@@ -50,7 +50,8 @@ impl FileFormat for Csv {
         mut listing: Listing,
     ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
-            let (conf, case_sensitive) = (session.conf(), listing.case_sensitive);
+            let conf = session.conf();
+            let case_sensitive = listing.case_sensitive;
             let parsed = CsvReadOptions::parse(options, &corrupt_column(conf), conf.time_settings()?)?;
             let text = TextFormat::parse(options)?;
 
@@ -466,7 +467,8 @@ impl CsvReader {
         let marked = with_signs(&text, &self.options.format);
         let mut records = Records::new(&self.options.format, record_end(&text, &self.text));
 
-        let (mut offset, mut header) = (0, self.options.header);
+        let mut offset = 0;
+        let mut header = self.options.header;
         while let Some(next) = records.read_next(&marked, offset).map_err(|r| refused(&r, file))? {
             let record = marked.get(records.start()..next).unwrap_or_default();
             offset = next;

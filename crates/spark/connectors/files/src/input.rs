@@ -84,7 +84,8 @@ impl Compression {
 
 /// Opens a file and decompresses it.
 pub fn open(found: &FoundFile) -> Result<Box<dyn Read + Send>, SparkError> {
-    let (path, file) = (found.path(), found.open().map_err(|e| failed(found, &e))?);
+    let path = found.path();
+    let file = found.open().map_err(|e| failed(found, &e))?;
     Ok(match Compression::of(path) {
         Compression::None => {
             let extension = path.extension().and_then(|e| e.to_str());
@@ -275,7 +276,8 @@ pub fn text_lines<'a>(block: &'a str, line_end: &'a LineEnd) -> impl Iterator<It
 fn line_ranges(block: &[u8], line_end: &LineEnd) -> impl Iterator<Item = Range<usize>> {
     let mut next = 0;
     std::iter::from_fn(move || {
-        let (start, rest) = (next, &block[next..]);
+        let start = next;
+        let rest = &block[next..];
         if rest.is_empty() {
             return None;
         }

@@ -90,7 +90,9 @@ impl FileFormat for Parquet {
             let columns: Vec<_> =
                 columns.fields().iter().filter(|field| !is_partition(field.name())).cloned().collect();
 
-            let (columns, case_sensitive, ignored) = (Schema::new(columns), listing.case_sensitive, listing.ignored);
+            let columns = Schema::new(columns);
+            let case_sensitive = listing.case_sensitive;
+            let ignored = listing.ignored;
             let (partitions, files) = listing.into_files(&columns)?;
             Ok(Arc::new(ParquetTable {
                 stored_schema,
@@ -134,7 +136,8 @@ async fn infer_schema(
     let reads: Vec<_> = objects.iter().map(|(store, object)| format.infer_schema(&state, store, object)).collect();
     let mut schemas =
         futures::stream::iter(reads).buffered(FOOTERS_AT_ONCE).zip(futures::stream::iter(&objects)).boxed();
-    let (mut merged, case_sensitive) = (None, session.conf().case_sensitive());
+    let mut merged = None;
+    let case_sensitive = session.conf().case_sensitive();
     let mut stored = None;
     while let Some((schema, (store, [object]))) = schemas.next().await {
         let schema = match schema {
@@ -223,7 +226,8 @@ impl ParquetTable {
             let schema =
                 projection.map_or(Ok(self.schema()), |columns| self.schema().project(columns).map(Arc::new))?;
 
-            let (mut scan, mut scanned) = (ParquetScan::new(self.table.clone(), self.case_sensitive), Vec::new());
+            let mut scan = ParquetScan::new(self.table.clone(), self.case_sensitive);
+            let mut scanned = Vec::new();
             scan.ignored = self.ignored;
             for file in &self.files {
                 if file.file.size == 0 || !may_pass(state, filters, &self.partitions, &file.values)? {
@@ -247,7 +251,8 @@ impl ParquetTable {
                     .map_err(SparkError::into_datafusion)?;
             }
 
-            scan.plan(projection.cloned(), limit.filter(|_| filters.is_empty()), state)
+            let limit = if filters.is_empty() { limit } else { None };
+            scan.plan(projection.cloned(), limit, state)
         })
     }
 }

@@ -308,7 +308,8 @@ fn is_literal(name: &str) -> bool {
 
 /// The locations that a pattern may match, in order. Only the folders in which a name has wildcards are listed.
 async fn matching_locations(path: &Location) -> Result<Vec<Location>, SparkError> {
-    let (text, mut found) = (path_or_key(path).to_string_lossy(), Vec::new());
+    let text = path_or_key(path).to_string_lossy();
+    let mut found = Vec::new();
     if !is_pattern(&text) {
         return Ok(found);
     }
@@ -346,7 +347,9 @@ async fn matching_children(folder: &Location, pattern: &regex::Regex) -> Result<
 fn alternatives(text: &str) -> Vec<String> {
     let Some(open) = text.find('{') else { return vec![text.to_owned()] };
 
-    let (mut depth, mut from, mut parts) = (0, open + 1, Vec::new());
+    let mut depth = 0;
+    let mut from = open + 1;
+    let mut parts = Vec::new();
     for (index, c) in text.char_indices().skip_while(|(index, _)| *index < open) {
         match c {
             '{' => depth += 1,

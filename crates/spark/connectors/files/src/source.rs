@@ -40,7 +40,8 @@ pub(super) async fn schema(
     session: &dyn ConnectorSession,
     read: &SourceRead,
 ) -> Result<SchemaRef, SparkError> {
-    let (conf, folder) = (session.conf(), Folder::new(session.conf(), read)?);
+    let conf = session.conf();
+    let folder = Folder::new(session.conf(), read)?;
     Limits::parse(conf, &read.options)?;
     let location = folder.location.absolute();
     if !is_pattern(&folder.path) && !andiron_store::exists(&location).await? {
@@ -74,7 +75,8 @@ impl Folder {
     }
 
     async fn list(&self) -> Result<Vec<FoundFile>, SparkError> {
-        let (paths, zone) = (std::slice::from_ref(&self.path), Zone::of_session(&self.conf.time_zone_name())?);
+        let paths = std::slice::from_ref(&self.path);
+        let zone = Zone::of_session(&self.conf.time_zone_name())?;
         for _ in 1..LISTING_ATTEMPTS {
             if let Ok(files) = files_of(paths, &self.options, &self.conf, zone).await {
                 return Ok(files);
@@ -123,7 +125,8 @@ impl Limits {
 
     /// How many of these files a batch takes: at least one, if there are any.
     fn admitted(&self, files: &VecDeque<FoundFile>) -> usize {
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         let fits = |file: &&FoundFile| {
             (count, bytes) = (count + 1, bytes + file.size);
             count == 1 || (self.files.is_none_or(|max| count <= max) && self.bytes.is_none_or(|max| bytes <= max))
@@ -205,9 +208,10 @@ impl FileSource {
     async fn list_new_files(&mut self) -> Result<(), SparkError> {
         let mut files = self.folder.list().await?;
         files.retain(|file| self.seen.is_new(&file.location.uri(), modified_ms(file)));
-        match self.limits.latest_first {
-            true => files.sort_by_key(|file| Reverse(modified_ms(file))),
-            false => files.sort_by_key(modified_ms),
+        if self.limits.latest_first {
+            files.sort_by_key(|file| Reverse(modified_ms(file)))
+        } else {
+            files.sort_by_key(modified_ms)
         }
         self.unread = files.into();
         Ok(())
@@ -215,9 +219,10 @@ impl FileSource {
 
     async fn append(&self, batch: i64, added: Vec<LoggedFile>) -> Result<(), SparkError> {
         let (store, folder) = self.log()?;
-        let text = match is_compacted(batch) {
-            true => compact_log::extended(compact_log::read(store, folder).await?, &added),
-            false => compact_log::encode(&added),
+        let text = if is_compacted(batch) {
+            compact_log::extended(compact_log::read(store, folder).await?, &added)
+        } else {
+            compact_log::encode(&added)
         };
         if !store.put_if_absent(&entry(folder, batch), text.into_bytes(), &[]).await? {
             return Err(concurrent(batch));
@@ -289,7 +294,8 @@ impl MicroBatchSource for FileSource {
 
         let count = self.limits.admitted(&self.unread);
         if count > 0 {
-            let (batch_id, files): (_, Vec<_>) = (self.last + 1, self.unread.drain(..count).collect());
+            let batch_id = self.last + 1;
+            let files: Vec<_> = self.unread.drain(..count).collect();
             let logged =
                 |file: &FoundFile| LoggedFile { path: file.location.uri(), timestamp: modified_ms(file), batch_id };
             let logged: Vec<_> = files.iter().map(logged).collect();
@@ -311,7 +317,8 @@ impl MicroBatchSource for FileSource {
         start: Option<&str>,
         end: &str,
     ) -> Result<BoundedRows, SparkError> {
-        let (after, last) = (start.map(log_offset).transpose()?.unwrap_or(-1), log_offset(end)?);
+        let after = start.map(log_offset).transpose()?.unwrap_or(-1);
+        let last = log_offset(end)?;
         let files = match self.last_files.take_if(|_| (after, last) == (self.last - 1, self.last)) {
             // As in Spark, a file that is gone by now is skipped even without `ignoreMissingFiles`.
             Some(files) if self.has_waited => refreshed(files).await?,

@@ -142,7 +142,8 @@ impl RowReader for TextReader {
         }
 
         let mut blocks = Blocks::open(file, split.range, &self.text)?;
-        let (mut rows, mut bytes) = (0, 0);
+        let mut rows = 0;
+        let mut bytes = 0;
         let end = loop {
             let block = match blocks.read_block() {
                 Ok(Some(block)) => text_of(block),

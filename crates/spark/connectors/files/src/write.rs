@@ -228,7 +228,8 @@ impl FolderWriter {
         markers: Markers,
         old: &mut Vec<PathBuf>,
     ) -> Result<Vec<WrittenFile>, SparkError> {
-        let (id, markers) = (uuid::Uuid::new_v4(), Arc::new(markers));
+        let id = uuid::Uuid::new_v4();
+        let markers = Arc::new(markers);
         let job = |destination| Arc::new(Job { id, target: self.clone(), destination, markers: Arc::clone(&markers) });
         let folder = match &self.folder {
             Location::Local(folder) => folder,
@@ -265,9 +266,8 @@ fn partition_columns(
 ) -> Result<Vec<usize>, SparkError> {
     let mut partitions = Vec::new();
     for name in partition_by {
-        let matches = |field: &str| match session.conf().case_sensitive() {
-            true => field == name,
-            false => field.eq_ignore_ascii_case(name),
+        let matches = |field: &str| {
+            if session.conf().case_sensitive() { field == name } else { field.eq_ignore_ascii_case(name) }
         };
         let Some(column) = schema.fields.iter().position(|field| matches(&field.name)) else {
             return Err(SparkError::plain(
@@ -371,7 +371,8 @@ async fn complete(folder: &Store, replaced: Vec<PathBuf>) -> Result<(), SparkErr
 }
 
 async fn write_partition(task: WriteTask, mut rows: BatchStream, job: &Job) -> Result<Vec<WrittenFile>, SparkError> {
-    let (target, partition) = (&job.target, task.partition);
+    let target = &job.target;
+    let partition = task.partition;
     let data_columns: Vec<usize> =
         (0..target.schema.fields().len()).filter(|i| !target.partitions.contains(i)).collect();
 

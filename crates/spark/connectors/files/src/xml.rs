@@ -51,7 +51,8 @@ impl FileFormat for Xml {
             let columns = match listing.schema.take() {
                 Some(columns) => columns,
                 None => {
-                    let (files, ratio) = (listing.for_inference(), sampling_ratio(options)?);
+                    let files = listing.for_inference();
+                    let ratio = sampling_ratio(options)?;
                     blocking(move || input.infer_schema(&files, ratio)).await?
                 }
             };
@@ -70,8 +71,8 @@ impl FileFormat for Xml {
         // The root may have attributes.
         let root = options.value(xml_write::ROOT_TAG);
         let declaration = options.value(xml_write::DECLARATION);
-        let name =
-            root.split_whitespace().next().filter(|_| !root.contains(['<', '>']) && !declaration.contains(['<', '>']));
+        let has_brackets = root.contains(['<', '>']) || declaration.contains(['<', '>']);
+        let name = if has_brackets { None } else { root.split_whitespace().next() };
         let name = name.ok_or_else(|| {
             SparkError::illegal_argument("'rootTag' must be a name, and like 'declaration' has no angle brackets")
         })?;
@@ -186,7 +187,8 @@ impl RowReader for XmlFileReader {
         let reader = XmlReader::new(DataType::Struct(schema.fields().clone()), self.input.options.clone())?;
         let mut records = self.input.records(&split.file.file)?.peekable();
         while records.peek().is_some() {
-            let (mut texts, mut bytes) = (Vec::new(), 0);
+            let mut texts = Vec::new();
+            let mut bytes = 0;
             while texts.len() < BATCH_ROWS
                 && bytes < BATCH_BYTES
                 && let Some(record) = records.next_if(|record| record.is_ok() || texts.is_empty()).transpose()?

@@ -76,7 +76,8 @@ async fn fill(
     let added = files::write(session, table, draft.metadata(), WriteInput::new(session, &rows).await?, options).await?;
 
     let removed = if create.mode == SaveMode::Overwrite { Removal::Rows(Predicate::True) } else { Removal::Nothing };
-    let (operation, summary) = (write::operation(&removed, !added.is_empty()), write::summary(options));
+    let operation = write::operation(&removed, !added.is_empty());
+    let summary = write::summary(options);
     let change = Change { operation, added, removed, summary, edit: Some(edit), ..Change::default() };
     files::commit(table, &change).await.map(drop)
 }

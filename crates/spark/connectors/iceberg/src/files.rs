@@ -120,7 +120,8 @@ pub(crate) struct Target {
 
 impl Target {
     fn new(settings: Settings<'_>) -> Result<Self, SparkError> {
-        let (metadata, schema) = (settings.metadata, settings.metadata.schema());
+        let metadata = settings.metadata;
+        let schema = settings.metadata.schema();
         let spec_id = settings.options.value(writing::OUTPUT_SPEC_ID)?.unwrap_or(metadata.default_spec_id.into());
         let spec = i32::try_from(spec_id).ok().and_then(|id| metadata.spec_by_id(id)).ok_or_else(|| {
             SparkError::illegal_argument(format!("Output spec id {spec_id} is not a valid spec id for table"))

@@ -56,8 +56,10 @@ pub(crate) async fn open(
     options: &Options,
 ) -> Result<Arc<dyn TableProvider>, SparkError> {
     let unsupported = |message: String| Err(SparkError::plain(Exception::Unsupported, message));
-    let (name, metadata) = (name.to_ascii_lowercase(), &table.metadata);
-    let (is_all, chosen) = (name.starts_with("all_"), time_travel(session.conf(), metadata, options)?);
+    let name = name.to_ascii_lowercase();
+    let metadata = &table.metadata;
+    let is_all = name.starts_with("all_");
+    let chosen = time_travel(session.conf(), metadata, options)?;
     if options.has(reading::START_SNAPSHOT_ID) || options.has(reading::END_SNAPSHOT_ID) {
         return unsupported("Incremental append scan is not supported".to_owned());
     }
@@ -109,7 +111,8 @@ impl Selection {
 
     /// The entries of each manifest, once even if several snapshots list it.
     fn entries(&self, has_deletes: Option<bool>) -> Rows<Entry> {
-        let (table, mut seen) = (self.table.clone(), HashSet::new());
+        let table = self.table.clone();
+        let mut seen = HashSet::new();
         let manifests = self.lists().map_ok(|list| stream::iter(list).map(Ok)).try_flatten();
         let manifests = manifests.try_filter(move |(manifest, _)| {
             let is_wanted = has_deletes.is_none_or(|wanted| wanted == manifest.has_deletes);

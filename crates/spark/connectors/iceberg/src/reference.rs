@@ -87,7 +87,8 @@ pub(crate) fn locate(conf: &Conf, reference: &str) -> Result<(Arc<dyn Catalog>, 
 
 /// What a read of the reference returns; none if the table does not exist. A table hides a selector of its name.
 pub(crate) async fn select(conf: &Conf, reference: &str) -> Result<Option<Selected>, SparkError> {
-    if let Some((path, words)) = reference.rsplit_once('#').filter(|_| reference.contains('/'))
+    if let Some((path, words)) = reference.rsplit_once('#')
+        && reference.contains('/')
         && words.split(',').all(is_selector)
     {
         let (catalog, identifier) = locate(conf, path)?;

@@ -111,7 +111,8 @@ impl TableFormat for Iceberg {
     ) -> Pending<'a, Option<Relation>> {
         Box::pin(async move {
             let TableOperation::Alter(change) = operation else {
-                let (name, table) = (operation.name(), &table.path);
+                let name = operation.name();
+                let table = &table.path;
                 let message = format!("{name} is only supported for Delta tables, and {table} is an Iceberg table.");
                 return Err(SparkError::analysis("DELTA_ONLY_OPERATION", "0AKDD", message));
             };

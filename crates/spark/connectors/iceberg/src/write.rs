@@ -97,7 +97,9 @@ pub(crate) async fn fitted(
     rows: &Resolved,
     options: &Options,
 ) -> Result<(Table, Option<Resolved>), SparkError> {
-    let (conf, name, given) = (session.conf(), table.name(), rows.arrow_schema());
+    let conf = session.conf();
+    let name = table.name();
+    let given = rows.arrow_schema();
     let check =
         |metadata: &TableMetadata| compatibility::check(Settings { options, conf, metadata }, &name, given.fields());
     if merges_schema(conf, options) {

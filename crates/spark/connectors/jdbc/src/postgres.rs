@@ -58,7 +58,8 @@ pub(crate) struct Postgres {
 
 impl Postgres {
     pub fn new(url: &Url, mapping: Mapping) -> Result<Self, SparkError> {
-        let (properties, second) = (&url.properties, Duration::from_secs(1));
+        let properties = &url.properties;
+        let second = Duration::from_secs(1);
         properties.check("PostgreSQL", pgjdbc::TABLE)?;
         let ((ssl_mode, other_ssl_mode), tls) = tls::connector(url)?;
         let mut config = Config::new();

@@ -100,7 +100,8 @@ impl Table {
             let all = Vec::from_iter(0..self.columns.len());
             let mut conditions = Conditions::new(&*self.driver, &self.columns);
             let Some(rest) = conjunction(filters.iter().filter(|filter| !conditions.add(filter)).cloned()) else {
-                return self.scan_of(projection.unwrap_or(&all), &conditions, limit.filter(|_| self.pushes_limit));
+                let limit = if self.pushes_limit { limit } else { None };
+                return self.scan_of(projection.unwrap_or(&all), &conditions, limit);
             };
 
             // These filters were rewritten after they were accepted, or together they have too many values.
@@ -162,11 +163,13 @@ impl TableProvider for Table {
 
     /// As in Spark, the database alone decides a pushed condition, by its collations and its padding of CHAR.
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> DataFusionResult<Vec<TableProviderFilterPushDown>> {
-        let support =
-            |filter: &&Expr| match self.pushes_filters && Conditions::new(&*self.driver, &self.columns).add(filter) {
-                true => TableProviderFilterPushDown::Exact,
-                false => TableProviderFilterPushDown::Unsupported,
-            };
+        let support = |filter: &&Expr| {
+            if self.pushes_filters && Conditions::new(&*self.driver, &self.columns).add(filter) {
+                TableProviderFilterPushDown::Exact
+            } else {
+                TableProviderFilterPushDown::Unsupported
+            }
+        };
         Ok(filters.iter().map(support).collect())
     }
 

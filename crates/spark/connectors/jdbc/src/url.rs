@@ -130,9 +130,9 @@ fn in_order(mut hosts: Vec<(String, u16)>, mode: &str) -> Result<Vec<(String, u1
 }
 
 fn address(text: &str, default_port: u16) -> Option<(String, u16)> {
-    let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
-        Some((host, port)) => (host, port.parse().ok()?),
-        None => (text, default_port),
+    let (host, port) = match text.rsplit_once(':') {
+        Some((host, port)) if !text.ends_with(']') => (host, port.parse().ok()?),
+        _ => (text, default_port),
     };
     let host = match host.strip_prefix('[') {
         Some(bracketed) => bracketed.strip_suffix(']')?,

@@ -23,7 +23,9 @@ pub(crate) async fn save(
     rows: &Resolved,
     request: &SinkWrite,
 ) -> Result<(), SparkError> {
-    let (options, conf, schema) = (&request.options, session.conf(), rows.schema()?.without_udts());
+    let options = &request.options;
+    let conf = session.conf();
+    let schema = rows.schema()?.without_udts();
     let JdbcOptions { driver, table, .. } = JdbcOptions::parse(options, conf)?;
     if !options.has(jdbc::DBTABLE) {
         return Err(requirement("Option 'dbtable' is required. Option 'query' is not applicable while writing."));
@@ -155,7 +157,8 @@ fn column_definitions(
 
     for declared in declared_columns(options, jdbc::CREATE_TABLE_COLUMN_TYPES, conf)?.fields {
         let Some(index) = position(schema.fields.iter().map(|field| &field.name), &declared.name, conf)? else {
-            let (name, schema) = (declared.name, catalog_string(&SparkType::Struct(schema.clone())));
+            let name = declared.name;
+            let schema = catalog_string(&SparkType::Struct(schema.clone()));
             return Err(analysis(format!("createTableColumnTypes option column {name} not found in schema {schema}.")));
         };
         // Spark 3 gives the database its own name of the type.

@@ -185,7 +185,8 @@ async fn send(batch: &RecordBatch, columns: &ColumnIndices, producer: &Producer)
         if let Some((list, keys, values)) = &arrays.headers
             && list.is_valid(row)
         {
-            let (from, to) = (list.value_offsets()[row] as usize, list.value_offsets()[row + 1] as usize);
+            let from = list.value_offsets()[row] as usize;
+            let to = list.value_offsets()[row + 1] as usize;
             let key = |i| if keys.is_valid(i) { keys.value(i) } else { "" };
             headers.extend((from..to).map(|i| Header { key: key(i), value: value_at(values, i) }));
         }
@@ -310,7 +311,9 @@ impl KafkaWriter {
 
     /// Sends the rows; returns when they and all earlier ones are acknowledged.
     async fn write_all(self: Arc<Self>, rows: WriteInput) -> Result<i64, SparkError> {
-        if let Some(network) = self.network.as_ref().filter(|_| rows.is_distributed()) {
+        if let Some(network) = self.network.as_ref()
+            && rows.is_distributed()
+        {
             // Workers need the cluster's id. Without it the driver's producer sends the rows, or reports the error.
             let _ = network.client.reach(NO_BROKER_AFTER).await;
         }

@@ -66,7 +66,8 @@ fn table_options(session: &dyn ConnectorSession, of_server: &Options, of_read: &
         [topic_table::STARTING_OFFSETS, topic_table::ISOLATION_LEVEL].map(|option| (option.key, option.default));
     let listener = given.get("kafka.security.protocol").and_then(|name| of_server.get(&format!("listener.{name}")));
     let of_server = of_server.iter().chain(listener.map(|address| (BOOTSTRAP_SERVERS, address)));
-    Options::new(defaults.into_iter().chain(of_server.filter(|_| is_own)).chain(given.iter()))
+    let inherited = if is_own { of_server.collect() } else { Vec::new() };
+    Options::new(defaults.into_iter().chain(inherited).chain(given.iter()))
 }
 
 async fn table_query(session: &dyn ConnectorSession, read: NamedRead<'_>) -> Result<Relation, SparkError> {
@@ -86,13 +87,14 @@ async fn table_query(session: &dyn ConnectorSession, read: NamedRead<'_>) -> Res
         options.set(debezium::OPTION, "true");
         sampled::apply_to_changes(session.conf(), table, &mut options)?;
         let records = records(&topic, options.clone(), is_streaming);
-        return debezium::table(session, records, (&topic, &sample), &options, is_latest).await;
+        return debezium::table(session, records, &topic, &sample, &options, is_latest).await;
     }
     sampled::apply(session.conf(), table, &mut options)?;
     let target = Target::of(&mut options)?;
     let decoded =
         |part| format::decoded(&Column::new(part, &topic, &sample, &options), target.as_ref(), session.conf());
-    let (key, value) = (decoded(Part::Key)?, decoded(Part::Value)?);
+    let key = decoded(Part::Key)?;
+    let value = decoded(Part::Value)?;
 
     let records = records(&topic, options.clone(), is_streaming);
     let records = if is_latest { query::latest_per_key(records)? } else { records };
@@ -149,7 +151,7 @@ pub async fn may_have_written(
     let ends = access.list_offsets(&requests, Isolation::ReadUncommitted).await.map_err(|error| {
         client_failed("org.apache.kafka.common.KafkaException", &format!("Cannot list the offsets of {topic}: {error}"))
     })?;
-    Ok(ends.iter().any(|end| end.offset > Some(0)))
+    Ok(ends.iter().any(|end| end.offset.is_some_and(|offset| offset > 0)))
 }
 
 type Properties = indexmap::IndexMap<String, String>;

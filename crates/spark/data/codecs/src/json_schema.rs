@@ -128,7 +128,8 @@ impl BoundKernel for Reader {
     }
 
     fn failures(&self, records: &ArrayRef) -> Result<Failures, SparkError> {
-        let (mut schemas, mut failures) = (BatchSchemas::new(&self.registry), Failures::default());
+        let mut schemas = BatchSchemas::new(&self.registry);
+        let mut failures = Failures::default();
         let texts = self.texts(records, &mut schemas, Some(&mut failures));
         self.json.failures(&schemas.finish(texts)?, failures)
     }
@@ -136,7 +137,8 @@ impl BoundKernel for Reader {
     fn with_fields(&self, wanted: &dyn Fn(&str) -> bool) -> Option<(Arc<dyn BoundKernel>, DataType)> {
         let json = self.json.with_fields(wanted)?;
         let returns = json.arrow_type().ok()?;
-        let (registry, key) = (Arc::clone(&self.registry), format!("{} {returns}", self.key));
+        let registry = Arc::clone(&self.registry);
+        let key = format!("{} {returns}", self.key);
         Some((Arc::new(Self { json, mode: self.mode, registry, key }), returns))
     }
 }
@@ -173,7 +175,8 @@ impl BoundKernel for Framer {
         let texts = args.first().and_then(|texts| texts.as_string_view_opt());
         let texts = texts.ok_or_else(|| SparkError::internal("to_json without texts"))?;
         let mut record = self.subject.prefix(|| Ok(Schema::new("JSON", &self.derived)))?;
-        let (start, mut out) = (record.len(), BinaryViewBuilder::with_capacity(rows));
+        let start = record.len();
+        let mut out = BinaryViewBuilder::with_capacity(rows);
         let mut validator = self.latest.as_deref().map(DataSchema::validator);
 
         for text in texts {

@@ -145,7 +145,7 @@ fn setting<'a>(options: &'a Options, name: &str) -> Option<&'a str> {
 /// Looks up client properties in the options. Inherited SASL settings may have the prefix `kafka.` of the Kafka source.
 fn property(options: &Options) -> impl Fn(&str) -> Option<String> + '_ {
     |name| {
-        let from_kafka = || options.get(&format!("kafka.{name}")).filter(|_| name.starts_with("sasl."));
+        let from_kafka = || if name.starts_with("sasl.") { options.get(&format!("kafka.{name}")) } else { None };
         setting(options, name).or_else(from_kafka).map(str::to_owned)
     }
 }
@@ -270,8 +270,9 @@ impl SchemaRegistry {
     fn check_migration(&self, id: i32, writer: &Value) -> Result<(), SparkError> {
         let Some(reader) = self.latest.get().filter(|reader| reader["id"] != id) else { return Ok(()) };
         let number = |json: &Value| json["version"].as_i64().and_then(|number| i32::try_from(number).ok());
-        let versions = number(writer).zip(number(reader)).filter(|_| writer["subject"] == reader["subject"]);
-        let is_upgrade = versions.map_or(reader["id"].as_i64() > Some(id.into()), |(from, to)| from < to);
+        let versions = if writer["subject"] == reader["subject"] { number(writer).zip(number(reader)) } else { None };
+        let has_later_id = reader["id"].as_i64().is_some_and(|latest| latest > i64::from(id));
+        let is_upgrade = versions.map_or(has_later_id, |(from, to)| from < to);
         let (mode, newer) = if is_upgrade { (RuleMode::Upgrade, reader) } else { (RuleMode::Downgrade, writer) };
         self.check_rules(newer, mode)?;
 
@@ -435,7 +436,8 @@ impl Subject {
         let id = match self.id.get() {
             Some(id) => *id,
             None => {
-                let (client, rules) = (&self.registry.client, property(&self.registry.options));
+                let client = &self.registry.client;
+                let rules = property(&self.registry.options);
                 client.id_for_writing(&self.name, &schema()?, self.registers, self.normalizes, rules).map_err(failed)?
             }
         };
@@ -479,9 +481,11 @@ impl Subject {
             ..Schema::new("PROTOBUF", text(file))
         };
 
-        let (client, mut registered) = (&self.registry.client, Vec::new());
+        let client = &self.registry.client;
+        let mut registered = Vec::new();
         for file in imports {
-            let (subject, schema) = (format!("{}{}", context_of(&self.name), file.path), schema_of(file, &registered));
+            let subject = format!("{}{}", context_of(&self.name), file.path);
+            let schema = schema_of(file, &registered);
             if registers {
                 client.register(&subject, &schema, self.normalizes)?;
             }

@@ -138,15 +138,17 @@ impl CatalogSession {
 
     fn server_warehouse(&self) -> Result<Location, SparkError> {
         let directory = &self.shared.warehouse_dir;
-        match Location::is_local(&directory.to_string_lossy()) {
-            true => Ok(directory.clone().into()),
-            false => Location::parse_catalog(&directory.to_string_lossy(), &self.conf),
+        if Location::is_local(&directory.to_string_lossy()) {
+            Ok(directory.clone().into())
+        } else {
+            Location::parse_catalog(&directory.to_string_lossy(), &self.conf)
         }
     }
 
     /// The warehouses in which a name is looked up, in order: the session's, and after a builder's also the server's.
     pub(crate) fn warehouses(&self) -> Result<Vec<Location>, SparkError> {
-        let (own, of_builder) = (self.warehouse()?, self.conf.value(settings::BUILDER_WAREHOUSE_DIR));
+        let own = self.warehouse()?;
+        let of_builder = self.conf.value(settings::BUILDER_WAREHOUSE_DIR);
         if of_builder.is_none() || of_builder != self.conf.given(settings::WAREHOUSE_DIR) {
             return Ok(vec![own]);
         }

@@ -233,7 +233,8 @@ impl MicroBatchSource for RateSource {
         start: Option<&str>,
         end: &str,
     ) -> Result<BoundedRows, SparkError> {
-        let (start, end) = (start.map(seconds).transpose()?.unwrap_or(0), seconds(end)?);
+        let start = start.map(seconds).transpose()?.unwrap_or(0);
+        let end = seconds(end)?;
         if end > self.rate.seconds_max() {
             return Err(SparkError::plain(
                 Exception::Spark,
@@ -245,7 +246,8 @@ impl MicroBatchSource for RateSource {
             ));
         }
 
-        let (first, until) = (self.rate.value_at(start), self.rate.value_at(end));
+        let first = self.rate.value_at(start);
+        let until = self.rate.value_at(end);
         let range = Range {
             first,
             until,

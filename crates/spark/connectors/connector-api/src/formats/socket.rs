@@ -81,7 +81,8 @@ impl Source {
             let message = format!("Set a {option} to read from with option(\"{option}\", ...).");
             read.options.value(option).ok_or_else(|| SparkError::plain(Exception::Analysis, message))
         };
-        let (host, port) = (required(socket_options::HOST)?.to_owned(), required(socket_options::PORT)?);
+        let host = required(socket_options::HOST)?.to_owned();
+        let port = required(socket_options::PORT)?;
         let invalid =
             |_| SparkError::illegal_argument(format!("Invalid value '{port}' for option 'port', must be 0 to 65535"));
 
@@ -93,7 +94,8 @@ impl Source {
                 true,
             ));
         }
-        let (port, schema) = (port.parse().map_err(invalid)?, Arc::new(Schema::new(fields)));
+        let port = port.parse().map_err(invalid)?;
+        let schema = Arc::new(Schema::new(fields));
         Ok(Self { host, port, schema, connection: None, first: None, planned: Vec::new(), latest: None })
     }
 
@@ -106,7 +108,9 @@ impl Source {
 
 /// Sends lines until the stream ends or fails. A line ends with LF, CR or both.
 async fn read_lines(stream: impl AsyncRead + Unpin, lines: mpsc::Sender<io::Result<Line>>) {
-    let (mut stream, mut line, mut previous) = (BufReader::new(stream), Vec::new(), 0);
+    let mut stream = BufReader::new(stream);
+    let mut line = Vec::new();
+    let mut previous = 0;
     let complete = |line: &mut Vec<u8>| Ok((String::from_utf8_lossy(&std::mem::take(line)).into_owned(), now_ms()));
     while let Ok(byte) = stream.read_u8().await {
         match (std::mem::replace(&mut previous, byte), byte) {
@@ -154,7 +158,9 @@ impl MicroBatchSource for Source {
     async fn latest(&mut self, from: Option<&str>, _now: i64) -> Result<OffsetText, SparkError> {
         let mut received = Vec::from_iter(self.first.take());
         // As in Spark, the first batch is empty.
-        if let Some((_, lines)) = self.connection.as_mut().filter(|_| from.is_some()) {
+        if let Some((_, lines)) = self.connection.as_mut()
+            && from.is_some()
+        {
             received.extend(std::iter::from_fn(|| lines.try_recv().ok()).take(SOCKET_LINES_BUFFERED_MAX));
         }
         self.planned = received.into_iter().collect::<io::Result<_>>().map_err(|error| self.failed(&error))?;

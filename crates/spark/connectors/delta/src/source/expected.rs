@@ -35,7 +35,8 @@ impl Expected {
         schema: StructType,
         options: &Options,
     ) -> Result<Self, SparkError> {
-        let (state, version) = (table.state()?.clone(), table.version().unwrap_or(0));
+        let state = table.state()?.clone();
+        let version = table.version().unwrap_or(0);
         let is_mapped = mapping::is_mapped(&state.configuration())?;
         let checks_mapping = !session.conf().value(DELTA_STREAM_UNSAFE_MAPPING_CHANGES);
         let has_start = options.has(reading::STARTING_VERSION) || options.has(reading::STARTING_TIMESTAMP);
@@ -61,7 +62,8 @@ impl Expected {
     /// Fails if the files of a version with this definition cannot be read with the columns of the stream.
     pub(super) fn check(&self, state: &TableState, version: u64) -> Result<(), SparkError> {
         check_table(self.id(), state.id())?;
-        let (found, is_earlier) = (state.schema()?, version < self.version);
+        let found = state.schema()?;
+        let is_earlier = version < self.version;
         let (old, new) = if is_earlier { (state, &self.state) } else { (&self.state, state) };
         if self.checks_mapping && !keeps_mapping(old, new)? {
             return Err(self.mapping_changed(&found, version));

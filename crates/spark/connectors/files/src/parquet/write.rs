@@ -120,9 +120,10 @@ impl Encoder for ParquetEncoder {
 
     fn create(&self, output: Output, schema: &SchemaRef) -> Result<Box<dyn FileWriter>, SparkError> {
         let mut options = self.options.clone();
-        let schema = match self.has_intervals {
-            true => &intervals::stored(&RecordBatch::new_empty(Arc::clone(schema)))?.schema(),
-            false => schema,
+        let schema = if self.has_intervals {
+            &intervals::stored(&RecordBatch::new_empty(Arc::clone(schema)))?.schema()
+        } else {
+            schema
         };
         if has_variants(schema) {
             options = options.with_parquet_schema(annotated_schema(schema).map_err(|e| parquet_failed(&e))?);

@@ -34,7 +34,8 @@ pub(super) fn arranged(
     if !settings.options.value(writing::USE_TABLE_DISTRIBUTION_AND_ORDERING)? {
         return Ok((rows, 0));
     }
-    let (schema, order) = (settings.metadata.schema(), settings.metadata.sort_order());
+    let schema = settings.metadata.schema();
+    let order = settings.metadata.sort_order();
     let mode = settings.text(writing::DISTRIBUTION_MODE, "write.distribution-mode");
     if let Some(mode) = mode.as_deref().filter(|mode| !["none", "hash", "range"].contains(mode)) {
         return Err(SparkError::illegal_argument(format!("Invalid distribution mode: {mode}")));
@@ -53,7 +54,8 @@ pub(super) fn arranged(
 
     let sorted = order.fields.iter().map(|field| {
         let key = expression(&Key::new(schema, field.source_id, &field.transform)?, schema, &rows)?;
-        let (descending, nulls_first) = (field.direction == Direction::Desc, field.null_order == NullOrder::NullsFirst);
+        let descending = field.direction == Direction::Desc;
+        let nulls_first = field.null_order == NullOrder::NullsFirst;
         Ok(PhysicalSortExpr::new(key, SortOptions { descending, nulls_first }))
     });
     rows.plan = SortWithinExec::above(sorted.collect::<Result<_, SparkError>>()?, rows.plan);
@@ -71,7 +73,8 @@ fn expression(key: &Key, schema: &Schema, rows: &WriteInput) -> Result<Arc<dyn P
         return Ok(column);
     }
 
-    let (name, key) = (key.transform.to_string(), key.clone());
+    let name = key.transform.to_string();
+    let key = key.clone();
     let values = move |column: &ArrayRef| key.values(&stored(&masked(column)?, &field.field_type, &field.name)?);
     let result = values(&new_empty_array(input.data_type()))?.data_type().clone();
     let kernel = move |arguments: &[ColumnarValue]| {
@@ -79,6 +82,7 @@ fn expression(key: &Key, schema: &Schema, rows: &WriteInput) -> Result<Arc<dyn P
     };
     let function =
         create_udf(&name, vec![input.data_type().clone()], result.clone(), Volatility::Immutable, Arc::new(kernel));
-    let (result, options) = (Arc::new(Field::new(&name, result, true)), rows.context.session_config().options());
+    let result = Arc::new(Field::new(&name, result, true));
+    let options = rows.context.session_config().options();
     Ok(Arc::new(ScalarFunctionExpr::new(&name, Arc::new(function), vec![column], result, Arc::clone(options))))
 }

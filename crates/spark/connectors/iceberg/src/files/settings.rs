@@ -61,10 +61,12 @@ impl Settings<'_> {
 /// Refuses a commit that Iceberg would only stage, or make on a branch.
 pub(super) fn check_published(conf: &Conf, metadata: &TableMetadata) -> Result<(), SparkError> {
     let key = ["spark.wap.id", "spark.wap.branch"].into_iter().find(|key| conf.get(key).is_some());
-    match key.filter(|_| metadata.flag("write.wap.enabled", false)) {
-        Some(key) => Err(SparkError::unsupported(format!("write-audit-publish with {key}"))),
-        None => Ok(()),
+    if let Some(key) = key
+        && metadata.flag("write.wap.enabled", false)
+    {
+        return Err(SparkError::unsupported(format!("write-audit-publish with {key}")));
     }
+    Ok(())
 }
 
 /// The properties `write.parquet.*`.
@@ -80,7 +82,8 @@ pub(super) struct Encoding {
 
 impl Encoding {
     pub(super) fn of(settings: Settings<'_>) -> Result<Self, SparkError> {
-        let (metadata, schema) = (settings.metadata, settings.metadata.schema());
+        let metadata = settings.metadata;
+        let schema = settings.metadata.schema();
         let is_filtered = |id: &i32| {
             let name = schema.name_of(*id).unwrap_or_default();
             metadata.flag(&format!("write.parquet.bloom-filter-enabled.column.{name}"), false)

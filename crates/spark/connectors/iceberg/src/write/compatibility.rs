@@ -16,12 +16,13 @@ pub(super) fn check(settings: Settings<'_>, table: &str, given: &Fields) -> Resu
         problems: Vec::new(),
     };
     check.fields(given, &settings.metadata.schema().fields, "")?;
-    match check.problems.is_empty() {
-        true => Ok(()),
-        false => Err(SparkError::illegal_argument(format!(
+    if check.problems.is_empty() {
+        Ok(())
+    } else {
+        Err(SparkError::illegal_argument(format!(
             "Cannot write incompatible dataset to table {table}.\nProblems:\n* {}",
             check.problems.join("\n* ")
-        ))),
+        )))
     }
 }
 

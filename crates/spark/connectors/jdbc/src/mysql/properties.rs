@@ -57,7 +57,9 @@ const ZERO_DATES: [(&str, Option<&str>); 3] =
 impl MySql {
     pub fn new(url: &Url, mut mapping: Mapping) -> Result<Self, SparkError> {
         let url = &with_plain_booleans(url);
-        let (properties, millisecond, machine_zone) = (&url.properties, Duration::from_millis(1), mapping.zone);
+        let properties = &url.properties;
+        let millisecond = Duration::from_millis(1);
+        let machine_zone = mapping.zone;
         properties.check("MySQL", connector_j::TABLE)?;
         let zone =
             properties.value(connector_j::CONNECTION_TIME_ZONE).or(properties.value(connector_j::SERVER_TIMEZONE));

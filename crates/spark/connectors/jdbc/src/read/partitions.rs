@@ -49,7 +49,8 @@ impl<'a> Range<'a> {
     ) -> Result<Vec<Option<String>>, SparkError> {
         let Column { name, data_type, .. } = self.find_column(columns, conf)?;
         let zone = if *data_type == SparkType::TimestampNtz { Zone::UTC } else { conf.time_settings()?.zone };
-        let (lower, upper) = (parse_bound(self.lower, data_type, zone)?, parse_bound(self.upper, data_type, zone)?);
+        let lower = parse_bound(self.lower, data_type, zone)?;
+        let upper = parse_bound(self.upper, data_type, zone)?;
         if self.count > 1 && lower > upper {
             return Err(requirement(&format!(
                 "Operation not allowed: the lower bound of partitioning column is larger than the upper bound. \

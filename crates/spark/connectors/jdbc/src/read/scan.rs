@@ -61,7 +61,9 @@ impl Operator for JdbcScan {
 
     fn execute(node: &Exec<Self>, partition: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let mut batches = RecordBatchReceiverStreamBuilder::new(node.schema(), 1);
-        let (scan, schema, sender) = (Arc::clone(&node.operator), node.schema(), batches.tx());
+        let scan = Arc::clone(&node.operator);
+        let schema = node.schema();
+        let sender = batches.tx();
         let read = async move {
             let mut sink = RowSink::new(schema, scan.driver.zones(), sender)?;
             let mut connection = scan.driver.connect().await?;

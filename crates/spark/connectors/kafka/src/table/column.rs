@@ -57,7 +57,7 @@ impl<'a> Column<'a> {
             Part::Key => ("key", sample.iter().filter_map(|record| record.key.as_deref()).collect()),
             Part::Value => ("value", sample.iter().filter_map(|record| record.value.as_deref()).collect()),
         };
-        let of_function = registry::option(options, "subject").filter(|_| part == Part::Value);
+        let of_function = if part == Part::Value { registry::option(options, "subject") } else { None };
         let subject = options.value(part.options().subject).or(of_function);
         let subject = subject.map_or_else(|| format!("{topic}-{name}"), str::to_owned);
         let schema = options.value(part.options().schema);
@@ -150,7 +150,9 @@ impl<'a> Column<'a> {
         sampled.fields.retain(|field| schema.field(&field.name).is_none());
         schema.fields.append(&mut sampled.fields);
         let has_fields = schema.fields.iter().any(|field| field.name != corrupt_column);
-        if let Some(name) = rules.options.rescued_record_column.as_ref().filter(|_| self.part == Part::Value) {
+        if let Some(name) = rules.options.rescued_record_column.as_ref()
+            && self.part == Part::Value
+        {
             schema.fields.retain(|field| !field.name.eq_ignore_ascii_case(name));
             schema.fields.push(StructField::new(name, DataType::String, true));
         }

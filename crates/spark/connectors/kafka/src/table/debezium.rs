@@ -84,8 +84,10 @@ pub(super) fn is_wanted(topic: &str, sample: &[ConsumerRecord], options: &Option
     let column = Column::new(Part::Value, topic, &[], options);
     let registry = column.registry()?;
     let kind = registry.as_ref().map(|it| it.latest_kind(&column.subject)).transpose().map_err(with_registry_note)?;
-    let mut columns = Columns::new(registry.filter(|_| kind.flatten().is_some_and(|kind| kind == "AVRO")));
-    let (mut found, mut balance) = (StructType::default(), 0);
+    let is_avro = kind.flatten().is_some_and(|kind| kind == "AVRO");
+    let mut columns = Columns::new(if is_avro { registry } else { None });
+    let mut found = StructType::default();
+    let mut balance = 0;
     for record in sample.iter().step_by(sample.len().div_ceil(DETECTION_RECORDS).max(1)) {
         match columns.of(record.value.as_deref().unwrap_or_default()) {
             Ok(Some(of)) => (found, balance) = (united(&found, &of), balance + 1),
@@ -105,7 +107,8 @@ pub(super) fn is_wanted(topic: &str, sample: &[ConsumerRecord], options: &Option
 pub(super) async fn table(
     session: &dyn ConnectorSession,
     records: Relation,
-    (topic, sample): (&str, &[ConsumerRecord]),
+    topic: &str,
+    sample: &[ConsumerRecord],
     options: &Options,
     is_latest: bool,
 ) -> Result<Relation, SparkError> {
@@ -238,8 +241,9 @@ pub async fn columns_after(
     let values = session.resolved_over(session.table(Arc::clone(&rows.table), &[])?, only_values).await?;
 
     let before = schema_option(options, SEEN_COLUMNS)?;
-    let (mut batches, mut columns, mut seen) =
-        (session.run(&values).await?, Columns::new(value.registry()?), before.clone());
+    let mut batches = session.run(&values).await?;
+    let mut columns = Columns::new(value.registry()?);
+    let mut seen = before.clone();
     while let Some(batch) = batches.try_next().await? {
         for record in batch.column(0).as_binary_view().iter().flatten() {
             if let Some(of) = columns.of(record)?.filter(|of| !of.fields.is_empty() && *of != seen) {

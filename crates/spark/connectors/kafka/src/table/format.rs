@@ -25,7 +25,8 @@ pub(super) fn decoded(column: &Column<'_>, target: Option<&Target>, conf: &Conf)
             return Err(SparkError::illegal_argument(message));
         }
     }
-    if let Some(target) = target.filter(|_| !options.has(avro_read::AVRO_SCHEMA))
+    if let Some(target) = target
+        && !options.has(avro_read::AVRO_SCHEMA)
         && let Some(call) = target.decoded(column, format, conf)?
     {
         return Ok(call);

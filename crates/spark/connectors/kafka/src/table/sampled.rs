@@ -44,9 +44,10 @@ pub(super) fn apply(conf: &Conf, table: &str, options: &mut Options) -> Result<(
 
 /// [`apply`] for a table with the option `debezium`.
 pub(super) fn apply_to_changes(conf: &Conf, table: &str, options: &mut Options) -> Result<(), SparkError> {
-    let Some(types) = conf.get(&setting(table)).filter(|_| !options.has(topic_table::VALUE_SCHEMA)) else {
+    if options.has(topic_table::VALUE_SCHEMA) {
         return Ok(());
-    };
+    }
+    let Some(types) = conf.get(&setting(table)) else { return Ok(()) };
     match struct_from_text(&types)?.field(ROW).map(|row| &row.data_type) {
         Some(DataType::Struct(kept)) => add_hints(table, kept.clone(), options),
         _ => Ok(()),
@@ -78,11 +79,13 @@ pub async fn types(
     let lacks_values =
         options.value(topic_table::SAMPLE_SIZE)? != 0 && sample.iter().all(|record| record.value.is_none());
     if debezium::is_wanted(&topic, &sample, &options)? {
-        let (value, held) = (Column::new(Part::Value, &topic, &[], &options), earlier.field(ROW));
+        let value = Column::new(Part::Value, &topic, &[], &options);
+        let held = earlier.field(ROW);
         if value.schema.is_some() {
             return Ok(Some(StructType::default()));
         }
-        let (mut found, hints) = (debezium::row_type(&value, &sample, &options, false)?, value.hints()?);
+        let mut found = debezium::row_type(&value, &sample, &options, false)?;
+        let hints = value.hints()?;
         found.fields.retain(|field| !has_field(&hints, field));
         let found = DataType::Struct(found);
         let row = held.map(|held| grown(&held.data_type, &found, Growth::Fields)).or((!lacks_values).then_some(found));
@@ -91,7 +94,8 @@ pub async fn types(
 
     let mut types = StructType::default();
     for part in [Part::Value, Part::Key] {
-        let (column, is_value) = (Column::new(part, &topic, &sample, &options), part == Part::Value);
+        let column = Column::new(part, &topic, &sample, &options);
+        let is_value = part == Part::Value;
         let format = options.value(part.options().format);
         let is_json =
             is_value && format.map_or(options.has(topic_table::SCHEMA_HINTS), |it| it.eq_ignore_ascii_case("json"));

@@ -71,7 +71,7 @@ impl Target {
     ) -> Result<Option<Expr>, SparkError> {
         let (declared, is_json_subject) = self.declared(column, format)?;
         let is_value = column.part == Part::Value;
-        let rescued = self.rescued.as_deref().filter(|_| is_value);
+        let rescued = if is_value { self.rescued.as_deref() } else { None };
         let has_rescued = rescued.is_some_and(|name| self.columns.field(name).is_some());
         let may_infer = declared.is_empty()
             && !matches!(format, Some("avro" | "protobuf"))
@@ -130,7 +130,9 @@ impl Target {
 
     /// The given type, or those of the subject's versions from the latest down; and whether the latest is for JSON.
     fn declared(&self, column: &Column<'_>, format: Option<&str>) -> Result<(Vec<DataType>, bool), SparkError> {
-        if let Some(given) = column.schema.filter(|_| format == Some("json")) {
+        if let Some(given) = column.schema
+            && format == Some("json")
+        {
             return Ok((vec![andiron_plan::types::schema_from_text(given)?], true));
         }
         let Some(registry) = column.registry()? else { return Ok((Vec::new(), false)) };
@@ -253,8 +255,8 @@ fn drop_repeated_paths(of: &mut DataType, others: &[&str]) {
     match of {
         DataType::Array { element: inner, .. } | DataType::Map { value: inner, .. } => drop_repeated_paths(inner, &[]),
         DataType::Struct(of) => {
-            let (mut nested, mut dotted) =
-                (Vec::from_iter(others.iter().map(|&it| it.to_owned())), Vec::<String>::new());
+            let mut nested = Vec::from_iter(others.iter().map(|&it| it.to_owned()));
+            let mut dotted = Vec::<String>::new();
             of.fields.retain_mut(|field| {
                 let name = field.name.to_lowercase();
                 let is_nested =

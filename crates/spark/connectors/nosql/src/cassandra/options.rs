@@ -96,9 +96,11 @@ impl TableOptions {
             };
             options.value(option).map(str::to_owned).ok_or_else(missing)
         };
-        let (keyspace, table) = (required(cassandra::KEYSPACE)?, required(cassandra::TABLE_NAME)?);
+        let keyspace = required(cassandra::KEYSPACE)?;
+        let table = required(cassandra::TABLE_NAME)?;
 
-        let (session, cluster) = (conf.all(), options.value(cassandra::CLUSTER));
+        let session = conf.all();
+        let cluster = options.value(cassandra::CLUSTER);
         let scopes = [String::new(), "default/".to_owned(), format!("{cluster}/"), format!("{cluster}:{keyspace}/")];
         let scoped = scopes.iter().flat_map(|scope| {
             session.iter().filter_map(move |(key, value)| Some((key.strip_prefix(scope)?, value.as_str())))

@@ -84,7 +84,8 @@ impl Reader {
         schema: &SchemaRef,
         filters: &[Expr],
     ) -> Result<Vec<Arc<dyn PartitionStream>>, SparkError> {
-        let (table, settings) = (Table::open(&self.options).await?, &self.options.settings);
+        let table = Table::open(&self.options).await?;
+        let settings = &self.options.settings;
         let filters = if settings.value(cassandra::PUSHDOWN)? { filters } else { &[] };
         let Selection { conditions, values } = match Selection::of_keys(&table, filters) {
             Some(selection) => selection,

@@ -240,16 +240,20 @@ struct Group {
 impl Writer {
     /// Returns the partition key and all values.
     fn bind(&self, row: Row<'_>, write_time: i64) -> Result<(Vec<u8>, Cells), SparkError> {
-        let (mut key, mut cells) = (Vec::new(), Cells::with_capacity(self.bound.len() + 1));
+        let mut key = Vec::new();
+        let mut cells = Cells::with_capacity(self.bound.len() + 1);
         for (index, Column { name, role, cql_type }) in &self.bound {
-            let (value, start) = (row.at(*index), cells.bytes.len());
+            let value = row.at(*index);
+            let start = cells.bytes.len();
             if value.is_null() && *role != Role::Regular {
                 return Err(failure(format!("Invalid null value for key column {name} of {}", self.output.name())));
             }
             if value.is_null() && self.output.ignores_nulls {
                 cells.push_unset();
             } else if cells.push(value, cql_type).is_none() {
-                let (value, cql_type, table) = (value.java_text(), type_name(cql_type), self.output.name());
+                let value = value.java_text();
+                let cql_type = type_name(cql_type);
+                let table = self.output.name();
                 return Err(failure(format!(
                     "Cannot convert object {} to {cql_type} for the column {name} of {table}",
                     excerpt(&value)
@@ -266,7 +270,8 @@ impl Writer {
     }
 
     fn groups(&self, batch: &RecordBatch) -> Result<Vec<Group>, SparkError> {
-        let (mut full, mut open) = (Vec::new(), IndexMap::<Vec<u8>, Group>::new());
+        let mut full = Vec::new();
+        let mut open = IndexMap::<Vec<u8>, Group>::new();
         for (row, write_time) in Rows::new(batch)?.iter().zip(reserve_write_times(batch.num_rows())..) {
             let (key, cells) = self.bind(row, write_time)?;
             let group = open.entry(key).or_default();
@@ -325,7 +330,9 @@ impl DataWriter for Writer {
 
     fn write(&self, _: WriteTask, mut rows: BatchStream) -> Pending<'_, i64> {
         Box::pin(async move {
-            let (began, mut count, mut bytes) = (Instant::now(), 0, 0);
+            let began = Instant::now();
+            let mut count = 0;
+            let mut bytes = 0;
             while let Some(batch) = rows.try_next().await? {
                 let mut pending = FuturesUnordered::new();
                 for group in self.groups(&batch)? {

@@ -65,8 +65,8 @@ impl Actions {
             let version_type = given(es::MAPPING_VERSION_TYPE.key).unwrap_or(es::MAPPING_VERSION_TYPE.default);
             parameters.push(("version_type", format!("<{version_type}>")));
         }
-        if let Some(retries) =
-            settings.optional_count(es::UPDATE_RETRY_ON_CONFLICT, 0)?.filter(|_| operation.action == "update")
+        if let Some(retries) = settings.optional_count(es::UPDATE_RETRY_ON_CONFLICT, 0)?
+            && operation.action == "update"
         {
             parameters.push(("retry_on_conflict", format!("<{retries}>")));
         }
@@ -141,11 +141,10 @@ fn field<'a>(row: Row<'a>, path: &str) -> Option<Value<'a>> {
 
 /// The type in `index/type` is dropped: servers no longer have types.
 fn index_parts(resource: &str) -> Option<Vec<Part>> {
-    let mut rest = resource
-        .trim_start_matches('/')
-        .split('/')
-        .next()
-        .filter(|_| resource.trim_matches('/').matches('/').count() <= 1)?;
+    if resource.trim_matches('/').matches('/').count() > 1 {
+        return None;
+    }
+    let mut rest = resource.trim_start_matches('/').split('/').next()?;
     // An overwrite of such a name would delete the documents of several indexes.
     if rest.is_empty() || rest.contains(['*', ',']) || rest.starts_with('_') {
         return None;

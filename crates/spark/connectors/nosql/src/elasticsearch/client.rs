@@ -56,7 +56,8 @@ impl Node {
         let tls = |name: &str| {
             let name = name.replace("password", "pass");
             let value = settings.get(&format!("es.net.{name}"))?;
-            Some(value.strip_prefix("file://").filter(|_| name.ends_with("location")).unwrap_or(value).to_owned())
+            let path = if name.ends_with("location") { value.strip_prefix("file://") } else { None };
+            Some(path.unwrap_or(value).to_owned())
         };
         let mut http = HttpClient::new(&origin, RESPONSE_BYTES_MAX, tls).map_err(SparkError::illegal_argument)?;
         http.read_timeout = duration(settings, es::HTTP_TIMEOUT)?;
@@ -124,7 +125,8 @@ impl Client {
         nodes.rotate_left(partition % self.nodes.len());
         nodes.sort_by_cached_key(|node| failures::last(&node.origin.authority));
         for node in nodes[1..].iter().filter(|node| failures::take_check(&node.origin.authority, Instant::now())) {
-            let (node, request) = (Arc::clone(node), self.request(node, &Method::HEAD, "", Bytes::new())?);
+            let request = self.request(node, &Method::HEAD, "", Bytes::new())?;
+            let node = Arc::clone(node);
             tokio::spawn(async move { drop(node.send(request).await) });
         }
         Ok(nodes.into_iter().map(Arc::as_ref).collect())
@@ -143,7 +145,8 @@ impl Client {
         body: impl Into<Bytes>,
     ) -> Result<Reply, SparkError> {
         let mut turns: VecDeque<_> = self.nodes_of(partition)?.into_iter().map(|node| (node, self.retries)).collect();
-        let (body, mut reasons) = (body.into(), Vec::new());
+        let body = body.into();
+        let mut reasons = Vec::new();
         while let Some((node, retries)) = turns.pop_front() {
             match node.send(self.request(node, &method, path, body.clone())?).await {
                 Ok(reply) => return Ok(reply),
@@ -166,7 +169,10 @@ pub(super) fn is_busy(status: u64) -> bool {
 impl Reply {
     /// The body of a successful response.
     pub(super) fn json(&self) -> Result<Json, SparkError> {
-        serde_json::from_slice(&self.body).ok().filter(|_| self.status.is_success()).ok_or_else(|| self.error())
+        if !self.status.is_success() {
+            return Err(self.error());
+        }
+        serde_json::from_slice(&self.body).map_err(|_| self.error())
     }
 
     pub(super) fn error(&self) -> SparkError {

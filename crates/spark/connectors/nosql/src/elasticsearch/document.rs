@@ -78,7 +78,8 @@ impl Encoder {
         out: &mut String,
     ) -> Result<(), SparkError> {
         out.push('{');
-        let (start, parent) = (out.len(), path.len());
+        let start = out.len();
+        let parent = path.len();
         for (name, value) in fields {
             path.extend((parent > 0).then_some('.'));
             path.push_str(name.as_ref());

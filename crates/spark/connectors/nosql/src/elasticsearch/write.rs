@@ -144,7 +144,8 @@ impl Output {
 
 /// The entries to send again. Fails if one was refused for good.
 fn rejected(bulk: &Bulk, items: &[Json], may_retry: bool) -> Result<Bulk, SparkError> {
-    let (mut again, mut errors) = (Bulk::default(), Vec::new());
+    let mut again = Bulk::default();
+    let mut errors = Vec::new();
     for (entry, item) in bulk.entries().zip(items) {
         let outcome = item.as_object().and_then(|item| item.values().next()).unwrap_or(item);
         match outcome.get("error") {
@@ -154,7 +155,8 @@ fn rejected(bulk: &Bulk, items: &[Json], may_retry: bool) -> Result<Bulk, SparkE
         }
     }
     let Some(first) = errors.first() else { return Ok(again) };
-    let (failed, all) = (errors.len(), items.len());
+    let failed = errors.len();
+    let all = items.len();
     Err(failure(format!(
         "Could not write all entries for bulk operation [{failed}/{all}]. The first error: {}",
         reason(first)
@@ -204,7 +206,9 @@ impl DataWriter for Output {
 
     fn write(&self, WriteTask { partition, .. }: WriteTask, mut rows: BatchStream) -> Pending<'_, i64> {
         Box::pin(async move {
-            let (mut bulk, mut indexes, mut count) = (Bulk::default(), BTreeSet::new(), 0);
+            let mut bulk = Bulk::default();
+            let mut indexes = BTreeSet::new();
+            let mut count = 0;
             while let Some(batch) = rows.try_next().await? {
                 for row in Rows::new(&batch)?.iter() {
                     let index = self.actions.index(row)?;

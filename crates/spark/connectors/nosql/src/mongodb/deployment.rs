@@ -66,8 +66,11 @@ impl Deployment {
 
     /// Waits for a primary, a router or a single server, and logs in. All servers are asked at the same time.
     pub(super) async fn connect(&self) -> Result<Connection, SparkError> {
-        let (began, last) = (Instant::now(), self.topology.lock().primary.clone());
-        let (mut probes, mut asked, mut reasons) = (FuturesUnordered::new(), BTreeSet::new(), BTreeMap::new());
+        let began = Instant::now();
+        let last = self.topology.lock().primary.clone();
+        let mut probes = FuturesUnordered::new();
+        let mut asked = BTreeSet::new();
+        let mut reasons = BTreeMap::new();
         loop {
             let members = self.topology.lock().members.clone();
             for host in self.uri.hosts.iter().chain(&members).chain(&last) {
@@ -134,15 +137,19 @@ impl Deployment {
             return Err("not a member of the replica set that the connection string names");
         }
         let mut topology = self.topology.lock();
-        if let Some(hosts) = hello.get_array("hosts").ok().filter(|_| !self.is_direct) {
+        if let Ok(hosts) = hello.get_array("hosts")
+            && !self.is_direct
+        {
             let hosts = hello.get("primary").into_iter().chain(hosts).filter_map(Bson::as_str);
             topology.members = hosts.take(MEMBERS_MAX).map(str::to_owned).collect();
         }
         if !hello.get_bool("ismaster").unwrap_or(false) {
             return Err("not primary");
         }
-        if let Some(election_id) = hello.get_object_id("electionId").ok().filter(|_| !self.is_direct) {
-            if Some(election_id.bytes()) < topology.election_id {
+        if let Ok(election_id) = hello.get_object_id("electionId")
+            && !self.is_direct
+        {
+            if topology.election_id.is_some_and(|latest| election_id.bytes() < latest) {
                 return Err("replaced by a later primary");
             }
             topology.election_id = Some(election_id.bytes());

@@ -90,7 +90,8 @@ impl Output {
                 MongoDb::V10 => format!("Missing configuration for: {option}"),
             }))
         };
-        let (database, collection) = (required(mongodb::DATABASE)?, required(mongodb::COLLECTION)?);
+        let database = required(mongodb::DATABASE)?;
+        let collection = required(mongodb::COLLECTION)?;
 
         let (operation, id_fields, encoder) = match version {
             MongoDb::V3 => of_version_3(&settings)?,
@@ -139,7 +140,8 @@ fn merged(version: MongoDb, conf: &Conf, options: &Options) -> Result<(Options, 
         ),
     };
 
-    let (mut settings, mut uri) = (Options::default(), None);
+    let mut settings = Options::default();
+    let mut uri = None;
     for (source, prefixes) in levels {
         let level = Options::new(prefixes.iter().flat_map(|prefix| {
             source

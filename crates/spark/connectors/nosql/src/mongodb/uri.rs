@@ -53,7 +53,7 @@ impl Uri {
         let rest = text.strip_prefix("mongodb://").ok_or_else(|| invalid("it must start with 'mongodb://'"))?;
         let (rest, query) = split_options(rest);
         let (user_info, rest) = rest.rsplit_once('@').map_or((None, rest), |(user_info, rest)| (Some(user_info), rest));
-        let login = match user_info.map(|text| text.split_once(':').filter(|_| !text.contains(['@', '/']))) {
+        let login = match user_info.map(|text| if text.contains(['@', '/']) { None } else { text.split_once(':') }) {
             Some(Some((user, password))) => Some((decoded(user)?, Secret::new(&decoded(password)?))),
             Some(None) => {
                 return Err(invalid("it needs USER:PASSWORD before '@', with any other '@' and '/' URL-encoded"));

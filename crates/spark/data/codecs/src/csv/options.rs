@@ -201,10 +201,8 @@ impl CsvReadOptions {
 
         let size = |option: Integer| options.value(option).map(|size| usize::try_from(size).ok());
         let text = |option: Text| options.value(option).to_owned();
-        let (trim_leading, trim_trailing) = (
-            options.value(csv_read::IGNORE_LEADING_WHITE_SPACE)?,
-            options.value(csv_read::IGNORE_TRAILING_WHITE_SPACE)?,
-        );
+        let trim_leading = options.value(csv_read::IGNORE_LEADING_WHITE_SPACE)?;
+        let trim_trailing = options.value(csv_read::IGNORE_TRAILING_WHITE_SPACE)?;
         Ok(Self {
             format: CsvFormat {
                 delimiter,

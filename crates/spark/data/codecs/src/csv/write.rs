@@ -38,7 +38,8 @@ impl CsvWriteOptions {
     pub fn parse(options: &Options, settings: impl Into<TimeSettings>) -> Result<Self, SparkError> {
         options.check("writing csv", csv_write::TABLE)?;
         let text = |option: Text| options.value(option).to_owned();
-        let (quote, escape) = (marker(options, csv_write::QUOTE)?, marker(options, csv_write::ESCAPE)?);
+        let quote = marker(options, csv_write::QUOTE)?;
+        let escape = marker(options, csv_write::ESCAPE)?;
         let escape_escape = match marker(options, csv_write::CHAR_TO_ESCAPE_QUOTE_ESCAPING)? {
             unset if unset.is_empty() && quote != escape => escape.clone(),
             other => other,

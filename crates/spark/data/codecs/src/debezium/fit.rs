@@ -105,9 +105,10 @@ impl Rules {
                 Err("has a number for a timestamp; give its unit in the option `timestampUnit`".to_owned())
             }
             (Value::Text(text), SparkType::Decimal { scale, .. }) if !has_schema => {
-                let number =
-                    significand(&text).filter(|_| self.has_precise_decimals != Some(true)).map(|_| text.clone());
-                let bytes = BASE64_STANDARD.decode(&text).ok().filter(|_| self.has_precise_decimals != Some(false));
+                let may_be_digits = !self.has_precise_decimals.unwrap_or(false);
+                let may_be_base64 = self.has_precise_decimals.unwrap_or(true);
+                let number = if may_be_digits { significand(&text).map(|_| text.clone()) } else { None };
+                let bytes = if may_be_base64 { BASE64_STANDARD.decode(&text).ok() } else { None };
                 match (number, bytes.and_then(|bytes| decimal_text(&bytes, (*scale).into()))) {
                     (Some(_), Some(_)) => Err(format!(
                         "has {text}, which may be digits or base64; set the option `decimal.handling.mode`"
@@ -162,7 +163,7 @@ impl Rules {
             (SparkType::Timestamp | SparkType::TimestampNtz, Value::Timestamp { ns, has_zone }) => {
                 // Debezium's number for a local time is that of the same time in UTC.
                 let is_kept = ns % 1000 == 0 && (!has_zone || *to == SparkType::Timestamp);
-                i64::try_from(ns / 1000).ok().filter(|_| is_kept).map(Value::Int)
+                if is_kept { i64::try_from(ns / 1000).ok().map(Value::Int) } else { None }
             }
             (SparkType::Timestamp | SparkType::TimestampNtz, _) => {
                 let time = timestamp(value, self.unit_ns.unwrap_or(1), *to == SparkType::Timestamp)?;

@@ -108,7 +108,8 @@ impl Definition {
             only => Support::Only(only.strip_prefix("only ")?),
         };
 
-        let (other_key, operations) = (given(other_key), given(operations));
+        let other_key = given(other_key);
+        let operations = given(operations);
         Some(Self { key, value_type: Type::parse(value_type)?, defaults, scope, other_key, support, operations })
     }
 

@@ -74,7 +74,9 @@ impl ConsoleSink {
     /// The first rows as text, and the number of all.
     async fn table(&self, session: &dyn ConnectorSession, rows: &Resolved) -> Result<(String, usize), SparkError> {
         let mut stream = session.run(rows).await?;
-        let (mut shown, mut total, mut bytes) = (Vec::<RecordBatch>::new(), 0usize, 0usize);
+        let mut shown = Vec::<RecordBatch>::new();
+        let mut total = 0usize;
+        let mut bytes = 0usize;
         // Keep one extra row to detect that the output is cut off. The remaining rows are only counted.
         while let Some(batch) = stream.next().await {
             let batch = batch?;

@@ -117,7 +117,8 @@ impl Connector for StateMetadata {
             let [first, last] = [batches.first(), batches.last()].map(|batch| batch.copied().unwrap_or(-1));
             let state = if batches.is_empty() { None } else { StoredState::find(checkpoint.root(), last).await? };
 
-            let (mut stores, mut properties) = (Vec::new(), Vec::new());
+            let mut stores = Vec::new();
+            let mut properties = Vec::new();
             if let Some(state) = &state {
                 stores = state.stores();
                 for store in &stores {
@@ -136,7 +137,8 @@ fn metadata(
     first_batch: i64,
     last_batch: i64,
 ) -> Result<RecordBatch, SparkError> {
-    let (all, rows) = (|| stores.iter(), stores.len());
+    let all = || stores.iter();
+    let rows = stores.len();
     let columns: [(&str, ArrayRef); 7] = [
         ("operatorId", Arc::new(Int64Array::from_iter_values(all().map(|store| store.operator as i64)))),
         ("operatorName", Arc::new(StringViewArray::from_iter_values(all().map(|store| store.operator_name)))),
@@ -174,10 +176,9 @@ struct Selection {
 impl Selection {
     fn of(options: &Options) -> Result<Self, SparkError> {
         options.check("reading statestore", state_options::TABLE)?;
-        let (batch, operator) = (
-            id(options, state_options::BATCH_ID.key)?,
-            id(options, state_options::OPERATOR_ID.key)?.unwrap_or(state_options::OPERATOR_ID.default) as usize,
-        );
+        let batch = id(options, state_options::BATCH_ID.key)?;
+        let operator =
+            id(options, state_options::OPERATOR_ID.key)?.unwrap_or(state_options::OPERATOR_ID.default) as usize;
 
         let store = options.value(state_options::STORE_NAME).map_or(DEFAULT_STORE, str::trim);
         if store.is_empty() {

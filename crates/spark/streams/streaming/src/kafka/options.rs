@@ -16,7 +16,7 @@ option_table! {
         "kafka.*": Honoured;
     }
 
-    /// The defaults of `startingOffsets` and `groupIdPrefix` depend on the [`Mode`]. Each refusal has Spark's own message.
+    /// The defaults of `startingOffsets` and `groupIdPrefix` depend on the [`Mode`]. Refusals have Spark's messages.
     pub mod kafka_source {
         "subscribe" as SUBSCRIBE: Text;
         "subscribePattern" as SUBSCRIBE_PATTERN: Text;
@@ -381,11 +381,9 @@ fn bounds(raw: &Options, mode: Mode) -> Result<(OffsetRule, OffsetRule), OptionE
 }
 
 fn subscription(raw: &Options) -> Result<Subscription, OptionError> {
-    let (topics, pattern, assign) = (
-        raw.value(kafka_source::SUBSCRIBE),
-        raw.value(kafka_source::SUBSCRIBE_PATTERN),
-        raw.value(kafka_source::ASSIGN),
-    );
+    let topics = raw.value(kafka_source::SUBSCRIBE);
+    let pattern = raw.value(kafka_source::SUBSCRIBE_PATTERN);
+    let assign = raw.value(kafka_source::ASSIGN);
     match (topics, pattern, assign) {
         (None, None, None) => Err(OptionError::NoSubscription),
         (Some(text), None, None) => {

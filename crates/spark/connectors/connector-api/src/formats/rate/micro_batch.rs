@@ -137,7 +137,8 @@ impl MicroBatchSource for Source {
         start: Option<&str>,
         end: &str,
     ) -> Result<BoundedRows, SparkError> {
-        let (start, until) = (self.offset(start)?, self.offset(Some(end))?.offset);
+        let start = self.offset(start)?;
+        let until = self.offset(Some(end))?.offset;
         if start.timestamp.checked_mul(1000).is_none() {
             return Err(invalid(start.timestamp, "startTimestamp", "be a time in milliseconds"));
         }
