@@ -3,10 +3,12 @@
 pub mod catalog_plugin;
 mod counted;
 mod namespace;
+mod query_writes;
 mod session;
 mod sink;
 mod source;
 pub mod spec;
+mod statement;
 mod table_format;
 mod write;
 
@@ -20,12 +22,14 @@ use futures::future::{BoxFuture, ready};
 
 pub use self::catalog_plugin::CatalogPlugin;
 pub use self::namespace::{NamedRead, Namespace};
+pub use self::query_writes::{QueryWrites, WrittenTable};
 pub use self::session::ConnectorSession;
 pub use self::sink::{
     Batch, MicroBatchSink, REPEATED_PATHS, RealTimeWriter, Replaced, SinkWrite, StreamWrite, TableWrite, path_missing,
 };
 pub use self::source::linger;
 pub use self::source::{BoundedRows, MicroBatchSource, TopicPosition, refuse_schema};
+pub use self::statement::StatementContext;
 pub use self::table_format::{RowCounts, TableDetails, TableFormat, TargetTable};
 pub use self::write::{DataWriter, RepeatableWriter, WriteCodec, WriteInput, WriteTask, count_rows};
 pub use andiron_jobs::endpoint::Endpoint;

@@ -23,7 +23,6 @@ mod feed_reader;
 mod files;
 mod history;
 mod insert;
-mod journal;
 mod limits;
 mod log;
 mod mapping;
@@ -67,9 +66,7 @@ use datafusion::catalog::TableProvider;
 pub use self::assign::Assignment;
 pub use self::commit::Txn;
 use self::history::TimeTravel;
-pub use self::journal::{Journal, WrittenTable};
 use self::log::Log;
-pub use self::reads::track_reads;
 pub use self::source::rewound::{StreamRead, skip_versions};
 pub use self::write::{Prepared, prepare};
 

@@ -1,12 +1,12 @@
 //! The read set of a transaction, and whether a file of another writer belongs to it.
 
-use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use andiron_connector_api::connector::ConnectorSession;
 use andiron_functions::scalar::cast::{CastRules, cast_array};
 use andiron_plan::spec;
+use andiron_planner::read_set::{RecordedScan, TableVersion};
 use andiron_tables::relations::projected;
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
@@ -60,23 +60,6 @@ pub(super) struct Read {
     pub(super) version: Option<u64>,
 }
 
-/// The tables that the queries of a statement have read, each by its URL.
-#[derive(Default)]
-struct StatementReads {
-    resolved: Vec<(String, Option<u64>)>,
-    scans: Vec<(String, Read)>,
-}
-
-tokio::task_local! {
-    static STATEMENT: RefCell<StatementReads>;
-}
-
-/// Runs a command or a micro-batch. The scans of Delta tables that it plans count as reads of its transactions,
-/// wherever they are: in the written DataFrame, in a view, in a subquery or in the source of a MERGE.
-pub fn track_reads<F: Future>(statement: F) -> impl Future<Output = F::Output> {
-    STATEMENT.scope(RefCell::default(), statement)
-}
-
 /// The table's URL, with one spelling for the schemes that name the same store.
 pub(super) fn url_of(table: &Table) -> String {
     let (scheme, rest) = table.table_url().as_str().split_once(':').unwrap_or_default();
@@ -87,39 +70,18 @@ pub(super) fn url_of(table: &Table) -> String {
     }
 }
 
-/// Records that the running statement resolved this version as the table's newest.
-pub(super) fn record_resolved(table: &Table) {
-    // Outside a statement nothing is written.
-    let _ = STATEMENT.try_with(|reads| reads.borrow_mut().resolved.push((url_of(table), table.version())));
+pub(super) fn version_of(table: &Table) -> TableVersion {
+    TableVersion { url: url_of(table), version: table.version() }
 }
 
-pub(super) fn record_scan(table: &Table, predicate: Predicate) {
-    let _ = STATEMENT.try_with(|reads| {
-        let mut reads = reads.borrow_mut();
-        let scanned = (url_of(table), table.version());
-        // An older version that an earlier statement resolved, as in `localCheckpoint`, is read on purpose.
-        let version = table.version().filter(|_| reads.resolved.contains(&scanned));
-        reads.scans.push((scanned.0, Read { predicate, files: ReadFiles::Selected, version }));
-    });
-}
-
-/// The number of scans that the running statement has recorded.
-pub(super) fn scan_count() -> usize {
-    STATEMENT.try_with(|reads| reads.borrow().scans.len()).unwrap_or(0)
-}
-
-/// Forgets all but the first scans of the running statement.
-pub(super) fn keep_scans(count: usize) {
-    let _ = STATEMENT.try_with(|reads| reads.borrow_mut().scans.truncate(count));
-}
-
-/// The scans of a table by the running statement.
-pub(super) fn scans_of(table: &Table) -> Vec<Read> {
-    let root = url_of(table);
-    let of_table = |reads: &RefCell<StatementReads>| {
-        reads.borrow().scans.iter().filter(|(scanned, _)| *scanned == root).map(|(_, read)| read.clone()).collect()
+/// The scans of a table by the session's statement.
+pub(super) fn scans_of(session: &dyn ConnectorSession, table: &Table) -> Vec<Read> {
+    let read = |RecordedScan { table, schema, filters }| Read {
+        predicate: Predicate::Filters { schema, filters },
+        files: ReadFiles::Selected,
+        version: table.version,
     };
-    STATEMENT.try_with(of_table).unwrap_or_default()
+    session.statement().reads().scans_of(&url_of(table)).into_iter().map(read).collect()
 }
 
 /// A file that another writer has added or removed.

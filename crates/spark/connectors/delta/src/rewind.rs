@@ -17,7 +17,6 @@ use serde_json::json;
 use self::undo::{Commit, Contents, Scan};
 use crate::commit::{Operation, TableState};
 use crate::data_file::DataFile;
-use crate::journal::OPERATION;
 use crate::log::{self, Log, Table};
 use crate::operations::REMOVED_FILES;
 use crate::operations::restore::without;
@@ -25,7 +24,7 @@ use crate::plan::WritePlan;
 use crate::properties::Properties;
 use crate::reads::{self, Predicate, ReadFiles};
 use crate::rules::Rules;
-use crate::transaction::{FileChanges, Transaction, rerun_after_conflict};
+use crate::transaction::{FileChanges, REWIND, Transaction, rerun_after_conflict};
 use crate::{clustering, features, not_a_table};
 
 pub type Versions = Vec<RangeInclusive<u64>>;
@@ -49,7 +48,7 @@ pub struct TableRewind {
     /// The newest version when the rewind was decided; none if the table's first commit was still under way.
     pub version: Option<u64>,
     /// What that first commit sets.
-    pub definition: Option<[serde_json::Value; 2]>,
+    pub definition: Option<serde_json::Value>,
     pub cuts: Vec<Cut>,
 }
 
@@ -102,7 +101,7 @@ impl TableRewind {
 
     /// Makes the rewind's commit, unless the table has it. Returns that version and the undone ones.
     pub fn execute<'a>(&'a self, session: &'a dyn ConnectorSession, id: &'a str) -> Pending<'a, Versions> {
-        Box::pin(rerun_after_conflict(move || Box::pin(self.commit(session, id))))
+        Box::pin(rerun_after_conflict(session, move || Box::pin(self.commit(session, id))))
     }
 
     async fn commit(&self, session: &dyn ConnectorSession, id: &str) -> Result<Versions, SparkError> {
@@ -124,7 +123,7 @@ impl TableRewind {
             ("undoneVersions", json!(undone).to_string()),
         ];
         let metrics = [("numRemovedFiles", files.removed.len() as u64), ("numRestoredFiles", files.added.len() as u64)];
-        let committed = transaction.commit(&plan, &Operation::new(OPERATION, parameters, metrics), &files).await?;
+        let committed = transaction.commit(&plan, &Operation::new(REWIND, parameters, metrics), &files).await?;
         versions.extend(committed.map(|own| own.commit.version..=own.commit.version));
         Ok(versions)
     }
@@ -163,9 +162,10 @@ impl TableRewind {
 
     async fn prepare_at(&self, session: &dyn ConnectorSession, table: Table) -> Result<Prepared, SparkError> {
         let (files, change) = (FileChanges::default(), TableChange::default());
-        if let (None, Some([metadata, protocol])) = (table.version(), self.definition.clone()) {
+        if let (None, Some(definition)) = (table.version(), &self.definition) {
+            let state = TableState { metadata: definition[0].clone(), protocol: definition[1].clone() };
             // An empty table takes version 0 from a run that was paused before its first commit.
-            let plan = WritePlan { before: None, ..WritePlan::unchanged(TableState { metadata, protocol })? };
+            let plan = WritePlan { before: None, ..WritePlan::unchanged(state)? };
             return Ok(Prepared { table, plan, files, change });
         }
         let mut plan = WritePlan::unchanged(table.state()?.clone())?;

@@ -13,6 +13,7 @@ use andiron_files::IgnoredFiles;
 use andiron_files::parquet::listed::Planning;
 use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_plan::spec::{StructField, StructType};
+use andiron_planner::read_set::{ReadSet, RecordedScan};
 use andiron_tables::target::FILE_COLUMN;
 use andiron_values::datetime::Zone;
 use andiron_values::settings::IGNORE_MISSING_FILES;
@@ -28,7 +29,7 @@ pub(super) use self::files::{FileRows, FileScan, Reader};
 use super::data_file::DataFile;
 use super::log::Table;
 use super::partition_values::is_utc;
-use super::reads::{self, Predicate};
+use super::reads::version_of;
 
 #[derive(Debug, Default)]
 pub(super) struct Scan {
@@ -63,7 +64,7 @@ pub(super) async fn for_query(
     options: &Options,
 ) -> Result<Arc<dyn TableProvider>, SparkError> {
     if is_newest {
-        reads::record_resolved(table);
+        session.statement().reads().record_resolved(version_of(table));
     }
     let scan = VersionScan::new(session, table, Scan::default(), IgnoredFiles::parse(session.conf(), options)?)?;
     Ok(Arc::new(VersionScan { is_tracked: is_newest, ..scan }))
@@ -120,7 +121,12 @@ impl VersionScan {
         limit: Option<usize>,
     ) -> Planned<'a> {
         if self.is_tracked {
-            reads::record_scan(&self.table, Predicate::Filters { schema: self.schema(), filters: filters.to_vec() });
+            let scan =
+                RecordedScan { table: version_of(&self.table), schema: self.schema(), filters: filters.to_vec() };
+            match ReadSet::of(state) {
+                Ok(reads) => reads.record_scan(scan),
+                Err(error) => return Box::pin(std::future::ready(Err(error))),
+            }
         }
 
         let mut planning = Planning::of_query(state, filters, limit);
@@ -159,9 +165,10 @@ fn with_file_column(rows: &FileScan) -> FileScan {
 }
 
 /// Reuses a table that an earlier statement opened as the newest version. Returns false if it must be opened again.
-pub(super) fn reuse(table: &dyn TableProvider) -> bool {
-    let scan = VersionScan::of(table).filter(|scan| !scan.depends_on_zone());
-    scan.inspect(|scan| reads::record_resolved(&scan.table)).is_some()
+pub(super) fn reuse(session: &dyn ConnectorSession, table: &dyn TableProvider) -> bool {
+    let Some(scan) = VersionScan::of(table).filter(|scan| !scan.depends_on_zone()) else { return false };
+    session.statement().reads().record_resolved(version_of(&scan.table));
+    true
 }
 
 /// The schema in the log, which has the lengths and collations of strings; none if it is not a Delta table.

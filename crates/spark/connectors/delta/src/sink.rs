@@ -19,7 +19,7 @@ use super::plan::WritePlan;
 use super::reads::{Predicate, ReadFiles};
 use super::transaction::{FileChanges, Transaction};
 use super::write::prepare_at;
-use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, change_feed, journal, options, transaction};
+use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, change_feed, options, transaction};
 
 /// Opens the sink of one query.
 pub(super) async fn open(
@@ -82,11 +82,11 @@ impl DeltaSink {
 
     /// After a rewind to its start, a query gives the empty table that it has created the columns that it has now.
     async fn redefine(&self, session: &dyn ConnectorSession, rows: &Resolved) -> Result<(), SparkError> {
-        let Some(journal) = journal::Journal::current().filter(|it| it.starts_over()) else {
+        let Some(writes) = session.statement().writes().filter(|it| it.starts_over()) else {
             return Ok(());
         };
-        let Some(table) = self.log.open().await?.filter(|table| journal.has_created(table)) else { return Ok(()) };
-        if !table.files()?.is_empty() {
+        let Some(table) = self.log.open().await? else { return Ok(()) };
+        if !writes.has_created(table.state()?.id()) || !table.files()?.is_empty() {
             return Ok(());
         }
         let write = DeltaWrite {

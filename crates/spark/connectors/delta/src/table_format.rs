@@ -67,7 +67,7 @@ impl TableFormat for Delta {
         table: &'a TargetTable,
         condition: Option<&'a Expr>,
     ) -> Pending<'a, Option<RowCounts>> {
-        Box::pin(rerun_after_conflict(move || dml::delete(session, table, condition)))
+        Box::pin(rerun_after_conflict(session, move || dml::delete(session, table, condition)))
     }
 
     fn update<'a>(
@@ -77,7 +77,7 @@ impl TableFormat for Delta {
         assignments: &'a [(Expr, Expr)],
         condition: Option<&'a Expr>,
     ) -> Pending<'a, Option<RowCounts>> {
-        Box::pin(rerun_after_conflict(move || update::update(session, table, assignments, condition)))
+        Box::pin(rerun_after_conflict(session, move || update::update(session, table, assignments, condition)))
     }
 
     fn merge<'a>(
@@ -86,7 +86,7 @@ impl TableFormat for Delta {
         table: &'a TargetTable,
         merge: &'a MergeIntoTable,
     ) -> Pending<'a, Option<RowCounts>> {
-        Box::pin(rerun_after_conflict(move || merge::merge(session, table, merge)))
+        Box::pin(rerun_after_conflict(session, move || merge::merge(session, table, merge)))
     }
 
     fn run<'a>(
@@ -125,8 +125,8 @@ impl TableFormat for Delta {
         Some(hasher.finish())
     }
 
-    fn reuse(&self, table: &dyn TableProvider) -> bool {
-        scan::reuse(table)
+    fn reuse(&self, session: &dyn ConnectorSession, table: &dyn TableProvider) -> bool {
+        scan::reuse(session, table)
     }
 
     fn is_missing(&self, error: &SparkError) -> bool {

@@ -10,7 +10,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use andiron_backoff::{Backoff, random_u32};
-use andiron_connector_api::connector::ConnectorSession;
+use andiron_connector_api::connector::{ConnectorSession, WrittenTable};
 use andiron_files::parquet::forget_footer;
 use andiron_files::table_files::NewFiles;
 use andiron_store::durable::{self, StagedFile};
@@ -31,7 +31,13 @@ use super::properties::{
     IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION, IsolationLevel, Properties,
 };
 use super::reads::{self, Predicate, Read, ReadFiles};
-use super::{Txn, checkpoint, clustering, features, journal, options};
+use super::{NAME, Txn, checkpoint, clustering, features, options};
+
+/// The field of `commitInfo` with the query and the batch.
+pub(super) const BATCH_TAG: &str = "andironBatch";
+
+/// The name of a rewind's commit in the history of a table.
+pub(super) const REWIND: &str = "REWIND";
 
 /// Announces each commit of this process by the id of its table.
 pub(super) static COMMITS: LazyLock<broadcast::Sender<Arc<str>>> = LazyLock::new(|| broadcast::Sender::new(64));
@@ -97,15 +103,18 @@ async fn is_committed(table: &Table, txn: &Txn) -> Result<bool, SparkError> {
 /// Runs a statement, and again while it conflicts with another writer. Each run must open the table and resolve its
 /// queries again, so that the result is that of running after that writer.
 pub(super) async fn rerun_after_conflict<T, F: Future<Output = Result<T, SparkError>>>(
+    session: &dyn ConnectorSession,
     mut statement: impl FnMut() -> F,
 ) -> Result<T, SparkError> {
-    let (earlier_scans, mut reruns) = (reads::scan_count(), 0);
+    let reads = session.statement().reads();
+    let earlier_scans = reads.scan_count();
+    let mut reruns = 0;
     loop {
         match statement().await {
             Err(error) => wait_for_rerun(error, reruns).await?,
             result => return result,
         }
-        reads::keep_scans(earlier_scans);
+        reads.keep_scans(earlier_scans);
         reruns += 1;
     }
 }
@@ -174,20 +183,20 @@ impl<'a> Transaction<'a> {
         &self.files
     }
 
-    /// Records a read of the transaction's version. The scans of the user's queries are recorded by
-    /// [`reads::track_reads`].
+    /// Records a read of the transaction's version. The scans of the user's queries are in the read set of
+    /// the statement.
     pub(super) fn record_read(&mut self, predicate: Predicate, files: ReadFiles) {
         self.reads.push(Read { predicate, files, version: None });
     }
 
-    /// Makes every commit of these queries, and every journal, a conflict.
+    /// Makes every commit of these queries, and every rewind, a conflict.
     pub(super) fn exclude(&mut self, query_ids: Vec<String>) {
         self.excluded = query_ids;
     }
 
     fn excludes(&self, winner: &WinningCommit) -> bool {
-        let is_rewind = winner.info["operation"] == journal::OPERATION;
-        self.excluded.iter().any(|id| is_rewind || winner.info[journal::TAG]["queryId"] == id.as_str())
+        let is_rewind = winner.info["operation"] == REWIND;
+        self.excluded.iter().any(|id| is_rewind || winner.info[BATCH_TAG]["queryId"] == id.as_str())
     }
 
     /// Commits the files and the plan's changes of schema, properties and protocol. Returns the new version, or none if
@@ -233,7 +242,7 @@ impl<'a> Transaction<'a> {
             start_ms: self.start_ms,
             plan: plan.clone(),
             isolation,
-            reads: self.reads.iter().cloned().chain(reads::scans_of(&self.table)).collect(),
+            reads: self.reads.iter().cloned().chain(reads::scans_of(self.session, &self.table)).collect(),
             removed: changes.removed.iter().map(|file| file.unescaped_path()).collect(),
             app_id: self.txn.as_ref().map(|txn| txn.app_id.as_str()),
             must_create: operation.must_create,
@@ -291,9 +300,7 @@ impl<'a> Transaction<'a> {
 
         for attempt in 0..=retries_max {
             self.check_table_exists().await?;
-            if let Some(journal) = journal::Journal::current() {
-                Box::pin(journal.note(&self.table, &checker.plan, version)).await?;
-            }
+            self.note_table(&checker.plan, version).await?;
             self.session.conf().check_lease().await?;
             if self.publish(&entry, version).await? {
                 return Ok(CommitDigest::new(version, Some(&entry.content)));
@@ -326,6 +333,20 @@ impl<'a> Transaction<'a> {
             }
         }
         Err(retries_exceeded(retries_max + 1, [first, version], actions.len() + 1, now_ms() - start_ms))
+    }
+
+    /// Lets a later rewind find the table, if the statement is part of a job's query.
+    async fn note_table(&self, plan: &WritePlan, version: u64) -> Result<(), SparkError> {
+        let Some(writes) = self.session.statement().writes() else { return Ok(()) };
+        let table = WrittenTable {
+            format: NAME.to_owned(),
+            path: self.table.log.root().plain(),
+            id: plan.after.id().to_owned(),
+            batch: writes.batch(),
+            version,
+            definition: plan.before.is_none().then(|| json!([plan.after.metadata, plan.after.protocol])),
+        };
+        writes.note(table).await
     }
 
     /// Creates the commit file of a version; false if it exists. The data files are kept unless the commit is known to
@@ -370,8 +391,8 @@ impl<'a> Transaction<'a> {
         info["isolationLevel"] = checker.isolation.name().into();
         info["isBlindAppend"] = checker.is_blind_append().into();
         info["txnId"] = self.id.as_str().into();
-        if let Some(journal) = journal::Journal::current() {
-            info[journal::TAG] = journal.tag();
+        if let Some(writes) = self.session.statement().writes() {
+            info[BATCH_TAG] = json!({"queryId": writes.query_id(), "batchId": writes.batch()});
         }
         if let Some(text) =
             operation.user_metadata.clone().or_else(|| options::user_metadata(self.session, &Options::default()))

@@ -132,7 +132,7 @@ impl TableFormat for Iceberg {
         None
     }
 
-    fn reuse(&self, _table: &dyn TableProvider) -> bool {
+    fn reuse(&self, _session: &dyn ConnectorSession, _table: &dyn TableProvider) -> bool {
         false
     }
 

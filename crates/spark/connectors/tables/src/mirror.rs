@@ -79,12 +79,15 @@ impl MirrorSink {
 
         // A physical plan runs only once, so later attempts plan the rows again.
         let mut planned = batch.planned.clone();
+        let reads = batch.session.statement().reads();
+        let earlier_scans = reads.scan_count();
         let rows = loop {
             let batch = Batch { planned: planned.take(), ..*batch };
             match self.attempt(&batch, &columns, &write).await {
                 Ok(rows) => break rows,
                 Err(error) => self.table.recover(error).await?,
             }
+            reads.keep_scans(earlier_scans);
         };
         self.table.maintain(batch.session).await;
         Ok(rows)

@@ -16,6 +16,7 @@ pub mod optimizer;
 mod physical;
 pub mod plans;
 pub mod python;
+pub mod read_set;
 pub mod resolved;
 pub mod run;
 pub mod show;

@@ -11,6 +11,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 
+use crate::read_set::ReadSet;
 use crate::resolved::{BatchStream, Resolved, streaming_must_be_started};
 use crate::{cluster, small_input};
 
@@ -19,12 +20,14 @@ pub fn physical_plan<'a>(
     context: &'a SessionContext,
     memory: &'a QueryMemory,
     rows: &'a Resolved,
+    reads: &'a ReadSet,
 ) -> BoxFuture<'a, Result<Arc<dyn ExecutionPlan>, SparkError>> {
     Box::pin(async move {
         if let Some(source) = rows.streaming_sources().first() {
             return Err(streaming_must_be_started(&source.read.format));
         }
         let mut state = context.state();
+        reads.attach_to(&mut state);
         small_input::configure(&mut state, &rows.plan);
         let mut planning = std::pin::pin!(async { cluster::physical_plan(&state.optimize(&rows.plan)?, &state).await });
         // The optimizer evaluates constant expressions.
@@ -38,9 +41,10 @@ pub fn batches<'a>(
     context: &'a SessionContext,
     memory: &'a QueryMemory,
     rows: &'a Resolved,
+    reads: &'a ReadSet,
 ) -> BoxFuture<'a, Result<BatchStream, SparkError>> {
     Box::pin(async move {
-        let stream = execute_in_order(physical_plan(context, memory, rows).await?, context.task_ctx())?;
+        let stream = execute_in_order(physical_plan(context, memory, rows, reads).await?, context.task_ctx())?;
         let schema = rows.arrow_schema();
         Ok(stream.map(move |batch| types::under_names(&batch?, &schema)).boxed())
     })

@@ -124,7 +124,7 @@ impl connect::SessionObjects for ConnectSession {
 }
 
 async fn rows(session: &ConnectSession, operation: &Operation, relation: &Relation) -> Result<(), ExecutionEnd> {
-    let execution = session.session.execute(relation).await?;
+    let execution = session.session.execute_for(operation.client_type.as_deref(), relation).await?;
     let schema = Some(schema_message(&execution.schema));
     operation.push(proto::ExecutePlanResponse { schema, ..Default::default() }).await?;
 
@@ -186,7 +186,7 @@ async fn run_command(
             session.session.catalog().forget(&relation_id);
             Ok(())
         }
-        command => match session.session.command(&command).await? {
+        command => match session.session.command_for(operation.client_type.as_deref(), &command).await? {
             CommandOutcome::Done => match sql {
                 None => Ok(()),
                 // The client gets an empty relation for a statement that returns no rows.
@@ -205,7 +205,7 @@ async fn run_command(
                 sql_result(operation, sql.ok_or_else(|| invalid_plan("a query without its text"))?).await
             }
             CommandOutcome::Rows(relation) => {
-                let execution = session.session.execute(&relation).await?;
+                let execution = session.session.execute_for(operation.client_type.as_deref(), &relation).await?;
                 let schema =
                     andiron_plan::types::to_json(&andiron_plan::spec::DataType::Struct(execution.schema.clone()));
                 let data = Some(execution.into_one_stream().await?);

@@ -134,14 +134,14 @@ impl ServiceState {
             return Err(fail(invalid_plan("an execution without a plan")));
         };
 
-        let operation = Arc::new(Operation::new(&session, id, request.tags, is_reattachable));
+        let operation = Arc::new(Operation::new(&session, id, request.client_type, request.tags, is_reattachable));
         session.admit(&operation).map_err(fail)?;
         // Report the operation to the server process before it can have an effect.
         drop(call);
 
         let responses = operation.attach(None).map_err(fail)?;
         let run = execute::run(Arc::clone(&session), Arc::clone(&operation), plan);
-        let task = tokio::spawn(andiron_engine::rewind::for_client(request.client_type.as_deref(), run));
+        let task = tokio::spawn(run);
         operation.set_task(task.abort_handle());
         Ok(responses)
     }

@@ -52,7 +52,7 @@ async fn explain_resolved(session: &ResolverSession, rows: &Resolved, mode: Expl
     let physical = if rows.is_streaming() {
         rows.plan.display_indent().to_string()
     } else {
-        let plan = session.runner().physical_plan(rows).await?;
+        let plan = session.physical_plan(rows).await?;
         let text = displayable(plan.as_ref()).indent(false).to_string();
         if mode == ExplainMode::Cost {
             return with_estimates(session, rows, plan.as_ref(), &text);

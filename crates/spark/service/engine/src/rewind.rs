@@ -27,8 +27,7 @@ use futures::future::BoxFuture;
 use self::apply::Steps;
 use self::folder::{Decision, Folder};
 use self::history::History;
-pub use self::recorder::for_client;
-pub(crate) use self::recorder::{Recorder, WorkerJournal};
+pub(crate) use self::recorder::Recorder;
 use crate::Session;
 
 /// Lets the start of a query complete a rewind whose job was removed.

@@ -1,5 +1,6 @@
 //! A client's session, and the engine that owns all sessions.
 
+mod batch_clients;
 mod engine;
 mod runner;
 
@@ -19,6 +20,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 
+pub(crate) use self::batch_clients::BatchClient;
 pub use self::engine::{Engine, EngineOptions};
 use self::runner::Runner;
 use crate::command::{CommandOutcome, cache_command};
@@ -127,7 +129,7 @@ impl Session {
     /// The number of partitions in which a relation would be computed.
     pub fn partition_count<'a>(&'a self, relation: &'a Relation) -> Pending<'a, usize> {
         Box::pin(async move {
-            let plan = self.runner().physical_plan(&self.resolve(relation).await?).await?;
+            let plan = self.physical_plan(&self.resolve(relation).await?).await?;
             Ok(plan.properties().partitioning.partition_count())
         })
     }
@@ -158,19 +160,31 @@ impl Session {
         Box::pin(async move { cache_command::entries(self, relation).await.last().map(|entry| entry.level) })
     }
 
-    /// Runs a relation for a client.
+    /// The session for one request of a client, which may be the `foreachBatch` worker of a job's query.
+    fn begin_statement(&self, client_type: Option<&str>) -> ResolverSession {
+        let writes = client_type.and_then(|text| self.engine.batch_clients().writes_of(text));
+        self.with_statement(self.statement().begin().with_writes(writes))
+    }
+
+    /// Runs a relation.
     pub fn execute<'a>(&'a self, relation: &'a Relation) -> Pending<'a, Execution> {
+        self.execute_for(None, relation)
+    }
+
+    /// Runs a relation for a client that has sent this `client_type`.
+    pub fn execute_for<'a>(&'a self, client_type: Option<&str>, relation: &'a Relation) -> Pending<'a, Execution> {
+        let session = self.begin_statement(client_type);
         Box::pin(async move {
             let resolved = match &relation.node {
                 RelationNode::Change(statement) => {
-                    self.resolve(&andiron_delta::track_reads(crate::command::rows_of(self, statement)).await?).await?
+                    session.resolve(&crate::command::rows_of(&session, statement).await?).await?
                 }
-                _ => andiron_analyzer::resolve::action(self, relation).await?,
+                _ => andiron_analyzer::resolve::action(&session, relation).await?,
             };
             let schema = resolved.schema()?;
             let arrow_schema = types::client_schema(&resolved.arrow_schema(), &self.conf().time_zone_name());
             let target = Arc::clone(&arrow_schema);
-            let batches = self.runner().run(&resolved).await?;
+            let batches = session.run(&resolved).await?;
             let batches = batches.map(move |batch| types::to_client(&batch?, &target)).boxed();
             Ok(Execution { schema, arrow_schema, batches })
         })
@@ -191,6 +205,12 @@ impl Session {
 
     /// Runs a command.
     pub fn command<'a>(&'a self, command: &'a Command) -> Pending<'a, CommandOutcome> {
-        Box::pin(andiron_delta::track_reads(crate::command::run(self, command)))
+        self.command_for(None, command)
+    }
+
+    /// Runs a command for a client that has sent this `client_type`.
+    pub fn command_for<'a>(&'a self, client_type: Option<&str>, command: &'a Command) -> Pending<'a, CommandOutcome> {
+        let session = self.begin_statement(client_type);
+        Box::pin(async move { crate::command::run(&session, command).await })
     }
 }

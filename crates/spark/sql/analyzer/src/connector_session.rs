@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use andiron_catalog::CatalogSession;
 use andiron_catalog::bindings::BindingSession;
-use andiron_connector_api::connector::{ConnectorSession, Pending};
+use andiron_connector_api::connector::{ConnectorSession, Pending, StatementContext};
 use andiron_connector_api::kafka_access::{KafkaConnector, for_session};
 use andiron_plan::spec::{Expr, GroupKind, Relation, RelationNode, StructType};
 use andiron_planner::resolved::{BatchStream, Resolved};
@@ -81,6 +81,14 @@ impl ConnectorSession for ResolverSession {
         CatalogSession::conf(self)
     }
 
+    fn statement(&self) -> &StatementContext {
+        self.statement()
+    }
+
+    fn with_own_reads(&self) -> Box<dyn ConnectorSession> {
+        Box::new(self.with_statement(self.statement().begin()))
+    }
+
     fn context(&self) -> &SessionContext {
         self.runner().context()
     }
@@ -130,10 +138,10 @@ impl ConnectorSession for ResolverSession {
     }
 
     fn physical_plan<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Arc<dyn ExecutionPlan>> {
-        self.runner().physical_plan(rows)
+        self.physical_plan(rows)
     }
 
     fn run<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, BatchStream> {
-        self.runner().run(rows)
+        self.run(rows)
     }
 }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use andiron_catalog::{CatalogSession, SharedState};
 use andiron_codecs::registry::RegistryClients;
-use andiron_connector_api::connector::{Capability, Connector, Pending};
+use andiron_connector_api::connector::{Capability, Connector, Pending, StatementContext};
 use andiron_connector_api::formats::python::Python;
 use andiron_plan::spec::{CatalogOperation, Relation};
+use andiron_planner::read_set::ReadSet;
 use andiron_planner::resolved::{BatchStream, Resolved};
 use andiron_python::UserCode;
 use andiron_values::conf::Settings;
@@ -27,10 +28,10 @@ pub trait PlanRunner: Send + Sync {
     /// The number of partitions of a plan that run concurrently.
     fn partitions(&self) -> usize;
 
-    fn physical_plan<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Arc<dyn ExecutionPlan>>;
+    fn physical_plan<'a>(&'a self, rows: &'a Resolved, reads: &'a ReadSet) -> Pending<'a, Arc<dyn ExecutionPlan>>;
 
     /// Runs a relation, partition after partition. The batches have the user's column names and the engine's types.
-    fn run<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, BatchStream>;
+    fn run<'a>(&'a self, rows: &'a Resolved, reads: &'a ReadSet) -> Pending<'a, BatchStream>;
 
     /// Runs a call of `spark.catalog`, which clients send as a relation, and returns its result.
     fn run_catalog_operation<'a>(
@@ -40,11 +41,13 @@ pub trait PlanRunner: Send + Sync {
     ) -> Pending<'a, Relation>;
 }
 
-/// The state in which names are resolved.
+/// The state in which names are resolved. Clones share their settings and their catalog.
+#[derive(Clone)]
 pub struct ResolverSession {
     user: String,
     id: String,
-    names: CatalogSession,
+    names: Arc<CatalogSession>,
+    statement: StatementContext,
     kept: Arc<KeptRelations>,
     user_code: UserCode,
     registry_clients: Arc<RegistryClients>,
@@ -59,14 +62,14 @@ impl ResolverSession {
         user_code: UserCode,
         runner: Arc<dyn PlanRunner>,
     ) -> Self {
-        let (names, registry_clients) = (CatalogSession::new(shared), Arc::default());
         Self {
             user: user.to_owned(),
             id: id.to_owned(),
-            names,
+            names: Arc::new(CatalogSession::new(shared)),
+            statement: StatementContext::default(),
             kept: Arc::default(),
             user_code,
-            registry_clients,
+            registry_clients: Arc::default(),
             runner,
         }
     }
@@ -82,15 +85,16 @@ impl ResolverSession {
     }
 
     pub(crate) fn with_names(&self, names: CatalogSession) -> Self {
-        Self {
-            user: self.user.clone(),
-            id: self.id.clone(),
-            names,
-            kept: Arc::clone(&self.kept),
-            user_code: self.user_code.clone(),
-            registry_clients: Arc::clone(&self.registry_clients),
-            runner: Arc::clone(&self.runner),
-        }
+        Self { names: Arc::new(names), ..self.clone() }
+    }
+
+    /// The same session while it runs one statement.
+    pub fn with_statement(&self, statement: StatementContext) -> Self {
+        Self { statement, ..self.clone() }
+    }
+
+    pub fn statement(&self) -> &StatementContext {
+        &self.statement
     }
 
     pub fn user(&self) -> &str {
@@ -122,6 +126,15 @@ impl ResolverSession {
 
     pub fn runner(&self) -> &dyn PlanRunner {
         if self.conf().value(settings::OPTIMIZER) { &*self.runner } else { self.runner.without_optimizer() }
+    }
+
+    pub fn physical_plan<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Arc<dyn ExecutionPlan>> {
+        self.runner().physical_plan(rows, self.statement.reads())
+    }
+
+    /// See [`PlanRunner::run`].
+    pub fn run<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, BatchStream> {
+        self.runner().run(rows, self.statement.reads())
     }
 
     /// Whether the session has temporary views, cached relations, registered functions or a non-default current

@@ -23,7 +23,7 @@ async fn cells(
     let row_limit = usize::try_from(num_rows.max(0)).unwrap_or(0).min(SHOW_ROWS_MAX);
     let plan = LogicalPlanBuilder::from(rows.plan.clone()).limit(0, Some(row_limit + 1))?.build()?;
     let limited = Resolved { plan, columns: rows.columns.clone() };
-    let batches: Vec<RecordBatch> = session.runner().run(&limited).await?.try_collect().await?;
+    let batches: Vec<RecordBatch> = session.run(&limited).await?.try_collect().await?;
     cells_of(&batches, &rows.columns, row_limit, truncate, Zone::of_session(&session.conf().time_zone_name())?)
 }
 

@@ -149,7 +149,7 @@ impl BoundTable {
     async fn latest(&self, session: &dyn BindingSession) -> Result<Opened, SparkError> {
         let cached = self.opened.lock().clone();
         let is_unchanged = cached.state.is_some() && cached.state == self.binding.state(session);
-        if is_unchanged && self.binding.latest_format().is_none_or(|format| format.reuse(&*cached.table)) {
+        if is_unchanged && self.binding.latest_format().is_none_or(|format| format.reuse(session, &*cached.table)) {
             return Ok(cached);
         }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use andiron_operators::execute_in_order;
 use andiron_planner::cluster;
 use andiron_planner::observe::CollectMetrics;
+use andiron_planner::read_set::ReadSet;
 use andiron_planner::resolved::{Resolved, batch_time, has_seeds, varies_by_batch};
 use andiron_planner::streaming::extension;
 use andiron_state::{OperatorSpec, StateStore, Table};
@@ -113,14 +114,17 @@ pub struct BatchSummary {
 }
 
 impl StatefulQuery {
-    /// Checks the stateful operators of a plan.
+    /// Checks the stateful operators of a plan. `reads` gets the scans of its static tables.
     pub fn new(
         plan: &LogicalPlan,
         mode: OutputMode,
         conf: &Conf,
         context: &SessionContext,
+        reads: &ReadSet,
     ) -> Result<Self, SparkError> {
-        let session = Arc::new(context.state());
+        let mut session = context.state();
+        reads.attach_to(&mut session);
+        let session = Arc::new(session);
         let cut = Stages::of(batch_time::in_any_micro_batch(plan.clone())?, mode, &session)?;
         let specs = specs_of(&cut)?;
         for reason in by_number(&cut).iter().filter_map(|stage| stage.operator.why_unbounded()) {

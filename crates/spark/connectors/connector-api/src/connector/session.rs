@@ -12,12 +12,17 @@ use datafusion::catalog::TableProvider;
 use datafusion::execution::context::SessionContext;
 use datafusion::physical_plan::ExecutionPlan;
 
-use super::Pending;
+use super::{Pending, StatementContext};
 use crate::kafka_access::KafkaConnector;
 
 /// Settings, and the means to resolve and run plans.
 pub trait ConnectorSession: Send + Sync + 'static {
     fn conf(&self) -> &Conf;
+
+    fn statement(&self) -> &StatementContext;
+
+    /// The session for a transaction that does not depend on what the statement reads, nor the statement on what it reads.
+    fn with_own_reads(&self) -> Box<dyn ConnectorSession>;
 
     fn context(&self) -> &SessionContext;
 

@@ -125,7 +125,7 @@ pub trait TableFormat: Send + Sync {
     fn fingerprint(&self, path: &str) -> Option<u64>;
 
     /// Lets the current statement use the latest version that an earlier one opened; false if it must be opened again.
-    fn reuse(&self, table: &dyn TableProvider) -> bool;
+    fn reuse(&self, session: &dyn ConnectorSession, table: &dyn TableProvider) -> bool;
 
     /// Whether an error of a read means that there is no table.
     fn is_missing(&self, error: &SparkError) -> bool;

@@ -20,7 +20,7 @@ use crate::mapping::physical_name;
 use crate::partition_values::{PartitionText, partition_key};
 use crate::plan::WritePlan;
 use crate::transaction::Transaction;
-use crate::{clustering, features, not_a_table, options, replace, schema, track_reads};
+use crate::{clustering, features, not_a_table, options, replace, schema};
 
 /// The default of Delta's `autoCompact.partitionStatsSize`. Beyond it, all counts are dropped.
 const COUNTED_PARTITIONS_MAX: usize = 64 * 1024;
@@ -71,8 +71,9 @@ impl AutoCompaction {
             return;
         }
         // What the write has read is no part of this transaction.
-        let compacted: Pending<'_, ()> = Box::pin(self.compact(session, log, candidates, cached));
-        if let Err(error) = track_reads(compacted).await {
+        let session = session.with_own_reads();
+        let compacted: Pending<'_, ()> = Box::pin(self.compact(&*session, log, candidates, cached));
+        if let Err(error) = compacted.await {
             tracing::warn!(%error, table = log.root().plain(), "auto compaction failed; small files kept");
         }
     }

@@ -13,8 +13,8 @@ use super::{Cut, Versions};
 use crate::commit::TableState;
 use crate::data_file::DataFile;
 use crate::evolution::has_fields_of;
-use crate::journal::{OPERATION, TAG};
 use crate::log::Table;
+use crate::transaction::{BATCH_TAG, REWIND};
 
 /// The fields of the metadata on which data files depend. A rewind leaves the others as they are.
 pub(super) const LAYOUT: [&str; 2] = ["schemaString", "partitionColumns"];
@@ -46,7 +46,7 @@ impl Commit {
         let parameter = |name: &str| info["operationParameters"][name].as_str();
         let batch_of = |query: &Value, batch: &Value| Some((query.as_str()?.to_owned(), batch.as_i64()?));
         // A query that ran outside a job has left no tag.
-        let batch = batch_of(&info[TAG]["queryId"], &info[TAG]["batchId"])
+        let batch = batch_of(&info[BATCH_TAG]["queryId"], &info[BATCH_TAG]["batchId"])
             .or_else(|| Some((parameter("queryId")?.to_owned(), parameter("epochId")?.parse().ok()?)))
             .or_else(|| all("txn").find_map(|txn| batch_of(&txn["appId"], &txn["version"])));
         let rewind = || {
@@ -62,7 +62,7 @@ impl Commit {
             version,
             operation: info["operation"].as_str().unwrap_or("an unknown operation").to_owned(),
             batch,
-            rewind: rewind().filter(|_| info["operation"] == OPERATION),
+            rewind: rewind().filter(|_| info["operation"] == REWIND),
             state: TableState::set_by(actions),
             added: all("add").map(DataFile::of_action).collect::<Result<_, _>>()?,
             removed: removed.collect::<Result<_, _>>()?,

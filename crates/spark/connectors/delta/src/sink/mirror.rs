@@ -9,7 +9,6 @@ use andiron_values::{Exception, SparkError};
 use super::widen::widen;
 use super::{DeltaSink, txn_of};
 use crate::log::Log;
-use crate::reads::{self, track_reads};
 use crate::scan::Scan;
 use crate::write::prepare_at;
 use crate::{DeltaWrite, merge, replace, transaction};
@@ -25,8 +24,6 @@ pub(super) struct DeltaMirror {
     assumes_columns: bool,
     /// The number of conflicts of the current batch.
     reruns: u32,
-    /// The number of scans that the batch had recorded before the current attempt.
-    earlier_scans: usize,
 }
 
 /// The columns of a batch, and those of the table after it was fitted to them.
@@ -51,7 +48,6 @@ impl DeltaMirror {
             fitted: None,
             assumes_columns: false,
             reruns: 0,
-            earlier_scans: 0,
         })
     }
 
@@ -64,7 +60,7 @@ impl DeltaMirror {
         let DeltaSink { log, path, .. } = &self.sink;
         if self.options.schema_evolution {
             // The scan of the old files is no read of the batch's own transaction.
-            track_reads(widen(batch.session, log, path, incoming)).await?;
+            widen(&*batch.session.with_own_reads(), log, path, incoming).await?;
         }
         if self.options.latest_per_key {
             // An append of no rows creates the table or adds columns, by the rules for streams.
@@ -87,7 +83,6 @@ impl MirrorTable for DeltaMirror {
 
     fn fit<'a>(&'a mut self, batch: &'a Batch<'a>, _columns: &'a StructType) -> Pending<'a, StructType> {
         Box::pin(async move {
-            self.earlier_scans = reads::scan_count();
             self.assumes_columns = false;
             let incoming = batch.rows.schema()?;
             let mut known = self.fitted.as_ref().filter(|last| last.incoming == incoming);
@@ -121,9 +116,10 @@ impl MirrorTable for DeltaMirror {
     ) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
             let target = mirror::merge_target(&self.sink.path);
-            let merged = Box::pin(merge::merge_rows(batch.session, &target, statement, source, Some(txn_of(batch))));
             // The scans with which captured changes were folded are no reads of this transaction.
-            let counts = if mirror::is_captured(batch.rows) { track_reads(merged).await? } else { merged.await? };
+            let own = mirror::is_captured(batch.rows).then(|| batch.session.with_own_reads());
+            let session = own.as_deref().unwrap_or(batch.session);
+            let counts = Box::pin(merge::merge_rows(session, &target, statement, source, Some(txn_of(batch)))).await?;
             Ok(counts.and_then(|counts| i64::try_from(counts.inserted + counts.updated + counts.deleted).ok()))
         })
     }
@@ -142,9 +138,10 @@ impl MirrorTable for DeltaMirror {
     fn add_deleted_keys<'a>(&'a mut self, session: &'a dyn ConnectorSession, keys: &'a Resolved) -> Pending<'a, ()> {
         Box::pin(async move {
             // This is a statement of its own, so it is a blind append although the batch has scanned the keys.
+            let session = &*session.with_own_reads();
             let write = super::append(&self.deleted_path);
             let append = || write_rows(session, &self.deleted_log, keys, &write);
-            track_reads(transaction::rerun_after_conflict(append)).await
+            transaction::rerun_after_conflict(session, append).await
         })
     }
 
@@ -155,7 +152,6 @@ impl MirrorTable for DeltaMirror {
     fn recover(&mut self, error: SparkError) -> Pending<'_, ()> {
         Box::pin(async move {
             self.fitted = None;
-            reads::keep_scans(self.earlier_scans);
             // Such an error shows that the table has other columns by now.
             if self.assumes_columns && error.exception() == Exception::Analysis {
                 return Ok(());

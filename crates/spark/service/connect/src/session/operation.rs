@@ -26,6 +26,7 @@ use crate::{
 /// The execution of one ExecutePlan request.
 pub(crate) struct Operation {
     pub(crate) id: String,
+    pub(crate) client_type: Option<String>,
     pub(crate) tags: Vec<String>,
     is_reattachable: bool,
     session_id: String,
@@ -85,9 +86,16 @@ impl ResponseBuffer {
 }
 
 impl Operation {
-    pub(crate) fn new(session: &Arc<ConnectSession>, id: String, tags: Vec<String>, is_reattachable: bool) -> Self {
+    pub(crate) fn new(
+        session: &Arc<ConnectSession>,
+        id: String,
+        client_type: Option<String>,
+        tags: Vec<String>,
+        is_reattachable: bool,
+    ) -> Self {
         Self {
             id,
+            client_type,
             tags,
             is_reattachable,
             session_id: session.id(),

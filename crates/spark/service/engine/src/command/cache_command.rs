@@ -29,7 +29,7 @@ pub(crate) async fn persist(
     }
     if is_eager {
         // All rows are stored before the first is returned.
-        session.runner().run(&session.resolve(relation).await?).await?.try_next().await?;
+        session.run(&session.resolve(relation).await?).await?.try_next().await?;
     }
     Ok(())
 }
@@ -149,10 +149,10 @@ fn invalidate(mut entries: impl Iterator<Item = Arc<CacheEntry>>) -> Result<(), 
 
 /// `checkpoint` and `localCheckpoint`. The rows are computed at once, and kept until the client releases them.
 pub(super) async fn checkpoint(session: &ResolverSession, input: &Relation) -> Result<CommandOutcome, SparkError> {
-    let (mut rows, runner) = (session.resolve(input).await?, session.runner());
+    let mut rows = session.resolve(input).await?;
     if !rows.is_streaming() {
-        let plan = runner.physical_plan(&rows).await?;
-        rows = andiron_planner::cached::checkpoint(rows, plan, runner.context().task_ctx()).await?;
+        let plan = session.physical_plan(&rows).await?;
+        rows = andiron_planner::cached::checkpoint(rows, plan, session.runner().context().task_ctx()).await?;
     }
     let relation_id = uuid::Uuid::new_v4().to_string();
     session.catalog().remember(&relation_id, rows)?;

@@ -160,7 +160,7 @@ pub(super) async fn text_rows(
     rows: &Resolved,
 ) -> Result<Vec<Vec<Option<String>>>, SparkError> {
     let zone = Zone::of_session(&session.conf().time_zone_name())?;
-    let (mut batches, mut texts) = (session.runner().run(rows).await?, Vec::new());
+    let (mut batches, mut texts) = (session.run(rows).await?, Vec::new());
     while let Some(batch) = batches.try_next().await? {
         let columns = batch.columns().iter().map(|column| to_text(column, zone)).collect::<Result<Vec<_>, _>>()?;
         let row =

@@ -23,7 +23,7 @@ pub(super) fn select(expressions: Vec<Expr>) -> Relation {
 
 /// The values of a query's only row; nulls if it has none.
 pub(super) async fn only_row(session: &ResolverSession, rows: &Resolved) -> Result<Vec<ScalarValue>, SparkError> {
-    let (mut batches, mut found) = (session.runner().run(rows).await?, None::<RecordBatch>);
+    let (mut batches, mut found) = (session.run(rows).await?, None::<RecordBatch>);
     while let Some(batch) = batches.try_next().await? {
         if batch.num_rows() > usize::from(found.is_none()) {
             let message = "More than one row returned by a subquery used as a row.";

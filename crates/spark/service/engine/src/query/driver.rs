@@ -21,7 +21,6 @@ use std::time::Duration;
 use andiron_analyzer::ResolverSession;
 use andiron_connector_api::checkpoint::CheckpointStore;
 use andiron_connector_api::connector::{MicroBatchSink, MicroBatchSource};
-use andiron_delta::Journal;
 use andiron_kafka_connector::dead_letters::DeadLetters;
 use andiron_planner::resolved::{Resolved, StreamingSource};
 use andiron_stateful::StatefulQuery;
@@ -270,8 +269,8 @@ impl Driver {
                 Outcome::OffsetsWritten
             }
             Action::RunBatch { batch, start, end, again } => {
-                let run = Journal::during(self.journal_at(batch), self.run_batch(batch, start, end, again));
-                let next_batch_ms = andiron_delta::track_reads(run).await?;
+                self.start_session.statement().begin_batch(batch);
+                let next_batch_ms = self.run_batch(batch, start, end, again).await?;
                 let runs_without_data = self.start_session.conf().value(settings::NO_DATA_BATCHES);
                 self.batch_due_ms = if runs_without_data { next_batch_ms } else { None };
                 if let Some(due) = self.batch_due_ms {
@@ -309,10 +308,6 @@ impl Driver {
             self.query.drained(poll);
         }
         Ok(ControlFlow::Continue(()))
-    }
-
-    fn journal_at(&self, batch: i64) -> Option<Arc<Journal>> {
-        self.recorder.as_ref().map(|recorder| Arc::clone(&recorder.journal)).inspect(|journal| journal.set_batch(batch))
     }
 
     /// As in Spark, a run that finds no new data still has a `lastProgress`, with the id of the next batch.

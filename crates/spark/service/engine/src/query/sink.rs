@@ -7,7 +7,7 @@ mod target;
 
 use std::sync::Arc;
 
-use andiron_connector_api::connector::{Capability, Connector, MicroBatchSink, StreamWrite};
+use andiron_connector_api::connector::{Capability, Connector, MicroBatchSink, StatementContext, StreamWrite};
 use andiron_plan::spec::{StreamTarget, WriteStreamStart};
 use andiron_planner::resolved::Resolved;
 use andiron_values::{Options, SparkError};
@@ -52,25 +52,27 @@ pub(crate) async fn writable(
 /// Creates the sink of a query, and the table of `toTable` if it is missing.
 pub(crate) async fn create(
     session: &Arc<Session>,
+    statement: &StatementContext,
     start: &WriteStreamStart,
     connector: &dyn Connector,
     rows: &Resolved,
     query_id: &str,
 ) -> Result<Box<dyn MicroBatchSink>, SparkError> {
     if start.foreach_batch.is_some() {
-        return Ok(Box::new(foreach_batch::ForeachBatchSink::start(session, start, query_id).await?));
+        return Ok(Box::new(foreach_batch::ForeachBatchSink::start(session, statement, start, query_id).await?));
     }
     if let Some(function) = start.foreach_writer.clone() {
         let session = session.with_settings(&session.conf().settings());
         return Ok(Box::new(foreach::ForeachSink { session, function }));
     }
 
+    let session = session.with_statement(statement.clone());
     let options = Options::new(start.options.iter().cloned());
     let partition_by = start.partitioning_columns.clone();
     let mode = supported::sink_mode(rows, &start.output_mode)?;
     let mut request = StreamWrite { start, rows, mode, query_id, options, path: None, partition_by };
     if connector.has(Capability::Directory) {
-        target::resolve(session, &mut request).await?;
+        target::resolve(&session, &mut request).await?;
     }
-    connector.micro_batch_sink(session.for_connectors(), request).await
+    connector.micro_batch_sink(&session, request).await
 }

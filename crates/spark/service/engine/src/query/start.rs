@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use andiron_connector_api::checkpoint::CheckpointStore;
 use andiron_connector_api::connector::{Capability, Connector, Pending};
-use andiron_delta::Journal;
 use andiron_jobs::endpoint::Endpoints;
 use andiron_kafka_connector::dead_letters::{self, Check, DeadLetters};
 use andiron_plan::spec::{self, WriteStreamStart};
@@ -72,7 +71,8 @@ pub fn start_resolved<'a>(
 pub fn check_appended(session: &Session, rows: Resolved) -> Result<(), SparkError> {
     let (rows, _) = Check::extract(rows)?;
     let mode = supported::check(&rows, "append", session.conf())?;
-    StatefulQuery::new(&rows.plan, mode, session.conf(), session.runner().context()).map(drop)
+    StatefulQuery::new(&rows.plan, mode, session.conf(), session.runner().context(), session.statement().reads())
+        .map(drop)
 }
 
 /// Validates and registers the query, and returns its driver without running it.
@@ -97,7 +97,8 @@ pub(super) async fn prepare(
     let connector = sink::connector(session, start).await?;
     let (rows, mut checks) = Check::extract(sink::writable(session, start, connector, rows).await?)?;
     let mode = supported::check(&rows, &start.output_mode, session.conf())?;
-    let state = StatefulQuery::new(&rows.plan, mode, session.conf(), session.runner().context())?;
+    let statement = session.statement().begin();
+    let state = StatefulQuery::new(&rows.plan, mode, session.conf(), session.runner().context(), statement.reads())?;
     let trigger = trigger(&start.trigger)?;
     let batch_duration = real_time_duration(&start.trigger, session.conf())?;
 
@@ -133,8 +134,8 @@ pub(super) async fn prepare(
     } else {
         recorder(session, (start, connector), &store, &metadata.id, &mut sources).await?
     };
-    let journal = recorder.as_ref().map(|recorder| Arc::clone(&recorder.journal));
-    let mut sink = Journal::during(journal, sink::create(session, start, connector, &rows, &metadata.id)).await?;
+    let statement = statement.with_writes(recorder.as_ref().map(|recorder| Arc::clone(&recorder.writes)));
+    let mut sink = sink::create(session, &statement, start, connector, &rows, &metadata.id).await?;
     let endpoints =
         Endpoints { sources: sources.iter().map(|planned| planned.source.endpoint()).collect(), sink: sink.endpoint() };
     let descriptions = Descriptions {
@@ -164,7 +165,7 @@ pub(super) async fn prepare(
         progress: ProgressReporter::new(Arc::clone(&query)),
         query,
         session: Arc::downgrade(session),
-        start_session: session.with_settings(&session.conf().settings()),
+        start_session: session.with_settings(&session.conf().settings()).with_statement(statement),
         rows,
         sources,
         sink,

@@ -1,6 +1,6 @@
 //! The past of one query, without the batches that earlier rewinds have undone.
 
-use andiron_delta::{Journal, WrittenTable};
+use andiron_connector_api::connector::{QueryWrites, WrittenTable};
 use andiron_jobs::endpoint::Endpoint;
 use andiron_jobs::job::Query;
 use andiron_stateful::rewind as state;
@@ -90,7 +90,7 @@ impl<'a> History<'a> {
         let last_batch = batch_of_entry(last_entry, &rewinds).filter(|batch| *batch >= 0);
         let first_batch = first_batch(&rewinds);
         let first_batch_ms = folder.first_batch().await?.filter(|it| it.batch == first_batch).map(|it| it.time_ms);
-        let tables = Journal::stored_tables(&folder.store).await?;
+        let tables = QueryWrites::stored_tables(&folder.store).await?;
         Ok(Self {
             query,
             sink,

@@ -1,15 +1,12 @@
 //! What a running query of a job stores for a later rewind: its description, its tables and its hourly points.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use andiron_connector_api::checkpoint::CheckpointStore;
-use andiron_connector_api::connector::{Connector, MicroBatchSource, Pending, StreamingSource};
-use andiron_delta::Journal;
+use andiron_connector_api::connector::{Connector, MicroBatchSource, Pending, QueryWrites, StreamingSource};
 use andiron_stateful::rewind as state;
 use andiron_values::SparkError;
 use andiron_values::conf::{Conf, Settings};
-use parking_lot::Mutex;
 
 use super::folder::{Description, FirstBatch, Folder, Rewound, batch_of_entry, first_batch};
 use super::sources::Source;
@@ -23,7 +20,7 @@ const HOUR_MS_DEFAULT: i64 = 3_600_000;
 pub(crate) struct Recorder {
     folder: Folder,
     description: Description,
-    pub journal: Arc<Journal>,
+    pub writes: Arc<QueryWrites>,
     first_batch: i64,
     rewinds: Vec<Rewound>,
     /// Whether the query was rewound to its start, and has committed no batch since.
@@ -57,15 +54,15 @@ impl Recorder {
 
             let first_batch = first_batch(&rewinds);
             let starts_over = first_batch > 0 && batch == first_batch;
-            let tables = Journal::stored_tables(&folder.store).await?;
-            let journal = Arc::new(Journal::new(folder.store.clone(), id, tables, batch, starts_over));
+            let tables = QueryWrites::stored_tables(&folder.store).await?;
+            let writes = Arc::new(QueryWrites::new(folder.store.clone(), id, tables, batch, starts_over));
             let last = folder.hourly_points().await?.pop();
             let last = last.filter(|(batch, _)| rewinds.iter().all(|it| it.closing_batch < *batch));
             let last_hour = last.map(|(_, time_ms)| time_ms / hour_ms);
             Ok(Self {
                 folder,
                 description,
-                journal,
+                writes,
                 first_batch,
                 rewinds,
                 starts_over,
@@ -135,34 +132,4 @@ impl Recorder {
         self.folder.discard_hourly_points(&[&undone, expired].concat()).await;
         state::keep_only(self.folder.root(), &Vec::from_iter(kept.iter().map(|(batch, _)| *batch))).await
     }
-}
-
-/// The journals of the queries that have a `foreachBatch` worker, by the user agent of that worker.
-static OF_WORKERS: Mutex<BTreeMap<String, Arc<Journal>>> = Mutex::new(BTreeMap::new());
-
-/// While it exists, the Delta commits of a client with its user agent count as those of a query's current batch.
-pub(crate) struct WorkerJournal {
-    pub user_agent: String,
-}
-
-impl WorkerJournal {
-    /// None unless the task works for the query of a job.
-    pub fn of_task() -> Option<Self> {
-        let journal = Journal::current()?;
-        let user_agent = format!("foreachBatch-{}", uuid::Uuid::new_v4());
-        OF_WORKERS.lock().insert(user_agent.clone(), journal);
-        Some(Self { user_agent })
-    }
-}
-
-impl Drop for WorkerJournal {
-    fn drop(&mut self) {
-        OF_WORKERS.lock().remove(&self.user_agent);
-    }
-}
-
-/// Runs the request of a client, which may be the `foreachBatch` worker of a job's query.
-pub fn for_client<F: Future>(client_type: Option<&str>, request: F) -> impl Future<Output = F::Output> + use<F> {
-    let user_agent = client_type.and_then(|text| text.split(' ').next());
-    Journal::during(user_agent.and_then(|agent| OF_WORKERS.lock().get(agent).cloned()), request)
 }

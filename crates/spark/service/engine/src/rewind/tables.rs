@@ -1,6 +1,6 @@
 //! The Delta tables that the queries of a job write and read.
 
-use andiron_delta::WrittenTable;
+use andiron_connector_api::connector::WrittenTable;
 use andiron_delta::rewind::{self as delta, Cut, FoundTable, TableChange, TableRewind};
 use andiron_jobs::endpoint::Endpoint;
 use andiron_values::SparkError;
@@ -14,7 +14,7 @@ pub(super) struct Table {
     /// None if its first commit is under way.
     pub found: Option<FoundTable>,
     path: String,
-    definition: Option<[serde_json::Value; 2]>,
+    definition: Option<serde_json::Value>,
     pub writers: Vec<Writer>,
     /// The indexes of each query and source that streams from it.
     pub readers: Vec<(usize, usize)>,
@@ -92,13 +92,7 @@ impl Tables {
         Ok(())
     }
 
-    fn add(
-        &mut self,
-        found: Option<FoundTable>,
-        path: &str,
-        definition: Option<[serde_json::Value; 2]>,
-        writer: Writer,
-    ) {
+    fn add(&mut self, found: Option<FoundTable>, path: &str, definition: Option<serde_json::Value>, writer: Writer) {
         let is_same = |table: &&mut Table| match (&table.found, &found) {
             (Some(one), Some(other)) => one.url == other.url,
             _ => table.path == path,

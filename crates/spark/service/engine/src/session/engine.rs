@@ -14,6 +14,7 @@ use andiron_values::Options;
 use datafusion::prelude::SessionContext;
 use parking_lot::{Mutex, RwLock};
 
+use super::batch_clients::BatchClients;
 use crate::connectors;
 use crate::job::JobRun;
 use crate::session::Session;
@@ -58,6 +59,7 @@ pub struct Engine {
     node: OnceLock<Node>,
     /// By the user of their sessions.
     jobs: RwLock<HashMap<String, Arc<dyn JobRun>>>,
+    batch_clients: BatchClients,
 }
 
 impl Engine {
@@ -79,6 +81,7 @@ impl Engine {
             memory: OnceLock::new(),
             node: OnceLock::new(),
             jobs: RwLock::default(),
+            batch_clients: BatchClients::default(),
         })
     }
 
@@ -139,6 +142,10 @@ impl Engine {
 
     pub fn job(&self, user: &str) -> Option<Arc<dyn JobRun>> {
         self.jobs.read().get(user).cloned()
+    }
+
+    pub(crate) fn batch_clients(&self) -> &BatchClients {
+        &self.batch_clients
     }
 
     /// Returns a session, creating it on first use.

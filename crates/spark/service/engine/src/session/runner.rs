@@ -6,6 +6,7 @@ use andiron_analyzer::{PlanRunner, ResolverSession};
 use andiron_connector_api::connector::Pending;
 use andiron_plan::spec::{CatalogOperation, Relation};
 use andiron_planner::optimizer::Rules;
+use andiron_planner::read_set::ReadSet;
 use andiron_planner::resolved::{BatchStream, Resolved};
 use andiron_planner::run;
 use andiron_python::UserCode;
@@ -56,12 +57,12 @@ impl PlanRunner for Runner {
         self.engine.options().partitions
     }
 
-    fn physical_plan<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Arc<dyn ExecutionPlan>> {
-        run::physical_plan(self.context(), self.engine.memory(), rows)
+    fn physical_plan<'a>(&'a self, rows: &'a Resolved, reads: &'a ReadSet) -> Pending<'a, Arc<dyn ExecutionPlan>> {
+        run::physical_plan(self.context(), self.engine.memory(), rows, reads)
     }
 
-    fn run<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, BatchStream> {
-        run::batches(self.context(), self.engine.memory(), rows)
+    fn run<'a>(&'a self, rows: &'a Resolved, reads: &'a ReadSet) -> Pending<'a, BatchStream> {
+        run::batches(self.context(), self.engine.memory(), rows, reads)
     }
 
     fn run_catalog_operation<'a>(

@@ -257,7 +257,7 @@ impl Program {
 
     async fn rows(&self, relation: &andiron_plan::spec::Relation) -> Result<Vec<String>, SparkError> {
         let rows = self.session.resolve(relation).await?;
-        let batches: Vec<RecordBatch> = self.session.runner().run(&rows).await?.try_collect().await?;
+        let batches: Vec<RecordBatch> = self.session.run(&rows).await?.try_collect().await?;
 
         let mut out = Vec::new();
         for batch in batches {

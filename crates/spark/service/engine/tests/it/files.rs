@@ -239,7 +239,7 @@ async fn partition_columns_are_typed_and_prune_files() {
     };
     let rows = session.resolve(&filter.into()).await.unwrap();
     std::fs::remove_file(folder.path().join("k=1/d=2024-01-01/a.csv")).unwrap();
-    let batches: Vec<_> = session.runner().run(&rows).await.unwrap().try_collect().await.unwrap();
+    let batches: Vec<_> = session.run(&rows).await.unwrap().try_collect().await.unwrap();
     assert_eq!(batches.iter().map(arrow::array::RecordBatch::num_rows).sum::<usize>(), 1);
 }
 

@@ -51,7 +51,7 @@ async fn answer(session: &Session, text: &str, rubbish: Option<u64>) -> Result<S
     ];
 
     let zone = Zone::of_session(&session.conf().time_zone_name())?;
-    for batch in session.runner().run(&resolved).await?.try_collect::<Vec<RecordBatch>>().await? {
+    for batch in session.run(&resolved).await?.try_collect::<Vec<RecordBatch>>().await? {
         let printers = batch
             .columns()
             .iter()

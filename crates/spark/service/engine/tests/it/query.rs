@@ -114,7 +114,7 @@ fn write(format: &str, path: &str, checkpoint: &str, trigger: Trigger) -> WriteS
 
 async fn rows_of(session: &Session, name: &str) -> BTreeSet<(i32, i64)> {
     let view = session.catalog().view(name).unwrap();
-    let mut batches = session.runner().run(&view).await.unwrap();
+    let mut batches = session.run(&view).await.unwrap();
     let mut seen = BTreeSet::new();
     while let Some(batch) = batches.next().await {
         let batch = batch.unwrap();

@@ -106,8 +106,7 @@ async fn a_bound_on_a_float_prunes_parquet_files() {
     assert_eq!(sorted(&session, &filtered("d < 5")).await, ["1.0"]);
     assert_eq!(sorted(&session, &filtered("d > 5")).await, ["NaN", "NaN"]);
 
-    let plan =
-        session.runner().physical_plan(&session.resolve(&query(&filtered("d < 5"))).await.unwrap()).await.unwrap();
+    let plan = session.physical_plan(&session.resolve(&query(&filtered("d < 5"))).await.unwrap()).await.unwrap();
     let plan = datafusion::physical_plan::get_plan_string(&plan).concat();
     assert!(plan.contains("d_min"), "{plan}");
 }
@@ -120,8 +119,7 @@ async fn batches_of_long_values_are_bounded_by_bytes() {
     let long = "(SELECT id, repeat(string(id) || repeat('x', 1000), 200) v FROM range(0, 500, 1, 1))";
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("long.parquet");
-    let rows =
-        session.runner().run(&session.resolve(&query(&format!("SELECT * FROM {long}"))).await.unwrap()).await.unwrap();
+    let rows = session.run(&session.resolve(&query(&format!("SELECT * FROM {long}"))).await.unwrap()).await.unwrap();
     let batches: Vec<RecordBatch> = rows.try_collect().await.unwrap();
     let file = std::fs::File::create(&path).unwrap();
     let mut writer = parquet::arrow::ArrowWriter::try_new(file, batches[0].schema(), None).unwrap();
@@ -135,7 +133,7 @@ async fn batches_of_long_values_are_bounded_by_bytes() {
         format!("SELECT * FROM parquet.`{}`", path.display()),
         format!("SELECT * FROM parquet.`{}` JOIN range(500) USING (id)", path.display()),
     ] {
-        let batches = session.runner().run(&session.resolve(&query(&text)).await.unwrap()).await.unwrap();
+        let batches = session.run(&session.resolve(&query(&text)).await.unwrap()).await.unwrap();
         let sizes: Vec<_> = batches.map_ok(|batch| (batch.num_rows(), used_bytes(&batch))).try_collect().await.unwrap();
         assert_eq!(sizes.iter().map(|(rows, _)| rows).sum::<usize>(), 500, "{text}");
         let largest = sizes.into_iter().map(|(_, bytes)| bytes).max().unwrap();

@@ -41,7 +41,7 @@ impl Warehouse {
         };
         let rows = self.session.resolve(&rows).await?;
         let mut lines = Vec::new();
-        for batch in self.session.runner().run(&rows).await?.try_collect::<Vec<RecordBatch>>().await? {
+        for batch in self.session.run(&rows).await?.try_collect::<Vec<RecordBatch>>().await? {
             let columns = Vec::from_iter(batch.columns().iter().map(|column| to_text(column, Zone::UTC).unwrap()));
             let cells =
                 |row| columns.iter().map(move |column| if column.is_null(row) { "null" } else { column.value(row) });

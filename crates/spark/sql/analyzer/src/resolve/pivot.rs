@@ -185,7 +185,7 @@ impl Resolver<'_> {
             .limit(0, Some(limit + 1))?
             .build()?;
 
-        let batches: Vec<_> = self.session.runner().run(&Resolved { plan, ..found }).await?.try_collect().await?;
+        let batches: Vec<_> = self.session.run(&Resolved { plan, ..found }).await?.try_collect().await?;
         let mut texts = Vec::new();
         for batch in &batches {
             let text = to_text(batch.column(0), self.rules.zone)?;
@@ -316,7 +316,7 @@ impl Resolver<'_> {
 
         let mut columns: Vec<(String, ArrayRef)> =
             vec![("key".to_owned(), Arc::new(StringViewArray::from_iter_values(names)))];
-        for batch in self.session.runner().run(&rows).await?.try_collect::<Vec<_>>().await? {
+        for batch in self.session.run(&rows).await?.try_collect::<Vec<_>>().await? {
             let (keys, values) = (to_text(batch.column(0), self.rules.zone)?, batch.column(1).as_list::<i32>());
             columns.extend((0..batch.num_rows()).map(|row| (keys.value(row).to_owned(), values.value(row))));
         }

@@ -61,7 +61,7 @@ impl Resolver<'_> {
             if !level.plan.all_out_ref_exprs().is_empty() {
                 return Err(SparkError::unsupported("WITH RECURSIVE that refers to an outer query or to a parameter"));
             }
-            let (first, before, mut batches) = (all.len(), rows, self.session.runner().run(&level).await?);
+            let (first, before, mut batches) = (all.len(), rows, self.session.run(&level).await?);
             while let Some(batch) = batches.try_next().await? {
                 rows += batch.num_rows();
                 check("Row", settings::RECURSION_ROWS_MAX, rows)?;

@@ -155,7 +155,7 @@ impl Resolver<'_> {
 
     /// Runs the relation and keeps its last rows.
     pub(super) async fn tail(&self, input: Resolved, rows: usize) -> Result<Resolved, SparkError> {
-        let plan = self.session.runner().physical_plan(&input).await?;
+        let plan = self.session.physical_plan(&input).await?;
         let schema = plan.schema();
         let task = self.session.runner().context().task_ctx();
         let mut stream = execute_in_order(plan, task)?;

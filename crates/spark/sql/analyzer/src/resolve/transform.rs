@@ -26,7 +26,7 @@ impl Resolver<'_> {
             }
             let rows = self.expanded(&relation, input.clone())?;
             let rows = Resolved { plan: limited(rows.plan, 0, Some(1))?, ..rows };
-            let batches: Vec<_> = self.session.runner().run(&rows).await?.try_collect().await?;
+            let batches: Vec<_> = self.session.run(&rows).await?.try_collect().await?;
             let schema = batches.first().map_or_else(|| rows.arrow_schema(), |batch| batch.schema());
             first_row = Some(concat_batches(&schema, &batches)?);
         }

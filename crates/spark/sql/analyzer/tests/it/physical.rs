@@ -95,7 +95,7 @@ async fn coalesce_merges_adjacent_partitions_and_a_local_sort_keeps_them() {
         assert!(numbers(&session, &relation).await.into_iter().eq(0..60_000));
         let rows = session.resolve(&relation).await.unwrap();
         assert_eq!(
-            session.runner().physical_plan(&rows).await.unwrap().properties().output_partitioning().partition_count(),
+            session.physical_plan(&rows).await.unwrap().properties().output_partitioning().partition_count(),
             partitions
         );
     }
@@ -173,7 +173,7 @@ async fn a_window_over_more_rows_than_memory_is_a_memory_error() {
     view(&session, "t", 2, 600_000, 300_000);
     // Every row needs the sum of all rows, so all are buffered.
     let rows = session.resolve(&query("SELECT sum(n) OVER (), v FROM t")).await.unwrap();
-    let held = session.runner().run(&rows).await.unwrap().try_collect::<Vec<_>>().await;
+    let held = session.run(&rows).await.unwrap().try_collect::<Vec<_>>().await;
     assert_eq!(held.unwrap_err().class(), Some("UNABLE_TO_ACQUIRE_MEMORY"));
 }
 

@@ -10,6 +10,7 @@ use andiron_operators::memory::QueryMemory;
 use andiron_plan::spec::{CatalogOperation, Relation, Statement};
 use andiron_plan::sql::{Parameters, statement};
 use andiron_planner::optimizer::Rules;
+use andiron_planner::read_set::ReadSet;
 use andiron_planner::resolved::{BatchStream, Resolved};
 use andiron_python::UserCode;
 use andiron_values::datetime::Zone;
@@ -40,12 +41,12 @@ impl PlanRunner for Runner {
         PARTITIONS
     }
 
-    fn physical_plan<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Arc<dyn ExecutionPlan>> {
-        andiron_planner::run::physical_plan(&self.context, &self.memory, rows)
+    fn physical_plan<'a>(&'a self, rows: &'a Resolved, reads: &'a ReadSet) -> Pending<'a, Arc<dyn ExecutionPlan>> {
+        andiron_planner::run::physical_plan(&self.context, &self.memory, rows, reads)
     }
 
-    fn run<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, BatchStream> {
-        andiron_planner::run::batches(&self.context, &self.memory, rows)
+    fn run<'a>(&'a self, rows: &'a Resolved, reads: &'a ReadSet) -> Pending<'a, BatchStream> {
+        andiron_planner::run::batches(&self.context, &self.memory, rows, reads)
     }
 
     fn run_catalog_operation<'a>(&'a self, _: &'a ResolverSession, _: &'a CatalogOperation) -> Pending<'a, Relation> {
@@ -79,7 +80,7 @@ pub fn query(text: &str) -> Relation {
 }
 
 pub async fn batches(session: &ResolverSession, relation: &Relation) -> Result<Vec<RecordBatch>, SparkError> {
-    session.runner().run(&resolve::action(session, relation).await?).await?.try_collect().await
+    session.run(&resolve::action(session, relation).await?).await?.try_collect().await
 }
 
 /// The rows as `show` prints them, one string for each.

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use andiron_analyzer::ResolverSession;
-use andiron_connector_api::connector::{Batch, Capability, Connector, Endpoint, MicroBatchSink, Pending};
+use andiron_connector_api::connector::{
+    Batch, Capability, Connector, Endpoint, MicroBatchSink, Pending, StatementContext,
+};
 use andiron_plan::spec::WriteStreamStart;
 use andiron_planner::cluster;
 use andiron_python::BatchWorker;
@@ -15,7 +17,7 @@ use futures::future::BoxFuture;
 
 use super::kept::KeptRows;
 use crate::Session;
-use crate::rewind::WorkerJournal;
+use crate::session::BatchClient;
 
 /// The capabilities of `writeStream.foreachBatch`. It is not in the list, so `format(name)` does not find it, and its
 /// sink is created with the whole session.
@@ -40,20 +42,21 @@ pub(super) struct ForeachBatchSink {
     copy: Option<Arc<Session>>,
     /// Set once a batch was too large to cache; later batches are then not cached.
     too_large: Arc<AtomicBool>,
-    _journal: Option<WorkerJournal>,
+    _client: Option<BatchClient>,
 }
 
 impl ForeachBatchSink {
     pub(super) async fn start(
         session: &Arc<Session>,
+        statement: &StatementContext,
         start: &WriteStreamStart,
         query_id: &str,
     ) -> Result<Self, SparkError> {
         let function =
             start.foreach_batch.as_ref().ok_or_else(|| SparkError::internal("foreachBatch without function"))?;
         let mut setup = session.worker_setup(&function.command, &function.python_version)?;
-        let journal = WorkerJournal::of_task();
-        if let Some(WorkerJournal { user_agent }) = &journal {
+        let client = statement.writes().map(|writes| session.engine().batch_clients().add(writes));
+        if let Some(BatchClient { user_agent, .. }) = &client {
             let separator = if setup.connect_url.contains("/;") { ";" } else { "/;" };
             setup.connect_url += &format!("{separator}user_agent={user_agent}");
         }
@@ -65,7 +68,7 @@ impl ForeachBatchSink {
         });
         tracing::debug!(query = query_id, pid = worker.pid(), "foreachBatch worker is ready");
         let start_session = session.with_settings(&session.conf().settings());
-        Ok(Self { start_session, worker, copy, too_large: Arc::default(), _journal: journal })
+        Ok(Self { start_session, worker, copy, too_large: Arc::default(), _client: client })
     }
 }
 

@@ -62,7 +62,7 @@ async fn a_fault_ends_only_its_own_query() {
         let renamed = ident(&rows.columns[0].internal).alias("offset");
         rows.plan = LogicalPlanBuilder::from(rows.plan).project([renamed]).unwrap().build().unwrap();
         let rows = filtered_by(rows, fault);
-        let collected = without_panic(async { session.runner().run(&rows).await?.try_collect::<Vec<_>>().await });
+        let collected = without_panic(async { session.run(&rows).await?.try_collect::<Vec<_>>().await });
         assert_is_internal(&collected.await.unwrap_err());
     }
 

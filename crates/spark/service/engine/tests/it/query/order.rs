@@ -32,7 +32,7 @@ async fn collected(session: &Arc<Session>, input: Relation, name: &str) -> Vec<i
     let query = andiron_engine::query::start(session, &start).await.unwrap().query;
     query.await_termination(None).await.unwrap();
     let view = session.catalog().view(name).unwrap();
-    let batches: Vec<RecordBatch> = session.runner().run(&view).await.unwrap().try_collect().await.unwrap();
+    let batches: Vec<RecordBatch> = session.run(&view).await.unwrap().try_collect().await.unwrap();
     batches.iter().flat_map(|batch| batch.column(0).as_primitive::<Int64Type>().values().to_vec()).collect()
 }
 
