@@ -6,7 +6,7 @@ use std::sync::Arc;
 use andiron_client::{Client, ClientConfig};
 use andiron_connect_client::{SparkSession, mirror};
 use andiron_engine::Options;
-use andiron_engine::job::{JobLease as _, JobRun as _, client_properties};
+use andiron_engine::job::{JobLease as _, JobRun as _};
 use andiron_engine::rewind::{self, RewindError};
 use andiron_jobs::definition::{Mirror, Program};
 use andiron_jobs::heartbeat::{Ending, RunId, Task};
@@ -96,7 +96,7 @@ async fn execute(run: &Arc<Run>, process: &mut Option<ScriptProcess>) -> anyhow:
 
 async fn execute_mirror(run: &Arc<Run>, mirror: &Mirror) -> anyhow::Result<()> {
     let options = Options::new(mirror.options.clone());
-    let client = Client::new(ClientConfig::from_properties(client_properties(&*run.session()?, &options))?);
+    let client = Client::new(ClientConfig::from_properties(run.client_properties(&options)?)?);
     let session = SparkSession::connect(&run.connect_url(), &run.user).await?;
     let on_empty = || {
         run.print(&format!("{} has no records yet", mirror.topic));

@@ -7,12 +7,13 @@ use andiron_engine::conf::{Conf, Settings};
 use andiron_engine::job::{JobLease, JobRun, is_shared};
 use andiron_engine::query::StreamingQuery;
 use andiron_engine::settings::{self, Definition as Setting};
-use andiron_engine::{Exception, Session, SparkError};
+use andiron_engine::{Exception, Options, Session, SparkError};
 use andiron_jobs::agent::Permission;
 use andiron_jobs::api::{JobError, session_user};
 use andiron_jobs::definition::Definition;
 use andiron_jobs::heartbeat::RunId;
 use andiron_jobs::job::{Position, Query};
+use andiron_kafka_connector::table::client_properties;
 use andiron_secret::HIDDEN;
 use andiron_values::datetime::now_ms;
 use futures::future::BoxFuture;
@@ -59,6 +60,13 @@ impl Run {
 
     pub(crate) fn session(&self) -> Result<Arc<Session>, SparkError> {
         self.shared.options.sessions.open(&self.user)
+    }
+
+    /// The properties of the client with which its sessions read the table of a topic with these options.
+    pub(crate) fn client_properties(&self, options: &Options) -> Result<Vec<(String, String)>, SparkError> {
+        let session = self.session()?;
+        let of_server = &session.shared().table_options;
+        Ok(client_properties(session.for_connectors(), of_server, options).into_iter().collect())
     }
 
     /// Running and ended ones.

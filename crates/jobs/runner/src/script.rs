@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 
 use andiron_engine::Options;
-use andiron_engine::job::{JobLease as _, client_properties};
+use andiron_engine::job::JobLease as _;
 use andiron_jobs::definition::Script;
 use andiron_jobs::limits::LINE_BYTES_MAX;
 use andiron_python::interpreter;
@@ -150,7 +150,7 @@ fn variables(run: &Run, script: &Script, folder: &Path) -> anyhow::Result<BTreeM
 
     let inherited = variables.get("PYTHONPATH").cloned().or_else(|| std::env::var("PYTHONPATH").ok());
     let own = std::iter::once(BRIDGE).chain(script.archives.iter().map(String::as_str)).map(path);
-    let client = client_properties(&*run.session()?, &Options::default());
+    let client = run.client_properties(&Options::default())?;
     let servers = client.into_iter().find(|(name, _)| name == "bootstrap.servers").map(|(_, servers)| servers);
     let registry = run.shared.options.engine.options().table_options.get("schema.registry.url").cloned();
     let own = [

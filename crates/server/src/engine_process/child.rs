@@ -42,6 +42,7 @@ pub fn run_engine<F: Fn(&str) + Send + 'static>(
         warehouse_dir: start.warehouse_dir.into(),
         table_options: start.table_options,
         settings: start.settings,
+        start_hook: Some(&andiron_engine::rewind::Rewinds),
         ..Default::default()
     });
     engine.set_connect_url(start.connect_url);

@@ -28,18 +28,19 @@ pub use self::sink::{
     Batch, MicroBatchSink, REPEATED_PATHS, RealTimeWriter, Replaced, SinkWrite, StreamWrite, TableWrite, path_missing,
 };
 pub use self::source::linger;
-pub use self::source::{BoundedRows, MicroBatchSource, TopicPosition, refuse_schema};
+pub use self::source::{BoundedRows, EvolvingSource, MicroBatchSource, RunStart, refuse_schema};
 pub use self::statement::StatementContext;
 pub use self::table_format::{RowCounts, TableDetails, TableFormat, TargetTable};
 pub use self::write::{DataWriter, RepeatableWriter, WriteCodec, WriteInput, WriteTask, count_rows};
 pub use andiron_jobs::endpoint::Endpoint;
+pub use andiron_jobs::job::Position as TopicPosition;
 use andiron_operators::codec::Codec;
 use andiron_plan::spec::{DataType, StructType};
 use andiron_planner::Resolved;
 pub use andiron_planner::file_property::FileProperty;
 pub use andiron_planner::resolved::{SourceRead, StreamingSource};
 pub use andiron_streaming::OutputMode;
-use andiron_values::SparkError;
+use andiron_values::{Options, SparkError};
 
 /// The operators that all connectors share.
 pub const CODECS: &[Codec] = &[Codec::of::<counted::CountedScan>(), Codec::of::<WriteCodec<write::RowCounter>>()];
@@ -111,6 +112,16 @@ pub trait Connector: Debug + Send + Sync {
     /// Checks the options of a streaming read, as Spark does at `load()`, and returns its columns.
     fn stream_schema<'a>(&'a self, _session: &'a dyn ConnectorSession, read: &'a SourceRead) -> Pending<'a, SchemaRef> {
         refused("streaming reads of", &read.format)
+    }
+
+    /// Fails if a streaming write of any connector has an option that belongs to this connector's reads.
+    fn check_foreign_writer(&self, _options: &Options) -> Result<(), SparkError> {
+        Ok(())
+    }
+
+    /// Moves the work that its sources do from a streaming query into their leaves. Every connector gets every query.
+    fn push_into_sources(&self, rows: Resolved) -> Result<Resolved, SparkError> {
+        Ok(rows)
     }
 
     /// Creates the source of one streaming query.
@@ -216,6 +227,11 @@ impl Connectors {
             true => SparkError::unsupported(format!("the data source {name}")),
             false => SparkError::data_source_not_found(name),
         })
+    }
+
+    /// See [`Connector::push_into_sources`].
+    pub fn push_into_sources(self, rows: Resolved) -> Result<Resolved, SparkError> {
+        self.iter().try_fold(rows, |rows, connector| connector.push_into_sources(rows))
     }
 
     /// The table format of a provider; none for plain files and unknown names.

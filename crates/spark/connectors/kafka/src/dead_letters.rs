@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use andiron_client::dead_letter::{BYTES_MAX, DeadLetter, HEADERS};
 use andiron_client::{Client, Header, Producer, ProducerRecord};
-use andiron_connector_api::connector::{BoundedRows, ConnectorSession, StreamingSource};
+use andiron_connector_api::connector::{BoundedRows, ConnectorSession, RunStart, StreamingSource};
 use andiron_connector_api::kafka_access::config_error;
 pub use andiron_functions::scalar::dead_letters::OPTION;
 use andiron_streaming::kafka::{Mode, TopicPartition};
@@ -22,7 +22,7 @@ use arrow::datatypes::{Int32Type, Int64Type, TimestampMicrosecondType};
 use datafusion::datasource::ViewTable;
 use futures::TryStreamExt as _;
 
-pub use self::checks::Check;
+pub(crate) use self::checks::Check;
 use self::topic::failed;
 use crate::scan::{KafkaTable, Skipped};
 
@@ -30,11 +30,11 @@ use crate::scan::{KafkaTable, Skipped};
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The dead letters of one source of a running query.
-pub struct DeadLetters {
+pub(crate) struct DeadLetters {
     client: Client,
     producer: Producer,
+    /// The query, and the source's position in it. Both are known once the run has started.
     query_id: String,
-    /// The source's position in the query.
     source: usize,
     checks: Vec<Check>,
     /// The records of the uncommitted batch whose letters an earlier run has written.
@@ -46,13 +46,8 @@ pub struct DeadLetters {
 
 impl DeadLetters {
     /// Takes the checks of a source, and creates their topics. None if it has no checks.
-    pub async fn open(
-        session: &dyn ConnectorSession,
-        query_id: &str,
-        (source, leaf): (usize, &StreamingSource),
-        checks: &mut Vec<Check>,
-    ) -> Result<Option<Self>, SparkError> {
-        let checks = take_checks(checks, leaf);
+    pub async fn open(session: &dyn ConnectorSession, leaf: &StreamingSource) -> Result<Option<Self>, SparkError> {
+        let checks = Check::of(leaf);
         if checks.is_empty() {
             return Ok(None);
         }
@@ -63,9 +58,16 @@ impl DeadLetters {
         let client = network.ok_or_else(|| SparkError::internal("dead letters need a network client"))?.client;
         let producer = client.producer().map_err(|error| config_error(&error))?;
 
-        let query_id = query_id.to_owned();
-        let letters =
-            Self { client, producer, query_id, source, checks, written: Skipped::new(), batch_id: -1, count: 0 };
+        let letters = Self {
+            client,
+            producer,
+            query_id: String::new(),
+            source: 0,
+            checks,
+            written: Skipped::new(),
+            batch_id: -1,
+            count: 0,
+        };
         for name in letters.topics() {
             topic::refuse_loop(name, &options.subscription)?;
             topic::create(&letters.client, name).await?;
@@ -74,21 +76,24 @@ impl DeadLetters {
     }
 
     /// Takes the source's checks after the query was resolved again.
-    pub fn replace_checks(&mut self, leaf: &StreamingSource, checks: &mut Vec<Check>) {
-        self.checks = take_checks(checks, leaf);
+    pub fn replace_checks(&mut self, leaf: &StreamingSource) {
+        self.checks = Check::of(leaf);
     }
 
     pub fn topics(&self) -> BTreeSet<&str> {
         self.checks.iter().map(|check| check.topic.as_str()).collect()
     }
 
-    /// Finds the letters that an earlier run has written for an uncommitted batch, which began no earlier than `since_ms`.
-    /// Their records are skipped even if they can be decoded by now.
-    pub async fn recover(&mut self, batch_id: i64, since_ms: i64) -> Result<(), SparkError> {
+    /// Finds the letters that an earlier run has written for the uncommitted batch. Their records are skipped even if they
+    /// can be decoded by now.
+    pub async fn start_run(&mut self, start: &RunStart<'_>, source: usize) -> Result<(), SparkError> {
+        self.query_id = start.query_id.to_owned();
+        self.source = source;
+        let Some(since_ms) = start.read_since_ms else { return Ok(()) };
         let mut written = Skipped::new();
         for name in self.topics() {
             let add = |letter: DeadLetter| {
-                if letter.query_id == self.query_id && letter.source == self.source && letter.batch_id >= batch_id {
+                if letter.query_id == self.query_id && letter.source == self.source && letter.batch_id >= start.batch {
                     written
                         .entry(TopicPartition::new(letter.topic, letter.partition))
                         .or_default()
@@ -101,16 +106,17 @@ impl DeadLetters {
         Ok(())
     }
 
+    pub fn begin_batch(&mut self, batch_id: i64) {
+        self.batch_id = batch_id;
+        self.count = 0;
+    }
+
     /// Writes the letters for some rows of the source, and returns the other rows.
     pub async fn divert(
         &mut self,
         session: &dyn ConnectorSession,
-        batch_id: i64,
         rows: BoundedRows,
     ) -> Result<BoundedRows, SparkError> {
-        if self.batch_id != batch_id {
-            (self.batch_id, self.count) = (batch_id, 0);
-        }
         let table = (&*rows.table as &dyn Any).downcast_ref::<KafkaTable>();
         let table = table.ok_or_else(|| SparkError::internal("dead letters of another source than Kafka"))?;
         // These letters may be of the deleted topic.
@@ -185,8 +191,4 @@ impl DeadLetters {
     pub async fn close(&self) {
         let _ = self.producer.close(CLOSE_TIMEOUT).await;
     }
-}
-
-fn take_checks(checks: &mut Vec<Check>, leaf: &StreamingSource) -> Vec<Check> {
-    checks.extract_if(.., |check| check.source_id == leaf.id).collect()
 }

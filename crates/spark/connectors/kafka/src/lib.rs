@@ -2,8 +2,9 @@
 
 mod batch_log;
 mod create;
-pub mod dead_letters;
+mod dead_letters;
 pub mod decode;
+mod decoded;
 mod errors;
 mod group;
 pub mod rewind;
@@ -22,6 +23,7 @@ use andiron_connector_api::connector::{
 };
 use andiron_operators::codec::Codec;
 use andiron_planner::Resolved;
+use andiron_values::{Options, SparkError};
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
 
@@ -56,12 +58,25 @@ impl Connector for Kafka {
         Box::pin(async move { source::stream_schema(read) })
     }
 
+    fn check_foreign_writer(&self, options: &Options) -> Result<(), SparkError> {
+        if options.get(dead_letters::OPTION).is_none() {
+            return Ok(());
+        }
+        Err(SparkError::illegal_argument(
+            "`deadLetterTopic` is an option of readStream, from_json, from_avro and from_protobuf, not of the writer",
+        ))
+    }
+
+    fn push_into_sources(&self, rows: Resolved) -> Result<Resolved, SparkError> {
+        dead_letters::Check::push_into_sources(rows)
+    }
+
     fn micro_batch_source<'a>(
         &'a self,
         session: &'a dyn ConnectorSession,
-        StreamingSource { read, .. }: &'a StreamingSource,
+        leaf: &'a StreamingSource,
     ) -> Pending<'a, Box<dyn MicroBatchSource>> {
-        Box::pin(async move { source::stream(session, read) })
+        Box::pin(async move { Ok(Box::new(decoded::DecodedSource::open(session, leaf).await?) as _) })
     }
 
     fn write<'a>(

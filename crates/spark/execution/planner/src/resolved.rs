@@ -273,12 +273,14 @@ pub struct StreamingSource {
     pub schema: SchemaRef,
     /// What the last columns of the schema hold.
     pub file_properties: Vec<FileProperty>,
+    /// The work that its connector has taken out of the query, in a type of that connector.
+    pub pushed: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 impl StreamingSource {
     /// The id is random instead of a per-plan counter, because a plan may join the streams of several views.
     pub fn new(read: SourceRead, schema: SchemaRef) -> Self {
-        Self { id: uuid::Uuid::new_v4().as_u64_pair().1, read, schema, file_properties: Vec::new() }
+        Self { id: uuid::Uuid::new_v4().as_u64_pair().1, read, schema, file_properties: Vec::new(), pushed: None }
     }
 
     /// Another source, whose last column is a property of each row's file.

@@ -4,6 +4,7 @@
 mod command;
 mod connectors;
 mod explain;
+pub mod hooks;
 pub mod ipc;
 pub mod job;
 pub mod observed;
@@ -24,4 +25,4 @@ pub use andiron_values::{Exception, Options, SparkError, conf, options, settings
 pub use command::CommandOutcome;
 pub use explain::ExplainMode;
 pub use panics::without_panic;
-pub use session::{Engine, EngineOptions, Execution, Session};
+pub use session::{Engine, EngineOptions, Execution, NewQuery, Recording, Session, StartHook};

@@ -6,8 +6,11 @@
 #[cfg(feature = "tested")]
 mod crash;
 mod driver;
+mod evolution;
 mod progress;
+mod registration;
 mod sink;
+mod stale;
 mod start;
 mod supported;
 

@@ -27,8 +27,8 @@ use futures::future::BoxFuture;
 use self::apply::Steps;
 use self::folder::{Decision, Folder};
 use self::history::History;
-pub(crate) use self::recorder::Recorder;
-use crate::Session;
+use self::recorder::Recorder;
+use crate::{NewQuery, Recording, Session, StartHook};
 
 /// Lets the start of a query complete a rewind whose job was removed.
 const COMPLETE: &str = "spark.andiron.rewind.complete";
@@ -142,17 +142,29 @@ async fn alternatives(session: &Session, histories: &[History<'_>], to_ms: i64) 
     format!("{earliest}{}", if has_start { " The job can also go back to its start." } else { "" })
 }
 
+/// Refuses every query whose checkpoint is being rewound, and records those of jobs.
+#[derive(Debug)]
+pub struct Rewinds;
+
+impl StartHook for Rewinds {
+    fn admit<'a>(&'a self, session: &'a Session, query: NewQuery<'a>) -> Pending<'a, Option<Recording>> {
+        Box::pin(async move {
+            check_complete(session, query.checkpoint).await?;
+            let Some(job) = session.job() else { return Ok(None) };
+            Recorder::open(session, job.settings(), query).await.map(Some)
+        })
+    }
+}
+
 /// Fails if a rewind of the checkpoint has begun and not ended, since its offsets, state and tables may not fit together.
-pub(crate) fn check_complete<'a>(session: &'a Session, checkpoint: &'a CheckpointStore) -> Pending<'a, ()> {
-    Box::pin(async move {
-        let folder = Folder::new(checkpoint.root().clone());
-        let Some(id) = folder.incomplete(session.job().is_none()).await? else { return Ok(()) };
-        let may_complete = session.conf().get(COMPLETE).as_deref() == Some("true");
-        match folder.decision(&id).await? {
-            Some(decided) if may_complete => Steps::new(session, &id, false).apply(decided).await.map(drop),
-            _ => Err(incomplete(&folder)),
-        }
-    })
+async fn check_complete(session: &Session, checkpoint: &CheckpointStore) -> Result<(), SparkError> {
+    let folder = Folder::new(checkpoint.root().clone());
+    let Some(id) = folder.incomplete(session.job().is_none()).await? else { return Ok(()) };
+    let may_complete = session.conf().get(COMPLETE).as_deref() == Some("true");
+    match folder.decision(&id).await? {
+        Some(decided) if may_complete => Steps::new(session, &id, false).apply(decided).await.map(drop),
+        _ => Err(incomplete(&folder)),
+    }
 }
 
 fn incomplete(folder: &Folder) -> SparkError {

@@ -3,6 +3,7 @@
 mod batch_clients;
 mod engine;
 mod runner;
+mod start_hook;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use futures::future::BoxFuture;
 pub(crate) use self::batch_clients::BatchClient;
 pub use self::engine::{Engine, EngineOptions};
 use self::runner::Runner;
+pub use self::start_hook::{NewQuery, Recording, StartHook};
 use crate::command::{CommandOutcome, cache_command};
 use crate::explain::{ExplainMode, explain};
 use crate::job::JobRun;

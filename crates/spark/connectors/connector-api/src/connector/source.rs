@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use andiron_jobs::job::Position;
+use andiron_plan::spec::StructType;
 use andiron_streaming::machine::OffsetText;
-use andiron_values::{Exception, SparkError};
+use andiron_values::{Exception, Options, SparkError};
 use arrow::datatypes::{FieldRef, SchemaRef};
 use async_trait::async_trait;
 use datafusion::catalog::TableProvider;
@@ -17,7 +19,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Union, cas
 use indexmap::IndexMap;
 
 use super::counted::CountedTable;
-use super::{ConnectorSession, Endpoint, SourceRead};
+use super::{ConnectorSession, Endpoint, Pending, SourceRead, StreamingSource};
 use crate::checkpoint::CheckpointStore;
 
 /// The rows of one micro-batch of one source, and how many of them have been read.
@@ -29,6 +31,8 @@ pub struct BoundedRows {
     pub counted: Arc<dyn Fn() -> i64 + Send + Sync>,
     /// The most rows that the table can have, if the offsets show it.
     pub rows_max: Option<i64>,
+    /// A part of the time that the source took, which progress reports show under a name of its own.
+    pub phase: Option<(&'static str, Duration)>,
 }
 
 impl BoundedRows {
@@ -46,7 +50,7 @@ impl BoundedRows {
         };
         let count = Arc::new(AtomicI64::new(0));
         let table = Arc::new(CountedTable { table, count: Arc::clone(&count) });
-        Ok(Self { table, counted: Arc::new(move || count.load(Ordering::Relaxed)), rows_max: None })
+        Ok(Self { table, counted: Arc::new(move || count.load(Ordering::Relaxed)), rows_max: None, phase: None })
     }
 }
 
@@ -83,15 +87,33 @@ pub async fn linger(polling_delay: Duration) {
     }
 }
 
-/// The first offsets of a topic that a query has yet to read.
-pub struct TopicPosition {
-    pub topic: String,
-    /// In Kafka's text form, if the broker has told it.
-    pub topic_id: Option<String>,
-    /// By partition.
-    pub offsets: Vec<(i32, i64)>,
-    /// Whether it reads only these partitions.
-    pub is_assigned: bool,
+/// Where a run of a query begins.
+pub struct RunStart<'a> {
+    pub query_id: &'a str,
+    /// The first batch without a commit.
+    pub batch: i64,
+    /// The earliest time at which another run can have begun to read that batch; none if no run can have.
+    pub read_since_ms: Option<i64>,
+}
+
+/// A source that takes part when its query is resolved again between two batches.
+pub trait EvolvingSource: Send {
+    /// Whether a read of its table with these options decodes the records into the columns of the sink, as a mirror does.
+    fn follows_sink(&self, options: &Options) -> bool;
+
+    /// Whether the records of a batch have columns that its leaf lacks. [`MicroBatchSource::rows`] follows with the same offsets.
+    fn has_new_columns<'a>(
+        &'a mut self,
+        session: &'a dyn ConnectorSession,
+        start: Option<&'a str>,
+        end: &'a str,
+    ) -> Pending<'a, bool>;
+
+    /// Changes the options of a read of its table, so that this has the columns of the sink and those of the records.
+    fn fit_options(&self, options: &mut Vec<(String, String)>, sink_columns: StructType);
+
+    /// Takes its leaf of the new plan.
+    fn set_leaf(&mut self, leaf: &StreamingSource);
 }
 
 /// A streaming source of one query.
@@ -103,6 +125,15 @@ pub trait MicroBatchSource: Send {
     /// What it reads. A job stays on its node if one of these locations is local.
     fn endpoint(&self) -> Endpoint;
 
+    /// The topics that [`MicroBatchSource::rows`] writes to. With any, it is called only after the batch's offsets are stored.
+    fn written_topics(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn evolving(&mut self) -> Option<&mut dyn EvolvingSource> {
+        None
+    }
+
     /// Loads the initial offset or, for a new query, resolves and stores it. `index` is its position in the query.
     async fn initialize(&mut self, checkpoint: &CheckpointStore, index: usize) -> Result<(), SparkError>;
 
@@ -111,6 +142,14 @@ pub trait MicroBatchSource: Send {
 
     /// Disables rate limits, for `Trigger.Once`.
     fn ignore_limits(&mut self);
+
+    /// Called once the query has read its checkpoint, before its first batch.
+    async fn start_run(&mut self, _start: &RunStart<'_>) -> Result<(), SparkError> {
+        Ok(())
+    }
+
+    /// Names the batch of the following calls of [`MicroBatchSource::rows`].
+    fn begin_batch(&mut self, _batch: i64) {}
 
     /// The end offset of a batch that starts at `from` (`None` for the initial offset).
     async fn latest(&mut self, from: Option<&str>, now: i64) -> Result<OffsetText, SparkError>;
@@ -146,7 +185,7 @@ pub trait MicroBatchSource: Send {
     fn committed(&mut self, _query: &str, _end: Option<&str>) {}
 
     /// The topics that it reads, and where it would go on after `end` (`None` for the initial offset).
-    fn positions(&self, _end: Option<&str>) -> Vec<TopicPosition> {
+    fn positions(&self, _end: Option<&str>) -> Vec<Position> {
         Vec::new()
     }
 

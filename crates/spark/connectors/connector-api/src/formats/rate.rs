@@ -272,7 +272,7 @@ struct Range {
 impl Range {
     fn rows(self) -> BoundedRows {
         let rows = self.until - self.first;
-        BoundedRows { table: Arc::new(self), counted: Arc::new(move || rows), rows_max: Some(rows) }
+        BoundedRows { table: Arc::new(self), counted: Arc::new(move || rows), rows_max: Some(rows), phase: None }
     }
 
     fn planned<'a>(

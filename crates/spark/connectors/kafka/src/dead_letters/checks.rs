@@ -8,14 +8,14 @@ use andiron_functions::scalar::dead_letters::{OPTION, as_mark, failures_of};
 use andiron_plan::with_stack;
 use andiron_planner::Resolved;
 use andiron_planner::plans::{column, projected};
-use andiron_planner::resolved::streaming_scan;
+use andiron_planner::resolved::{StreamingTable, streaming_scan};
 use andiron_traversal::{Traverse as _, TraversePlan as _};
 use andiron_values::SparkError;
 use datafusion::catalog::TableProvider;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, Result as DataFusionResult, TableReference};
 use datafusion::datasource::provider_as_source;
-use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder, TableScan};
 
 /// The columns of a check's result, before the failure.
 const RECORD: [&str; 7] = ["topic", "partition", "offset", "timestamp", "key", "value", "headers"];
@@ -24,9 +24,9 @@ const RECORD: [&str; 7] = ["topic", "partition", "offset", "timestamp", "key", "
 const TRANSPARENT: [&str; 3] = ["EventTimeWatermark", "CollectMetrics", "Coalesce"];
 
 /// One call over the records of one source.
-#[derive(PartialEq)]
-pub struct Check {
-    pub(super) source_id: u64,
+#[derive(Clone, PartialEq)]
+pub(crate) struct Check {
+    source_id: u64,
     pub(super) topic: String,
     scan_name: TableReference,
     steps: Vec<Step>,
@@ -77,8 +77,8 @@ fn is_decoder(expr: &Expr) -> bool {
 }
 
 impl Check {
-    /// Removes the option from the calls of a query. A check is listed after those of the calls that feed it.
-    pub fn extract(rows: Resolved) -> Result<(Resolved, Vec<Self>), SparkError> {
+    /// Moves the option from the calls of a query to their sources. A check is listed after those of the calls that feed it.
+    pub fn push_into_sources(rows: Resolved) -> Result<Resolved, SparkError> {
         let mut checks = Vec::new();
         let plan = rows.plan.clone().transform_up(|node| {
             node.apply_exprs(|expr| collect(&node, expr, false, &mut checks))?;
@@ -91,7 +91,16 @@ impl Check {
                 return Err(misplaced());
             }
         }
-        Ok((rows, checks))
+        if checks.is_empty() {
+            return Ok(rows);
+        }
+        let plan = rows.plan.transform_up_into_subqueries(|node| Ok(with_checks(node, &checks)))?.data;
+        Ok(Resolved { plan, ..rows })
+    }
+
+    /// The checks that were pushed into a leaf.
+    pub(super) fn of(leaf: &StreamingSource) -> Vec<Self> {
+        leaf.pushed.as_ref().and_then(|pushed| pushed.downcast_ref()).cloned().unwrap_or_default()
     }
 
     /// The rejected records of a table that has headers: the columns of [`RECORD`], and the failure.
@@ -109,6 +118,20 @@ impl Check {
         }
         Ok(plan)
     }
+}
+
+/// Gives the leaf of a source its checks.
+fn with_checks(node: LogicalPlan, checks: &[Check]) -> Transformed<LogicalPlan> {
+    let (Some(leaf), LogicalPlan::TableScan(scan)) = (streaming_scan(&node), &node) else {
+        return Transformed::no(node);
+    };
+    let own: Vec<Check> = checks.iter().filter(|check| check.source_id == leaf.id).cloned().collect();
+    if own.is_empty() {
+        return Transformed::no(node);
+    }
+    let leaf = StreamingSource { pushed: Some(Arc::new(own)), ..Arc::unwrap_or_clone(leaf) };
+    let source = provider_as_source(Arc::new(StreamingTable { source: Arc::new(leaf) }));
+    Transformed::yes(LogicalPlan::TableScan(TableScan { source, ..scan.clone() }))
 }
 
 fn misplaced() -> SparkError {

@@ -65,6 +65,10 @@ impl KafkaSource {
         }
     }
 
+    fn is_assigned(&self) -> bool {
+        matches!(self.cluster.options.subscription, Subscription::Assign(_))
+    }
+
     fn position(&self, text: Option<&str>) -> Result<Position, SparkError> {
         let initial = || Ok(Position { offsets: self.initial.clone(), ..Position::default() });
         let position = text.map_or_else(initial, parse)?;
@@ -149,7 +153,7 @@ impl MicroBatchSource for KafkaSource {
             }
         };
         names.dedup();
-        Endpoint::Topics { names, is_assigned: matches!(subscription, Subscription::Assign(_)) }
+        Endpoint::Topics { names, is_assigned: self.is_assigned() }
     }
 
     async fn initialize(&mut self, checkpoint: &CheckpointStore, index: usize) -> Result<(), SparkError> {
@@ -251,7 +255,7 @@ impl MicroBatchSource for KafkaSource {
         table.recreated = recreated;
         let rows_max = Some(table.ranges().iter().map(planning::OffsetRange::size).fold(0, i64::saturating_add));
         let counted = table.counter();
-        Ok(BoundedRows { table: Arc::new(table), counted, rows_max })
+        Ok(BoundedRows { table: Arc::new(table), counted, rows_max, phase: None })
     }
 
     fn committed(&mut self, query: &str, end: Option<&str>) {
@@ -275,7 +279,7 @@ impl MicroBatchSource for KafkaSource {
             topic_id: topic_ids.get(&topic).map(|id| id.to_kafka()),
             topic: topic.to_string(),
             offsets,
-            is_assigned: matches!(self.cluster.options.subscription, Subscription::Assign(_)),
+            is_assigned: self.is_assigned(),
         });
         positions.collect()
     }

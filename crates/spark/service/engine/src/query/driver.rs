@@ -5,14 +5,14 @@
 //!    Only real-time mode sends rows earlier, and may therefore send them twice.
 //! 2. `commits/N` is published only after the sink and the state have stored the batch. State counts only up to the last
 //!    commit, so a batch that runs again starts from the same state.
-//! 3. Sources and the job learn of an offset only after its commit, because they may let the data below it expire.
-//! 4. A job's lease is checked before each action that reads or writes.
+//! 3. Sources and observers learn of an offset only after its commit, because they may let the data below it expire.
+//! 4. The session's lease is checked before each action that reads or writes.
 //! 5. Any action can be cancelled at any point. The next run needs nothing but the checkpoint.
+//!
+//! Features take part only as a source, a sink or one of the [hooks](crate::hooks).
 
 mod batch;
-mod evolution;
 mod real_time;
-mod stale;
 
 use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
@@ -20,9 +20,8 @@ use std::time::Duration;
 
 use andiron_analyzer::ResolverSession;
 use andiron_connector_api::checkpoint::CheckpointStore;
-use andiron_connector_api::connector::{MicroBatchSink, MicroBatchSource};
-use andiron_kafka_connector::dead_letters::DeadLetters;
-use andiron_planner::resolved::{Resolved, StreamingSource};
+use andiron_connector_api::connector::{MicroBatchSink, RunStart};
+use andiron_planner::resolved::Resolved;
 use andiron_stateful::StatefulQuery;
 use andiron_streaming::checkpoint::OffsetSeq;
 use andiron_streaming::machine::{OffsetText, Settings, Step};
@@ -35,33 +34,18 @@ use andiron_values::datetime::now_ms;
 use andiron_values::{SparkError, settings};
 
 pub(super) use self::batch::CurrentBatch;
-pub(super) use self::evolution::Evolution;
 pub(super) use self::real_time::RealTime;
 use super::progress::{BatchStats, ProgressReporter};
 use crate::Session;
-use crate::job::{self, JobRun};
+use crate::hooks::{PlannedSource, QueryObserver, Recovered, Replanner};
 use crate::panics::without_panic;
 use crate::query_manager::StreamingQuery;
-use crate::rewind::Recorder;
 
 /// How often a query that waits for records asks its sources for their offsets, to find new partitions and topics.
 const IDLE_CHECK_INTERVAL_MS: i64 = 3_000;
 
-/// The same for a job's query that has had no batch for as long. A node may have many, and records still wake it at once.
+/// The same for an unattended query that has had no batch for as long. A node may have many, and records still wake it at once.
 const QUIET_CHECK_INTERVAL_MS: i64 = 30_000;
-
-/// A streaming leaf of the plan and the source that reads its rows.
-pub(super) struct PlannedSource {
-    pub leaf: Arc<StreamingSource>,
-    pub source: Box<dyn MicroBatchSource>,
-    pub dead_letters: Option<DeadLetters>,
-}
-
-impl PlannedSource {
-    fn for_progress(&self) -> (&dyn MicroBatchSource, Option<&DeadLetters>) {
-        (&*self.source, self.dead_letters.as_ref())
-    }
-}
 
 /// Everything that one run of a query needs.
 pub(super) struct Driver {
@@ -76,15 +60,14 @@ pub(super) struct Driver {
     pub state: StatefulQuery,
     pub trigger: Trigger,
     pub real_time: Option<RealTime>,
-    pub evolution: Option<Evolution>,
+    pub replanner: Option<Box<dyn Replanner>>,
+    pub observers: Vec<Box<dyn QueryObserver>>,
     /// When the current batch was planned, in milliseconds since the epoch. After a crash it comes from the offset log.
     pub batch_time_ms: i64,
     /// The checkpoint is deleted when the query has stopped without an error.
     pub is_temporary: bool,
-    /// The job that has registered the query.
-    pub job: Option<Arc<dyn JobRun>>,
-    /// Stores what a rewind needs. Only a job's query with a lasting checkpoint has one.
-    pub recorder: Option<Recorder>,
+    /// Whether it runs for long with no client waiting for it, so that it may look for new partitions less often.
+    pub is_unattended: bool,
     pub progress: ProgressReporter,
     /// The batch that is running or was run last.
     pub batch: Option<i64>,
@@ -116,9 +99,6 @@ impl Driver {
         self.sink.close().await;
         for planned in &mut self.sources {
             planned.source.close().await;
-            if let Some(letters) = &planned.dead_letters {
-                Box::pin(letters.close()).await;
-            }
         }
 
         let name = query.name();
@@ -134,7 +114,7 @@ impl Driver {
                 None
             }
             Err(error) => {
-                let error = self.with_checkpoint_hint(error);
+                let error = self.observers.iter().fold(error, |error, observer| observer.failed(error));
                 tracing::error!(name, id, run_id, batch, error = error.to_string(), "streaming query failed");
                 Some(error)
             }
@@ -170,29 +150,36 @@ impl Driver {
             SparkError::plain(andiron_values::Exception::Spark, format!("java.lang.IllegalStateException: {e}"))
         })?;
         self.log_start(&start);
-        self.warn_if_stale(&start).await;
         self.progress.start_trigger();
 
         let mut settings = Settings::new(self.trigger);
         settings.min_batches_to_retain = self.start_session.conf().value(settings::MIN_BATCHES_TO_RETAIN).max(1);
         let retained_batches = settings.min_batches_to_retain;
-        // In real-time mode letters are written before their batch's offsets.
-        let letters_since_ms = match start {
-            Start::NewQuery => self.real_time.is_some().then_some(0),
-            Start::RunAgain { .. } | Start::StartAfter { .. } => Some(self.batch_time_ms),
-        };
-        let machine = MicroBatch::new(settings, start, self.sources.len());
-        for planned in &mut self.sources {
-            if let (Some(letters), Some(since_ms)) = (&mut planned.dead_letters, letters_since_ms) {
-                Box::pin(letters.recover(machine.batch(), since_ms)).await?;
-            }
-        }
+        let machine = MicroBatch::new(settings, start.clone(), self.sources.len());
         self.state.recover(self.store.root(), machine.batch(), watermarks, retained_batches).await?;
-        if let Some(recorder) = &self.recorder {
-            recorder.started().await?;
-        }
+        self.report_started(&start, machine.batch()).await?;
         self.report_committed(&machine);
         Ok(machine)
+    }
+
+    async fn report_started(&mut self, start: &Start, batch: i64) -> Result<(), SparkError> {
+        let query_id = self.query.id();
+        let batch_time_ms = self.batch_time_ms;
+        let read_since_ms = match start {
+            // In real-time mode a batch is read before its offsets are written.
+            Start::NewQuery if self.real_time.is_some() => Some(0),
+            Start::NewQuery => None,
+            Start::RunAgain { .. } | Start::StartAfter { .. } => Some(batch_time_ms),
+        };
+        for planned in &mut self.sources {
+            planned.source.start_run(&RunStart { query_id, batch, read_since_ms }).await?;
+        }
+
+        let session = &self.start_session;
+        for observer in &mut self.observers {
+            observer.started(Recovered { session, query_id, start, batch_time_ms, sink: &mut *self.sink }).await?;
+        }
+        Ok(())
     }
 
     fn report_committed(&mut self, machine: &MicroBatch) {
@@ -200,10 +187,8 @@ impl Driver {
         for (planned, end) in self.sources.iter_mut().zip(machine.committed()) {
             planned.source.committed(query, end.as_deref());
         }
-        if let Some(job) = &self.job {
-            let sources = self.sources.iter().zip(machine.committed());
-            let positions = sources.flat_map(|(planned, end)| planned.source.positions(end.as_deref()));
-            job.set_positions(&self.store.root().plain(), positions.map(job::position).collect());
+        for observer in &mut self.observers {
+            observer.advanced(&self.sources, machine.committed());
         }
     }
 
@@ -281,8 +266,7 @@ impl Driver {
             Action::WriteCommit { batch } => {
                 self.write_commit(batch).await?;
                 let session = self.session()?;
-                let sources = self.sources.iter().map(PlannedSource::for_progress);
-                self.progress.finish_trigger(batch, sources, Some(session.queries().listeners()));
+                self.progress.finish_trigger(batch, &self.sources, Some(session.queries().listeners()));
                 Outcome::CommitWritten
             }
             Action::Sleep { until } => {
@@ -323,8 +307,7 @@ impl Driver {
             state: self.state.idle_summary(),
             observed_metrics: Vec::new(),
         });
-        let sources = self.sources.iter().map(PlannedSource::for_progress);
-        self.progress.finish_trigger(machine.batch(), sources, None);
+        self.progress.finish_trigger(machine.batch(), &self.sources, None);
     }
 
     /// Waits for the next trigger. Without an interval, new data starts it.
@@ -341,7 +324,7 @@ impl Driver {
         // All queries check at the same moments, so that the threads wake once for them.
         let next_check =
             |interval_ms: i64| Trigger::ProcessingTime { interval_ms: interval_ms.max(delay_ms) }.next_after(now);
-        let is_quiet = self.job.is_some()
+        let is_quiet = self.is_unattended
             && self.progress.last_report_ms().is_some_and(|last_ms| now - last_ms >= QUIET_CHECK_INTERVAL_MS)
             && self.session.upgrade().is_some_and(|session| !session.queries().listeners().is_open());
         let check_ms = match is_quiet {

@@ -4,8 +4,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use andiron_connector_api::connector::MicroBatchSource;
-use andiron_kafka_connector::dead_letters::DeadLetters;
 use andiron_stateful::BatchSummary;
 use andiron_streaming::checkpoint::{OffsetText, split_identity};
 use andiron_streaming::events;
@@ -15,6 +13,7 @@ use andiron_streaming::time::iso_utc;
 use andiron_values::datetime::now_ms;
 use indexmap::IndexMap;
 
+use crate::hooks::PlannedSource;
 use crate::query_manager::{ListenerBus, StreamingQuery};
 
 /// The offsets and row counts of a batch; the vectors have one entry per source.
@@ -133,12 +132,7 @@ impl ProgressReporter {
     }
 
     /// Ends a trigger and publishes its progress; to the listeners only if it ran a batch.
-    pub fn finish_trigger<'a>(
-        &mut self,
-        batch_id: i64,
-        sources: impl Iterator<Item = (&'a dyn MicroBatchSource, Option<&'a DeadLetters>)>,
-        listeners: Option<&ListenerBus>,
-    ) {
+    pub fn finish_trigger(&mut self, batch_id: i64, sources: &[PlannedSource], listeners: Option<&ListenerBus>) {
         let elapsed_ms = self.trigger_clock.elapsed().as_millis() as i64;
         let phases_ms = self.durations.iter().map(|(name, duration)| (*name, duration.as_millis() as i64));
         let durations_ms = phases_ms.chain([("triggerExecution", elapsed_ms)]).collect();
@@ -146,17 +140,14 @@ impl ProgressReporter {
             self.last_trigger_ms.replace(self.trigger_start_ms).map(|last| self.trigger_start_ms - last);
 
         let BatchStats { start, end, input_rows, sink, state, observed_metrics } = std::mem::take(&mut self.stats);
-        let sources = sources.zip(start).zip(end).zip(input_rows).map(|((((source, letters), start), end), rows)| {
+        let sources = sources.iter().zip(start).zip(end).zip(input_rows).map(|(((planned, start), end), rows)| {
+            let source = &planned.source;
             let [start, end] = [start, end].map(|text| text.map(|text| split_identity(&text).0.to_owned()));
             SourceProgress {
                 description: source.description(),
                 start_offset: start,
                 latest_offset: source.reported_latest().or_else(|| end.clone()),
-                metrics: source
-                    .metrics(end.as_deref())
-                    .into_iter()
-                    .chain(letters.into_iter().flat_map(DeadLetters::metrics))
-                    .collect(),
+                metrics: source.metrics(end.as_deref()),
                 end_offset: end,
                 num_input_rows: rows,
                 input_rows_per_second: rows_per_second(rows, since_last_ms),

@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use andiron_connector_api::checkpoint::CheckpointStore;
-use andiron_connector_api::connector::{Capability, Connector, Pending};
+use andiron_connector_api::connector::{Capability, Connector, MicroBatchSink, Pending};
 use andiron_jobs::endpoint::Endpoints;
-use andiron_kafka_connector::dead_letters::{self, Check, DeadLetters};
 use andiron_plan::spec::{self, WriteStreamStart};
 use andiron_planner::resolved::Resolved;
 use andiron_stateful::StatefulQuery;
@@ -16,14 +15,17 @@ use andiron_streaming::trigger::{Trigger, TriggerError};
 use andiron_streaming::{OutputMode, events};
 use andiron_values::conf::Conf;
 use andiron_values::datetime::now_ms;
-use andiron_values::{Exception, SparkError, settings};
+use andiron_values::{Exception, Options, SparkError, settings};
 
-use super::driver::{CurrentBatch, Driver, Evolution, PlannedSource, RealTime, terminate};
+use super::driver::{CurrentBatch, Driver, RealTime, terminate};
+use super::evolution::Evolution;
 use super::progress::ProgressReporter;
-use crate::Session;
+use super::registration::register;
+use super::stale::StaleCheckpoint;
+use crate::hooks::{PlannedSource, QueryObserver};
 use crate::query::{sink, supported};
 use crate::query_manager::{Descriptions, StreamingQuery};
-use crate::rewind::{self, Recorder};
+use crate::{NewQuery, Session};
 
 pub struct Started {
     pub query: Arc<StreamingQuery>,
@@ -33,7 +35,7 @@ pub struct Started {
 
 /// Starts a streaming query. Must be called within the engine's runtime.
 ///
-/// If the relation, an option or the checkpoint is invalid for a streaming query.
+/// Fails if the relation, an option or the checkpoint is invalid for a streaming query.
 pub fn start<'a>(session: &'a Arc<Session>, start: &'a WriteStreamStart) -> Pending<'a, Started> {
     Box::pin(async move {
         let rows = andiron_analyzer::resolve::stored(session, &start.input).await?;
@@ -69,7 +71,7 @@ pub fn start_resolved<'a>(
 
 /// The checks of [`start`] that need only the rows of a query in append mode.
 pub fn check_appended(session: &Session, rows: Resolved) -> Result<(), SparkError> {
-    let (rows, _) = Check::extract(rows)?;
+    let rows = session.connectors().push_into_sources(rows)?;
     let mode = supported::check(&rows, "append", session.conf())?;
     StatefulQuery::new(&rows.plan, mode, session.conf(), session.runner().context(), session.statement().reads())
         .map(drop)
@@ -81,70 +83,46 @@ pub(super) async fn prepare(
     start: &WriteStreamStart,
     rows: Resolved,
 ) -> Result<Driver, SparkError> {
-    if !rows.is_streaming() {
-        return Err(SparkError::analysis(
-            "WRITE_STREAM_NOT_ALLOWED",
-            "42601",
-            "`writeStream` can be called only on streaming Dataset/DataFrame.",
-        ));
-    }
-
-    if start.option(dead_letters::OPTION).is_some() {
-        let message =
-            "`deadLetterTopic` is an option of readStream, from_json, from_avro and from_protobuf, not of the writer";
-        return Err(SparkError::illegal_argument(message));
-    }
+    let options = Options::new(start.options.iter().cloned());
+    check_writer(session, &rows, &options)?;
     let connector = sink::connector(session, start).await?;
-    let (rows, mut checks) = Check::extract(sink::writable(session, start, connector, rows).await?)?;
+    let rows = session.connectors().push_into_sources(sink::writable(session, start, connector, rows).await?)?;
     let mode = supported::check(&rows, &start.output_mode, session.conf())?;
-    let statement = session.statement().begin();
+    let mut statement = session.statement().begin();
     let state = StatefulQuery::new(&rows.plan, mode, session.conf(), session.runner().context(), statement.reads())?;
     let trigger = trigger(&start.trigger)?;
     let batch_duration = real_time_duration(&start.trigger, session.conf())?;
+    let evolves = Evolution::is_wanted(&options, connector, &rows)?;
 
-    let evolution = Evolution::new(start, connector, &rows)?;
-    let name = (!start.query_name.is_empty()).then(|| start.query_name.clone());
-
-    let configured = checkpoint_location(session, start, name.as_deref())?;
+    let configured = checkpoint_location(session, start)?;
     let is_temporary = configured.is_none();
     let store = CheckpointStore::new(configured.map_or_else(|| temporary_checkpoint(connector), Ok)?);
     if connector.has(Capability::Volatile) && mode != OutputMode::Complete {
         refuse_recovery(&store).await?;
     }
-
-    let mut sources = Vec::new();
-    for leaf in rows.streaming_sources() {
-        let reader = session.connector(&leaf.read.format, Capability::Read)?;
-        let source = reader.micro_batch_source(session.for_connectors(), &leaf).await?;
-        sources.push(PlannedSource { leaf, source, dead_letters: None });
-    }
-
-    let metadata = store.metadata().await?;
-    for (index, PlannedSource { leaf, dead_letters, .. }) in sources.iter_mut().enumerate() {
-        *dead_letters =
-            Box::pin(DeadLetters::open(session.for_connectors(), &metadata.id, (index, leaf), &mut checks)).await?;
-    }
+    let mut sources = open_sources(session, &rows).await?;
+    let evolution = evolves.then(|| Evolution::new(&start.input, &rows, &mut sources)).transpose()?;
+    let id = store.metadata().await?.id;
     // As with `spark.sql.streaming.stopActiveRunOnRestart`, the new run replaces the active one.
-    if let Some(running) = session.queries().get(&metadata.id) {
+    if let Some(running) = session.queries().get(&id) {
         running.stop().await;
     }
 
-    let recorder = if is_temporary {
-        None
-    } else {
-        recorder(session, (start, connector), &store, &metadata.id, &mut sources).await?
-    };
-    let statement = statement.with_writes(recorder.as_ref().map(|recorder| Arc::clone(&recorder.writes)));
-    let mut sink = sink::create(session, &statement, start, connector, &rows, &metadata.id).await?;
-    let endpoints =
-        Endpoints { sources: sources.iter().map(|planned| planned.source.endpoint()).collect(), sink: sink.endpoint() };
-    let descriptions = Descriptions {
-        sources: sources.iter().map(|planned| planned.source.description()).collect(),
-        sink: sink.description(),
-        sink_topic: endpoints.sink.topic_name().map(str::to_owned),
-    };
-    let recent_max = usize::try_from(session.conf().value(settings::RECENT_PROGRESS_UPDATES)).unwrap_or(0).max(1);
-    let query = StreamingQuery::new(metadata.id, name.clone(), descriptions, endpoints, recent_max);
+    let mut observers: Vec<Box<dyn QueryObserver>> = Vec::new();
+    if !is_temporary {
+        observers.push(Box::new(StaleCheckpoint(store.clone())));
+        let query =
+            NewQuery { id: &id, checkpoint: &store, sources: &mut sources, sink: connector, sink_options: &options };
+        if let Some(hook) = session.engine().options().start_hook
+            && let Some(recording) = hook.admit(session, query).await?
+        {
+            statement = statement.with_writes(Some(recording.writes));
+            observers.push(recording.observer);
+        }
+    }
+
+    let mut sink = sink::create(session, &statement, start, connector, &rows, &id).await?;
+    let query = handle(session, start, id, &sources, &*sink);
     // Other queries with a real-time trigger run in micro-batches without a pause.
     let supports_real_time = state.supports_real_time() && sources.iter().all(|it| it.source.supports_real_time());
     let real_time = match batch_duration {
@@ -154,11 +132,12 @@ pub(super) async fn prepare(
         _ => None,
     };
 
-    let job = if is_temporary { None } else { session.job().cloned() };
-    match (&job, session.conf().job()) {
-        (Some(job), _) => crate::job::register(&**job, &query, store.root(), session.conf()).await?,
-        (None, Some(job)) => job.print("WARNING: a query has no checkpointLocation, so it starts over at each restart"),
-        (None, None) => {}
+    match session.job() {
+        Some(job) if is_temporary => {
+            job.print("WARNING: a query has no checkpointLocation, so it starts over at each restart");
+        }
+        Some(job) => observers.push(Box::new(register(job, &query, store.root(), session.conf()).await?)),
+        None => {}
     }
     session.queries().register(&query)?;
     Ok(Driver {
@@ -173,35 +152,59 @@ pub(super) async fn prepare(
         state,
         trigger,
         real_time,
-        evolution,
+        replanner: evolution.map(|evolution| Box::new(evolution) as _),
+        observers,
         batch_time_ms: now_ms(),
         is_temporary,
-        job,
-        recorder,
+        is_unattended: session.job().is_some() && !is_temporary,
         batch: None,
         current: CurrentBatch::default(),
         batch_due_ms: None,
     })
 }
 
-/// None outside a job. Fails during a rewind.
-async fn recorder(
-    session: &Session,
-    (start, sink): (&WriteStreamStart, &dyn Connector),
-    store: &CheckpointStore,
-    id: &str,
-    sources: &mut [PlannedSource],
-) -> Result<Option<Recorder>, SparkError> {
-    rewind::check_complete(session, store).await?;
-    let Some(job) = session.job() else { return Ok(None) };
-    let upserts = start.option("latestPerKey").is_some_and(|text| text.eq_ignore_ascii_case("true"));
-    let mut recorder = Recorder::open(session.conf(), store, id, upserts).await?;
-    recorder.set_sink(sink);
-    for PlannedSource { leaf, source, dead_letters } in &*sources {
-        let topics = dead_letters.iter().flat_map(DeadLetters::topics).map(str::to_owned).collect();
-        recorder.add_source(session, job.settings(), leaf, &**source, topics);
+fn check_writer(session: &Session, rows: &Resolved, options: &Options) -> Result<(), SparkError> {
+    if !rows.is_streaming() {
+        return Err(SparkError::analysis(
+            "WRITE_STREAM_NOT_ALLOWED",
+            "42601",
+            "`writeStream` can be called only on streaming Dataset/DataFrame.",
+        ));
     }
-    Ok(Some(recorder))
+    session.connectors().iter().try_for_each(|connector| connector.check_foreign_writer(options))
+}
+
+async fn open_sources(session: &Session, rows: &Resolved) -> Result<Vec<PlannedSource>, SparkError> {
+    let mut sources = Vec::new();
+    for leaf in rows.streaming_sources() {
+        let reader = session.connector(&leaf.read.format, Capability::Read)?;
+        let source = reader.micro_batch_source(session.for_connectors(), &leaf).await?;
+        sources.push(PlannedSource { leaf, source });
+    }
+    Ok(sources)
+}
+
+fn query_name(start: &WriteStreamStart) -> Option<String> {
+    (!start.query_name.is_empty()).then(|| start.query_name.clone())
+}
+
+/// The query as its session and its clients see it.
+fn handle(
+    session: &Session,
+    start: &WriteStreamStart,
+    id: String,
+    sources: &[PlannedSource],
+    sink: &dyn MicroBatchSink,
+) -> Arc<StreamingQuery> {
+    let endpoints =
+        Endpoints { sources: sources.iter().map(|planned| planned.source.endpoint()).collect(), sink: sink.endpoint() };
+    let descriptions = Descriptions {
+        sources: sources.iter().map(|planned| planned.source.description()).collect(),
+        sink: sink.description(),
+        sink_topic: endpoints.sink.topic_name().map(str::to_owned),
+    };
+    let recent_max = usize::try_from(session.conf().value(settings::RECENT_PROGRESS_UPDATES)).unwrap_or(0).max(1);
+    StreamingQuery::new(id, query_name(start), descriptions, endpoints, recent_max)
 }
 
 async fn refuse_recovery(store: &CheckpointStore) -> Result<(), SparkError> {
@@ -245,16 +248,12 @@ fn real_time_duration(trigger: &spec::Trigger, conf: &Conf) -> Result<Option<Dur
 }
 
 /// The option `checkpointLocation`, or else a directory below the session's default location.
-fn checkpoint_location(
-    session: &Session,
-    start: &WriteStreamStart,
-    name: Option<&str>,
-) -> Result<Option<Location>, SparkError> {
+fn checkpoint_location(session: &Session, start: &WriteStreamStart) -> Result<Option<Location>, SparkError> {
     if let Some(path) = start.option("checkpointLocation").filter(|path| !path.is_empty()) {
         return Location::parse_streaming(path, session.conf()).map(Some);
     }
     let Some(root) = session.conf().value(settings::CHECKPOINT_LOCATION) else { return Ok(None) };
-    let directory = name.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned);
+    let directory = query_name(start).unwrap_or_else(|| uuid::Uuid::new_v4().to_string());
     Ok(Some(Location::parse_streaming(&root, session.conf())?.join(directory)))
 }
 

@@ -2,29 +2,26 @@
 
 use std::sync::Arc;
 
-use andiron_connector_api::checkpoint::CheckpointStore;
-use andiron_connector_api::connector::{Connector, MicroBatchSource, Pending, QueryWrites, StreamingSource};
+use andiron_connector_api::connector::{Pending, QueryWrites};
 use andiron_stateful::rewind as state;
 use andiron_values::SparkError;
 use andiron_values::conf::{Conf, Settings};
 
 use super::folder::{Description, FirstBatch, Folder, Rewound, batch_of_entry, first_batch};
 use super::sources::Source;
-use crate::Session;
+use crate::hooks::{QueryObserver, Recovered};
+use crate::{NewQuery, Recording, Session};
 
 const HOURS: &str = "spark.andiron.rewind.hours";
 /// For tests: the length of an hour.
 const HOUR_MS: &str = "spark.andiron.rewind.hourMs";
 const HOUR_MS_DEFAULT: i64 = 3_600_000;
 
-pub(crate) struct Recorder {
+pub(super) struct Recorder {
     folder: Folder,
     description: Description,
-    pub writes: Arc<QueryWrites>,
     first_batch: i64,
     rewinds: Vec<Rewound>,
-    /// Whether the query was rewound to its start, and has committed no batch since.
-    pub starts_over: bool,
     hours: i64,
     hour_ms: i64,
     /// The hour since the epoch of the last point that no rewind has undone.
@@ -40,80 +37,36 @@ fn number(conf: &Conf, key: &str, default: i64, min: i64) -> Result<i64, SparkEr
 }
 
 impl Recorder {
-    pub fn open<'a>(conf: &'a Conf, checkpoint: &'a CheckpointStore, id: &'a str, upserts: bool) -> Pending<'a, Self> {
-        Box::pin(async move {
-            let hours = number(conf, HOURS, 0, 0)?;
-            let hour_ms = number(conf, HOUR_MS, HOUR_MS_DEFAULT, 1)?;
-            let folder = Folder::new(checkpoint.root().clone());
-            let (batch, is_planned) = checkpoint.next_batch().await?;
-            let rewinds = folder.rewinds().await?;
-            let earlier = folder.description().await?.filter(|earlier| earlier.id == id);
-            let tracked_from = earlier.map_or(batch + i64::from(is_planned), |earlier| earlier.tracked_from);
-            let description =
-                Description { id: id.to_owned(), tracked_from, sources: Vec::new(), upserts, sink_format: None };
-
-            let first_batch = first_batch(&rewinds);
-            let starts_over = first_batch > 0 && batch == first_batch;
-            let tables = QueryWrites::stored_tables(&folder.store).await?;
-            let writes = Arc::new(QueryWrites::new(folder.store.clone(), id, tables, batch, starts_over));
-            let last = folder.hourly_points().await?.pop();
-            let last = last.filter(|(batch, _)| rewinds.iter().all(|it| it.closing_batch < *batch));
-            let last_hour = last.map(|(_, time_ms)| time_ms / hour_ms);
-            Ok(Self {
-                folder,
-                description,
-                writes,
-                first_batch,
-                rewinds,
-                starts_over,
-                hours,
-                hour_ms,
-                last_hour,
-                is_new: true,
-            })
-        })
-    }
-
-    pub fn add_source(
-        &mut self,
+    pub async fn open(
         session: &Session,
         job_settings: &Settings,
-        leaf: &StreamingSource,
-        source: &dyn MicroBatchSource,
-        dead_letter_topics: Vec<String>,
-    ) {
-        self.description.sources.push(Source::new(session, job_settings, leaf, source, dead_letter_topics));
-    }
+        query: NewQuery<'_>,
+    ) -> Result<Recording, SparkError> {
+        let conf = session.conf();
+        let hours = number(conf, HOURS, 0, 0)?;
+        let hour_ms = number(conf, HOUR_MS, HOUR_MS_DEFAULT, 1)?;
+        let folder = Folder::new(query.checkpoint.root().clone());
+        let (batch, is_planned) = query.checkpoint.next_batch().await?;
+        let rewinds = folder.rewinds().await?;
+        let earlier = folder.description().await?.filter(|earlier| earlier.id == query.id);
+        let description = Description {
+            id: query.id.to_owned(),
+            tracked_from: earlier.map_or(batch + i64::from(is_planned), |earlier| earlier.tracked_from),
+            sources: query.sources.iter().map(|planned| Source::new(session, job_settings, planned)).collect(),
+            upserts: query.sink_options.get("latestPerKey").is_some_and(|text| text.eq_ignore_ascii_case("true")),
+            sink_format: query.sink.table_format().map(|_| query.sink.name().to_owned()),
+        };
 
-    pub fn set_sink(&mut self, connector: &dyn Connector) {
-        self.description.sink_format = connector.table_format().map(|_| connector.name().to_owned());
-    }
+        let first_batch = first_batch(&rewinds);
+        let starts_over = first_batch > 0 && batch == first_batch;
+        let tables = QueryWrites::stored_tables(&folder.store).await?;
+        let writes = Arc::new(QueryWrites::new(folder.store.clone(), query.id, tables, batch, starts_over));
 
-    /// Follows the recovery, so that a query which does not fit the checkpoint leaves the description as it is.
-    pub fn started(&self) -> Pending<'_, ()> {
-        Box::pin(self.folder.write_description(&self.description))
-    }
-
-    /// Precedes the offsets of a batch.
-    pub async fn planned(&self, batch: i64, time_ms: i64) -> Result<(), SparkError> {
-        if batch == self.first_batch {
-            Box::pin(self.folder.write_first_batch(&FirstBatch { batch, time_ms })).await?;
-        }
-        Ok(())
-    }
-
-    /// Keeps the first batch of each hour.
-    pub async fn committed(&mut self, batch: i64, time_ms: i64) -> Result<(), SparkError> {
-        let hour = Some(time_ms / self.hour_ms);
-        let is_due = self.hours > 0 && hour > self.last_hour;
-        if is_due {
-            Box::pin(self.add_point(batch)).await?;
-            self.last_hour = hour;
-        }
-        if std::mem::take(&mut self.is_new) || is_due {
-            Box::pin(self.expire(time_ms)).await?;
-        }
-        Ok(())
+        let last = folder.hourly_points().await?.pop();
+        let last = last.filter(|(batch, _)| rewinds.iter().all(|it| it.closing_batch < *batch));
+        let last_hour = last.map(|(_, time_ms)| time_ms / hour_ms);
+        let recorder = Self { folder, description, first_batch, rewinds, hours, hour_ms, last_hour, is_new: true };
+        Ok(Recording { writes, observer: Box::new(recorder) })
     }
 
     async fn add_point(&self, batch: i64) -> Result<(), SparkError> {
@@ -131,5 +84,36 @@ impl Recorder {
         let (expired, kept) = points.split_at(if self.hours == 0 { points.len() } else { last_before });
         self.folder.discard_hourly_points(&[&undone, expired].concat()).await;
         state::keep_only(self.folder.root(), &Vec::from_iter(kept.iter().map(|(batch, _)| *batch))).await
+    }
+}
+
+impl QueryObserver for Recorder {
+    fn started<'a>(&'a mut self, _query: Recovered<'a>) -> Pending<'a, ()> {
+        Box::pin(self.folder.write_description(&self.description))
+    }
+
+    fn planned(&mut self, batch: i64, time_ms: i64) -> Pending<'_, ()> {
+        Box::pin(async move {
+            if batch == self.first_batch {
+                Box::pin(self.folder.write_first_batch(&FirstBatch { batch, time_ms })).await?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Keeps the first batch of each hour.
+    fn committed(&mut self, batch: i64, time_ms: i64) -> Pending<'_, ()> {
+        Box::pin(async move {
+            let hour = time_ms / self.hour_ms;
+            let is_due = self.hours > 0 && self.last_hour.is_none_or(|last| last < hour);
+            if is_due {
+                Box::pin(self.add_point(batch)).await?;
+                self.last_hour = Some(hour);
+            }
+            if std::mem::take(&mut self.is_new) || is_due {
+                Box::pin(self.expire(time_ms)).await?;
+            }
+            Ok(())
+        })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use andiron_connector_api::connector::{Endpoint, MicroBatchSource, StreamingSource};
+use andiron_connector_api::connector::Endpoint;
 use andiron_delta::StreamRead;
 use andiron_jobs::job::Position;
 use andiron_kafka_connector::rewind::{self as topics, Connection};
@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::counted;
 use super::history::{History, Target};
 use crate::Session;
+use crate::hooks::PlannedSource;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -36,13 +37,7 @@ pub(super) struct Move {
 }
 
 impl Source {
-    pub fn new(
-        session: &Session,
-        job_settings: &Settings,
-        leaf: &StreamingSource,
-        source: &dyn MicroBatchSource,
-        dead_letter_topics: Vec<String>,
-    ) -> Self {
+    pub fn new(session: &Session, job_settings: &Settings, PlannedSource { leaf, source }: &PlannedSource) -> Self {
         let endpoint = source.endpoint();
         let options = &leaf.read.options;
         let of_server = &session.shared().table_options;
@@ -52,7 +47,7 @@ impl Source {
             delta: endpoint.table_location(andiron_delta::NAME).map(|path| StreamRead::new(path, options)),
             description: source.description(),
             endpoint: Some(endpoint),
-            dead_letter_topics,
+            dead_letter_topics: source.written_topics(),
         }
     }
 

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use andiron_catalog::SharedState;
+use andiron_connector_api::connector::Connectors;
 use andiron_connector_api::kafka_access::{KafkaConnector, Sockets};
 use andiron_distributed::{ClusterOptions, Node};
 use andiron_operators::memory::QueryMemory;
@@ -17,7 +18,7 @@ use parking_lot::{Mutex, RwLock};
 use super::batch_clients::BatchClients;
 use crate::connectors;
 use crate::job::JobRun;
-use crate::session::Session;
+use crate::session::{Session, StartHook};
 
 #[derive(Debug, Clone)]
 pub struct EngineOptions {
@@ -34,6 +35,8 @@ pub struct EngineOptions {
     pub table_options: BTreeMap<String, String>,
     /// The settings with which sessions start.
     pub settings: BTreeMap<String, String>,
+    pub connectors: Connectors,
+    pub start_hook: Option<&'static dyn StartHook>,
 }
 
 impl Default for EngineOptions {
@@ -45,6 +48,8 @@ impl Default for EngineOptions {
             local_dirs: Vec::new(),
             table_options: BTreeMap::new(),
             settings: BTreeMap::new(),
+            connectors: connectors::ALL,
+            start_hook: None,
         }
     }
 }
@@ -66,7 +71,7 @@ impl Engine {
     pub fn new(options: EngineOptions) -> Arc<Self> {
         let shared = SharedState {
             warehouse_dir: options.warehouse_dir.clone(),
-            connectors: connectors::ALL,
+            connectors: options.connectors,
             default_provider: connectors::DEFAULT_PROVIDER,
             kafka: RwLock::new(Arc::new(Sockets::default())),
             table_options: Options::new(&options.table_options),

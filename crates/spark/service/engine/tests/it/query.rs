@@ -65,6 +65,7 @@ fn kafka(options: &[(&str, &str)]) -> Resolved {
     let schema = decode::schema(false);
     let source = StreamingSource {
         id: 7,
+        pushed: None,
         file_properties: Vec::new(),
         read: SourceRead {
             format: "kafka".to_owned(),

@@ -82,6 +82,7 @@ impl MicroBatchSource for Source {
             },
             counted: Arc::new(move || count.load(Ordering::Relaxed)),
             rows_max: None,
+            phase: None,
         })
     }
 

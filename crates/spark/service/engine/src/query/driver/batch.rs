@@ -1,7 +1,7 @@
 //! One batch, from its offsets to its rows in the sink and its stored state.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use andiron_catalog::bindings;
 use andiron_connector_api::checkpoint::StagedCommit;
@@ -18,6 +18,7 @@ use andiron_values::SparkError;
 use datafusion::physical_plan::displayable;
 
 use super::Driver;
+use crate::hooks::NextBatch;
 use crate::observed;
 use crate::query::progress::BatchStats;
 
@@ -58,15 +59,15 @@ impl Driver {
     ) -> Result<(), SparkError> {
         let store = self.store.clone();
         let started = Instant::now();
-        if let Some(recorder) = &self.recorder {
-            recorder.planned(batch, self.batch_time_ms).await?;
+        for observer in &mut self.observers {
+            observer.planned(batch, self.batch_time_ms).await?;
         }
         let seq = OffsetSeq { metadata: Some(self.offset_metadata()), sources: end };
         let write = async { store.write_offsets(batch, &seq, prune_below).await.map(|()| started.elapsed()) };
         let run = async {
-            let has_dead_letters = self.sources.iter().any(|planned| planned.dead_letters.is_some());
+            let has_writing_source = self.sources.iter().any(|planned| !planned.source.written_topics().is_empty());
             // Static tables are read as part of the sink's transaction.
-            if !self.state.varies_by_batch() && !self.state.has_side_effects() && !has_dead_letters {
+            if !self.state.varies_by_batch() && !self.state.has_side_effects() && !has_writing_source {
                 self.current.for_sink = Some(self.run_operators(batch, start, &seq.sources).await?);
             }
             Ok(())
@@ -85,10 +86,18 @@ impl Driver {
     }
 
     /// Gives the plan the time, the static tables and the observations of the batch, unless it has them.
-    pub(super) async fn begin_batch(&mut self, batch: i64) -> Result<(), SparkError> {
+    pub(super) async fn begin_batch(
+        &mut self,
+        batch: i64,
+        start: &[OffsetText],
+        end: &[OffsetText],
+    ) -> Result<(), SparkError> {
         self.progress.processing();
         let started = Instant::now();
         let previous = self.batch.replace(batch);
+        if previous == Some(batch) {
+            return Ok(());
+        }
         if previous.is_none() {
             self.query.set_explain(format!("== Physical Plan ==\n{}\n", self.rows.plan.display_indent()));
             if self.real_time.is_some()
@@ -98,13 +107,28 @@ impl Driver {
             }
         }
 
-        self.evolve().await?;
-        if previous != Some(batch) && self.state.varies_by_batch() {
+        for planned in &mut self.sources {
+            planned.source.begin_batch(batch);
+        }
+        self.replan(batch, start, end).await?;
+        if self.state.varies_by_batch() {
             let Resolved { plan, columns } = bindings::current(&self.start_session, &self.rows, false).await?;
             let rows = Resolved { plan: self.current.observations.attached_to(plan)?, columns };
             self.state.begin_batch(rows, self.batch_time_ms)?;
         }
         self.progress.add_duration("queryPlanning", started.elapsed());
+        Ok(())
+    }
+
+    async fn replan(&mut self, id: i64, start: &[OffsetText], end: &[OffsetText]) -> Result<(), SparkError> {
+        let Some(replanner) = &mut self.replanner else { return Ok(()) };
+        let session = &self.start_session;
+        let query_id = self.query.id();
+        let batch = NextBatch { session, query_id, id, start, end, sources: &mut self.sources, sink: &mut *self.sink };
+        if let Some(rows) = replanner.before_batch(batch).await? {
+            self.state.set_plan(rows.plan.clone())?;
+            self.rows = rows;
+        }
         Ok(())
     }
 
@@ -121,18 +145,12 @@ impl Driver {
                 continue;
             };
 
-            let mut rows = match self.evolution.as_mut().and_then(|evolution| evolution.read_ahead.take()) {
-                Some(rows) => rows,
-                None => {
-                    let rows = planned.source.rows(&self.start_session, start.as_deref(), end);
-                    self.progress.time("getBatch", rows).await?
-                }
-            };
-            if let (Some(letters), Some(batch)) = (&mut planned.dead_letters, self.batch) {
-                rows = self
-                    .progress
-                    .time("deadLetters", Box::pin(letters.divert(&self.start_session, batch, rows)))
-                    .await?;
+            let started = Instant::now();
+            let rows = planned.source.rows(&self.start_session, start.as_deref(), end).await?;
+            let apart = rows.phase.map_or(Duration::ZERO, |(_, duration)| duration);
+            self.progress.add_duration("getBatch", started.elapsed().saturating_sub(apart));
+            if let Some((name, duration)) = rows.phase {
+                self.progress.add_duration(name, duration);
             }
             tables.add_source(planned.leaf.id, Arc::clone(&rows.table), rows.rows_max);
             self.current.bounded.push(Some(rows));
@@ -147,8 +165,7 @@ impl Driver {
         end: &[OffsetText],
     ) -> Result<SinkRows, SparkError> {
         let start = if self.current.is_sent { end } else { start };
-        Box::pin(self.read_ahead(start, end)).await?;
-        self.begin_batch(batch).await?;
+        self.begin_batch(batch, start, end).await?;
         let tables = self.source_tables(start, end).await?;
         self.progress.time("addBatch", self.state.run(tables, self.batch_time_ms, self.real_time.is_some())).await
     }
@@ -222,17 +239,17 @@ impl Driver {
 
     pub(super) async fn write_commit(&mut self, batch: i64) -> Result<(), SparkError> {
         let commit = CommitMetadata { next_batch_watermark_ms: self.state.watermarks().current_ms };
-        let staged = self.current.commit.take().filter(|_| commit == CommitMetadata::default());
+        let staged = self.current.commit.take();
         let write = async {
             match staged {
-                Some(staged) => self.store.publish_commit(staged).await,
-                None => self.store.write_commit(batch, &commit).await,
+                Some(staged) if commit == CommitMetadata::default() => self.store.publish_commit(staged).await,
+                _ => self.store.write_commit(batch, &commit).await,
             }
         };
         self.progress.time("commitOffsets", write).await?;
-        match &mut self.recorder {
-            Some(recorder) => recorder.committed(batch, self.batch_time_ms).await,
-            None => Ok(()),
+        for observer in &mut self.observers {
+            observer.committed(batch, self.batch_time_ms).await?;
         }
+        Ok(())
     }
 }

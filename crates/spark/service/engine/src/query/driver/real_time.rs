@@ -39,7 +39,7 @@ impl Driver {
             if latest == sent && self.batch != Some(batch) && self.batch_due_ms.is_none() {
                 return Ok(sent);
             }
-            self.begin_batch(batch).await?;
+            self.begin_batch(batch, &sent, &latest).await?;
             self.send(&*writer, &mut sent, latest).await?;
 
             // The flush reports a failed write long before the batch ends.
