@@ -4,6 +4,7 @@ pub mod catalog_plugin;
 mod counted;
 mod namespace;
 mod query_writes;
+pub mod rewind;
 mod session;
 mod sink;
 mod source;
@@ -175,6 +176,11 @@ pub trait Connector: Debug + Send + Sync {
 
     /// The tables that are found under the connector's name, as in `kafka.orders`.
     fn namespace(&self) -> Option<&dyn Namespace> {
+        None
+    }
+
+    /// None if its streams cannot go back.
+    fn rewindable_source(&self) -> Option<&dyn rewind::RewindableSource> {
         None
     }
 

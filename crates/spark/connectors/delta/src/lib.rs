@@ -34,7 +34,7 @@ mod plan;
 mod properties;
 mod reads;
 mod replace;
-pub mod rewind;
+mod rewind;
 mod rules;
 mod scan;
 mod schema;
@@ -51,6 +51,7 @@ mod write;
 
 use std::sync::Arc;
 
+use andiron_connector_api::connector::rewind::RewindableSource;
 use andiron_connector_api::connector::{
     Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, MicroBatchSource, Pending, Replaced,
     SinkWrite, SourceRead, StreamWrite, StreamingSource, TableFormat, TableWrite, WriteCodec, WriteInput, path_missing,
@@ -67,7 +68,6 @@ pub use self::assign::Assignment;
 pub use self::commit::Txn;
 use self::history::TimeTravel;
 use self::log::Log;
-pub use self::source::rewound::{StreamRead, skip_versions};
 pub use self::write::{Prepared, prepare};
 
 /// The connector's name.
@@ -233,6 +233,10 @@ impl Connector for Delta {
 
     fn input_files(&self, table: &dyn TableProvider) -> Vec<String> {
         scan::input_files(table).unwrap_or_default()
+    }
+
+    fn rewindable_source(&self) -> Option<&dyn RewindableSource> {
+        Some(self)
     }
 
     fn table_format(&self) -> Option<&dyn TableFormat> {

@@ -3,15 +3,16 @@
 mod undo;
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use andiron_connector_api::connector::rewind::{
+    FoundTable, RewindableFormat, TableChange, TableRewind, Versions, obstacle,
+};
 use andiron_connector_api::connector::{ConnectorSession, Pending};
 use andiron_store::Location;
+use andiron_values::SparkError;
 use andiron_values::limits::TABLE_REQUESTS_CONCURRENT_MAX;
-use andiron_values::{Exception, SparkError};
 use futures::{StreamExt as _, TryStreamExt as _};
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use self::undo::{Commit, Contents, Scan};
@@ -25,52 +26,7 @@ use crate::properties::Properties;
 use crate::reads::{self, Predicate, ReadFiles};
 use crate::rules::Rules;
 use crate::transaction::{FileChanges, REWIND, Transaction, rerun_after_conflict};
-use crate::{clustering, features, not_a_table};
-
-pub type Versions = Vec<RangeInclusive<u64>>;
-
-/// Which commits of a query stay. It is stored as JSON.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Cut {
-    pub query_id: String,
-    /// The last batch that stays.
-    pub batch: Option<i64>,
-    /// No earlier version is of a later batch. None if the query has no later batch.
-    pub first_version: Option<u64>,
-}
-
-/// The part of a rewind that concerns one table. It is stored as JSON.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct TableRewind {
-    pub path: String,
-    /// The newest version when the rewind was decided; none if the table's first commit was still under way.
-    pub version: Option<u64>,
-    /// What that first commit sets.
-    pub definition: Option<serde_json::Value>,
-    pub cuts: Vec<Cut>,
-}
-
-/// Identifies a table however its path is spelled.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FoundTable {
-    pub url: String,
-    pub id: String,
-    pub version: u64,
-}
-
-/// What the rewind of a table would do.
-#[derive(Debug, Default)]
-pub struct TableChange {
-    /// The commits that it undoes, ascending.
-    pub undone: Vec<u64>,
-    /// The later commits whose rows stay.
-    pub kept_commits: usize,
-    pub removed_files: usize,
-    pub restored_files: usize,
-    pub changes_columns: bool,
-}
+use crate::{Delta, clustering, features, not_a_table};
 
 /// A rewind's commit before it is made.
 struct Prepared {
@@ -80,42 +36,54 @@ struct Prepared {
     change: TableChange,
 }
 
-pub(crate) fn obstacle(message: String) -> SparkError {
-    SparkError::plain(Exception::Spark, message)
-}
-
-/// None if there is no table.
-pub fn find<'a>(session: &'a dyn ConnectorSession, path: &'a str) -> Pending<'a, Option<FoundTable>> {
-    Box::pin(async move {
-        let Some(table) = log::open(path, session.conf()).await? else { return Ok(None) };
-        let (url, id) = (reads::url_of(&table), table.state()?.id().to_owned());
-        Ok(Some(FoundTable { url, id, version: table.version().unwrap_or(0) }))
-    })
-}
-
-impl TableRewind {
-    /// Changes nothing. Fails if the rewind is not possible.
-    pub fn plan<'a>(&'a self, session: &'a dyn ConnectorSession) -> Pending<'a, TableChange> {
-        Box::pin(async move { Ok(self.prepare(session).await?.change) })
+impl RewindableFormat for Delta {
+    fn find<'a>(&'a self, session: &'a dyn ConnectorSession, path: &'a str) -> Pending<'a, Option<FoundTable>> {
+        Box::pin(async move {
+            let Some(table) = log::open(path, session.conf()).await? else { return Ok(None) };
+            let id = table.state()?.id().to_owned();
+            Ok(Some(FoundTable { url: reads::url_of(&table), id, version: table.version().unwrap_or(0) }))
+        })
     }
 
-    /// Makes the rewind's commit, unless the table has it. Returns that version and the undone ones.
-    pub fn execute<'a>(&'a self, session: &'a dyn ConnectorSession, id: &'a str) -> Pending<'a, Versions> {
-        Box::pin(rerun_after_conflict(session, move || Box::pin(self.commit(session, id))))
+    fn plan<'a>(&'a self, session: &'a dyn ConnectorSession, wanted: &'a TableRewind) -> Pending<'a, TableChange> {
+        Box::pin(async move {
+            let rewind = Rewind { session, wanted };
+            Ok(rewind.prepare(rewind.open().await?).await?.change)
+        })
     }
 
-    async fn commit(&self, session: &dyn ConnectorSession, id: &str) -> Result<Versions, SparkError> {
+    fn execute<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        wanted: &'a TableRewind,
+        id: &'a str,
+    ) -> Pending<'a, Versions> {
+        Box::pin(async move {
+            let rewind = Rewind { session, wanted };
+            rerun_after_conflict(session, || Box::pin(rewind.commit(id))).await
+        })
+    }
+}
+
+struct Rewind<'a> {
+    session: &'a dyn ConnectorSession,
+    wanted: &'a TableRewind,
+}
+
+impl Rewind<'_> {
+    async fn commit(&self, id: &str) -> Result<Versions, SparkError> {
         let _no_vacuum = REMOVED_FILES.write().await;
-        let Prepared { table, plan, files, change } = match self.find_commit(session, id).await? {
-            Ok(versions) => return Ok(versions),
-            Err(newest) => self.prepare_at(session, newest).await?,
-        };
-        let mut transaction = Transaction::begin_plain(session, &table).await?;
+        let newest = self.open().await?;
+        if let Some(versions) = self.earlier_result(&newest, id).await? {
+            return Ok(versions);
+        }
+        let Prepared { table, plan, files, change } = self.prepare(newest).await?;
+        let mut transaction = Transaction::begin_plain(self.session, &table).await?;
         transaction.record_read(Predicate::All, ReadFiles::Selected);
-        transaction.exclude(self.cuts.iter().map(|cut| cut.query_id.clone()).collect());
+        transaction.exclude(self.wanted.cuts.iter().map(|cut| cut.query_id.clone()).collect());
 
         let mut versions = undo::ranges(&change.undone);
-        let batches: BTreeMap<_, _> = self.cuts.iter().map(|cut| (&cut.query_id, cut.batch)).collect();
+        let batches: BTreeMap<_, _> = self.wanted.cuts.iter().map(|cut| (&cut.query_id, cut.batch)).collect();
         let undone = Vec::from_iter(versions.iter().map(|range| [*range.start(), *range.end()]));
         let parameters = [
             ("rewindId", id.to_owned()),
@@ -128,48 +96,39 @@ impl TableRewind {
         Ok(versions)
     }
 
-    /// The result of an earlier attempt, or else the newest version, which does not have it.
-    async fn find_commit(
-        &self,
-        session: &dyn ConnectorSession,
-        id: &str,
-    ) -> Result<Result<Versions, Table>, SparkError> {
-        let table = self.open(session).await?;
-        let Some(newest) = table.version() else { return Ok(Err(table)) };
-        for version in self.version.map_or(0, |version| version + 1)..=newest {
+    /// The result of an earlier attempt, if the table has its commit.
+    async fn earlier_result(&self, table: &Table, id: &str) -> Result<Option<Versions>, SparkError> {
+        let Some(newest) = table.version() else { return Ok(None) };
+        for version in self.wanted.version.map_or(0, |version| version + 1)..=newest {
             let Some(actions) = table.log.read_commit(version).await? else { continue };
             if let Some(rewind) = Commit::new(version, &actions)?.rewind.filter(|rewind| rewind.id == id) {
                 // That attempt may have ended before it synced the log.
                 table.log.sync().await?;
-                return Ok(Ok(rewind.undone.into_iter().chain([version..=version]).collect()));
+                return Ok(Some(rewind.undone.into_iter().chain([version..=version]).collect()));
             }
         }
-        Ok(Err(table))
+        Ok(None)
     }
 
-    async fn open(&self, session: &dyn ConnectorSession) -> Result<Table, SparkError> {
-        let log = Log::at(&self.path, session.conf())?;
+    async fn open(&self) -> Result<Table, SparkError> {
+        let log = Log::at(&self.wanted.path, self.session.conf())?;
         match log.open().await? {
             Some(table) => Ok(table),
-            None if self.definition.is_some() => log.unloaded(),
-            None => Err(not_a_table(&self.path)),
+            None if self.wanted.definition.is_some() => log.unloaded(),
+            None => Err(not_a_table(&self.wanted.path)),
         }
     }
 
-    async fn prepare(&self, session: &dyn ConnectorSession) -> Result<Prepared, SparkError> {
-        self.prepare_at(session, self.open(session).await?).await
-    }
-
-    async fn prepare_at(&self, session: &dyn ConnectorSession, table: Table) -> Result<Prepared, SparkError> {
+    async fn prepare(&self, table: Table) -> Result<Prepared, SparkError> {
         let (files, change) = (FileChanges::default(), TableChange::default());
-        if let (None, Some(definition)) = (table.version(), &self.definition) {
+        if let (None, Some(definition)) = (table.version(), &self.wanted.definition) {
             let state = TableState { metadata: definition[0].clone(), protocol: definition[1].clone() };
             // An empty table takes version 0 from a run that was paused before its first commit.
             let plan = WritePlan { before: None, ..WritePlan::unchanged(state)? };
             return Ok(Prepared { table, plan, files, change });
         }
         let mut plan = WritePlan::unchanged(table.state()?.clone())?;
-        features::check_writable(&self.path, &plan.after.protocol, &plan.schema)?;
+        features::check_writable(&self.wanted.path, &plan.after.protocol, &plan.schema)?;
         let scan = self.scan(&table).await?;
         let Some(first) = scan.first_replayed() else { return Ok(Prepared { table, plan, files, change }) };
 
@@ -178,27 +137,27 @@ impl TableRewind {
             Some(version) => Contents::of(&table.at_version(version).await.map_err(gone)?)?,
             None => Contents::default(),
         };
-        let wanted = scan.replay(before).map_err(|reason| self.refusal(&reason))?;
-        let (kept, current) = (Vec::from_iter(wanted.files.into_values()), table.files()?);
+        let remaining = scan.replay(before).map_err(|reason| self.refusal(&reason))?;
+        let (kept, current) = (Vec::from_iter(remaining.files.into_values()), table.files()?);
         let (restored, removed) = (without(&kept, current), without(current, &kept));
-        if let Some(path) = missing_file(session, &table, &restored).await? {
+        if let Some(path) = missing_file(self.session, &table, &restored).await? {
             return Err(self.refusal(&format!("its file {path} is gone, as after VACUUM")));
         }
         if !removed.is_empty() {
             Properties::of(&plan.after).check_removable().map_err(|_| self.refusal("it has delta.appendOnly"))?;
         }
-        if let Some(earlier) = wanted.state {
+        if let Some(earlier) = remaining.state {
             for field in undo::LAYOUT {
                 plan.after.metadata[field] = earlier.metadata[field].clone();
             }
             (plan.schema, plan.partition_by) = (plan.after.schema()?, plan.after.partition_by());
-            let checked = check_columns(session, &table, &plan).await;
+            let checked = check_columns(self.session, &table, &plan).await;
             checked.map_err(|error| self.refusal(&format!("its earlier columns do not fit: {}", error.message())))?;
         }
 
         let change = TableChange {
             undone: scan.undone(),
-            kept_commits: wanted.kept_commits,
+            kept_commits: remaining.kept_commits,
             removed_files: removed.len(),
             restored_files: restored.len(),
             changes_columns: !plan.actions().is_empty(),
@@ -209,7 +168,7 @@ impl TableRewind {
 
     /// Reads the log backwards, as far as it may have commits to undo.
     async fn scan(&self, table: &Table) -> Result<Scan, SparkError> {
-        let (mut scan, log) = (Scan::new(&self.cuts), &table.log);
+        let (mut scan, log) = (Scan::new(&self.wanted.cuts), &table.log);
         let read = |version| async move { log.read_commit(version).await.map(|actions| (version, actions)) };
         let versions = futures::stream::iter((0..=table.version().unwrap_or(0)).rev());
         let mut commits = versions.map(read).buffered(TABLE_REQUESTS_CONCURRENT_MAX).boxed();
@@ -224,7 +183,7 @@ impl TableRewind {
     }
 
     fn refusal(&self, reason: &str) -> SparkError {
-        obstacle(format!("the table {} cannot go back: {reason}", self.path))
+        obstacle(format!("the table {} cannot go back: {reason}", self.wanted.path))
     }
 }
 

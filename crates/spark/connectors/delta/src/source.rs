@@ -5,13 +5,14 @@ mod changes;
 mod expected;
 mod offset;
 mod options;
-pub(crate) mod rewound;
+mod rewound;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use andiron_connector_api::checkpoint::CheckpointStore;
+use andiron_connector_api::connector::rewind::{Versions, skipped_versions};
 use andiron_connector_api::connector::{
     BoundedRows, ConnectorSession, Endpoint, FileProperty, MicroBatchSource, Pending, SourceRead, StreamingSource,
     path_missing,
@@ -32,7 +33,6 @@ use crate::commit::TableState;
 use crate::history::{History, allows_late_start, definition_at, parse_timestamp_ms};
 use crate::log::{CommitDigest, Log, Table};
 use crate::options::reading;
-use crate::rewind::Versions;
 use crate::scan::{self, FileRows, FileScan, Reader};
 use crate::transaction::COMMITS;
 use crate::{change_feed, feed_reader, not_a_table};
@@ -327,7 +327,7 @@ impl MicroBatchSource for DeltaSource {
     }
 
     async fn initialize(&mut self, checkpoint: &CheckpointStore, index: usize) -> Result<(), SparkError> {
-        self.skipped = rewound::skipped_versions(checkpoint, index).await?;
+        self.skipped = skipped_versions(checkpoint, index).await?;
         match checkpoint.initial_offset(index).await? {
             Some(text) => self.start = self.offset(&text),
             None => self.start_log = starts_at_latest(&self.stream.read.options).then(|| (checkpoint.clone(), index)),

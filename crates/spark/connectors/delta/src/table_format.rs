@@ -2,6 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use andiron_connector_api::connector::rewind::RewindableFormat;
 use andiron_connector_api::connector::{
     Connector, ConnectorSession, Pending, RowCounts, SinkWrite, SourceRead, TableDetails, TableFormat, TargetTable,
     path_missing,
@@ -24,6 +25,10 @@ use super::transaction::rerun_after_conflict;
 use super::{Delta, clustering, dml, insert, merge, not_a_table, operations, properties, scan, schema, update};
 
 impl TableFormat for Delta {
+    fn rewindable(&self) -> Option<&dyn RewindableFormat> {
+        Some(self)
+    }
+
     fn is_table<'a>(&'a self, directory: &'a Location) -> Pending<'a, bool> {
         Box::pin(async move { andiron_store::catalog::is_directory(&directory.join(DIRECTORY)).await })
     }

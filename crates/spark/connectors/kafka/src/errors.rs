@@ -29,7 +29,7 @@ pub(crate) fn timed_out(access: &dyn KafkaAccess, error: &dyn std::fmt::Display)
         }
         None => format!("Check that a Kafka broker listens at {servers} (kafka.bootstrap.servers)."),
     };
-    client_failed("org.apache.kafka.common.errors.TimeoutException", error).with_note(&hint)
+    client_failed("org.apache.kafka.common.errors.TimeoutException", error).with_note(&hint).into_timeout()
 }
 
 pub(crate) fn fetch_failed(access: &dyn KafkaAccess, error: &FetchError) -> SparkError {
@@ -112,6 +112,7 @@ mod tests {
                 offsets_failed(&client, &ListOffsetsError::TimedOut { timeout_ms: 1, last }),
             ] {
                 assert!(error.message().starts_with("org.apache.kafka.common.errors.TimeoutException"), "{error}");
+                assert!(error.is_timeout());
                 assert!(error.message().ends_with(hint), "{error}");
             }
             let other = fetch_failed(&client, &FetchError::Protocol("invalid".to_owned()));

@@ -7,7 +7,7 @@ pub mod decode;
 mod decoded;
 mod errors;
 mod group;
-pub mod rewind;
+mod rewind;
 pub mod scan;
 mod sink;
 mod source;
@@ -17,6 +17,7 @@ mod worker;
 
 use std::sync::Arc;
 
+use andiron_connector_api::connector::rewind::RewindableSource;
 use andiron_connector_api::connector::{
     Capability, Connector, ConnectorSession, MicroBatchSink, MicroBatchSource, Namespace, Pending, SinkWrite,
     SourceRead, StreamWrite, StreamingSource, WriteCodec,
@@ -52,6 +53,10 @@ impl Connector for Kafka {
 
     fn namespace(&self) -> Option<&dyn Namespace> {
         Some(&table::TopicTables)
+    }
+
+    fn rewindable_source(&self) -> Option<&dyn RewindableSource> {
+        Some(self)
     }
 
     fn stream_schema<'a>(&'a self, _session: &'a dyn ConnectorSession, read: &'a SourceRead) -> Pending<'a, SchemaRef> {

@@ -4,14 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use andiron_client::{Client, Isolation, MetadataError, ReadRange, TopicPartition};
-use andiron_connector_api::checkpoint::{CheckpointStore, unreadable};
-use andiron_connector_api::connector::{ConnectorSession, Pending};
+use andiron_connector_api::checkpoint::unreadable;
+use andiron_connector_api::connector::rewind::{
+    RewindableSource, SourceChange, SourceRewind, StartedSource, counted, obstacle,
+};
+use andiron_connector_api::connector::{ConnectorSession, Endpoint, Pending, TopicPosition};
 use andiron_protocol::KafkaUuid as _;
 use andiron_streaming::kafka::Position;
-use andiron_values::{Exception, Options, SparkError};
+use andiron_values::{Options, SparkError};
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
+use crate::Kafka;
 use crate::errors::{fetch_failed, offsets_failed, reach, topics_failed};
 use crate::table::client_properties;
 
@@ -32,7 +37,7 @@ const PUBLIC: [&str; 9] = [
 /// of topics.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Connection {
+struct Connection {
     properties: BTreeMap<String, String>,
     /// For each other property, a setting of the job that has its value, if there is one.
     settings: BTreeMap<String, Option<String>>,
@@ -43,36 +48,69 @@ fn of_connection(properties: impl IntoIterator<Item = (String, String)>) -> BTre
     properties.into_iter().filter(|(name, _)| is_needed(name)).collect()
 }
 
-/// The offsets of a source (`None` for its initial ones), with the ids of their topics as far as they are known.
-pub fn position<'a>(checkpoint: &'a CheckpointStore, source: usize, offset: Option<&'a str>) -> Pending<'a, Position> {
-    Box::pin(async move {
-        let parse = |text: Option<&str>| text.map(Position::parse).transpose().map_err(|error| unreadable(&error));
-        let initial = checkpoint.initial_offset(source).await?;
-        let position = parse(offset.or(initial.as_deref()))?.unwrap_or_default();
-        let identified = parse(checkpoint.identified_offset(source).await?.as_deref())?;
-        Ok(identified.filter(|it| position.topic_ids.is_empty() && it.offsets == position.offsets).unwrap_or(position))
-    })
+impl RewindableSource for Kafka {
+    fn describe(&self, session: &dyn ConnectorSession, source: &StartedSource<'_>) -> Value {
+        json!(Connection::new(session, source))
+    }
+
+    fn plan<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        rewind: &'a SourceRewind<'a>,
+    ) -> Pending<'a, SourceChange> {
+        Box::pin(async move {
+            let connection: Connection = rewind.described()?;
+            let from = position(rewind, rewind.from).await?;
+            let until = position(rewind, rewind.until).await?;
+            connection.check(session, rewind, &from, &until).await?;
+            Ok(change(rewind.endpoint, &from, &until))
+        })
+    }
+
+    /// A topic has no table.
+    fn has_read(&self, _offset: &str, _table_id: &str, _version: u64) -> Result<bool, SparkError> {
+        Ok(false)
+    }
 }
 
-/// The id of a topic in Kafka's text form.
-pub fn topic_id(position: &Position, topic: &str) -> Option<String> {
-    position.topic_ids.get(topic).map(|id| id.to_kafka())
+/// The offsets of a source (`None` for its initial ones), with the ids of their topics as far as they are known.
+async fn position(rewind: &SourceRewind<'_>, offset: Option<&str>) -> Result<Position, SparkError> {
+    let parse = |text: Option<&str>| text.map(Position::parse).transpose().map_err(|error| unreadable(&error));
+    let initial = rewind.checkpoint.initial_offset(rewind.index).await?;
+    let position = parse(offset.or(initial.as_deref()))?.unwrap_or_default();
+    let identified = parse(rewind.checkpoint.identified_offset(rewind.index).await?.as_deref())?;
+    Ok(identified.filter(|it| position.topic_ids.is_empty() && it.offsets == position.offsets).unwrap_or(position))
+}
+
+fn change(endpoint: &Endpoint, from: &Position, until: &Position) -> SourceChange {
+    let mut change = SourceChange::default();
+    for topic in BTreeSet::from_iter(from.offsets.keys().chain(until.offsets.keys()).map(|at| &at.topic)) {
+        let ends = until.offsets.iter().filter(|(at, _)| at.topic == *topic);
+        let count: i64 = ends.map(|(at, end)| (end - from.offsets.get(at).unwrap_or(&0)).max(0)).sum();
+        if count > 0 {
+            change.changes.push(format!("The topic {topic} goes back by {}", counted(count as usize, "offset")));
+        }
+
+        let starts = from.offsets.iter().filter(|(at, _)| at.topic == *topic);
+        change.positions.push(TopicPosition {
+            topic: topic.to_string(),
+            topic_id: from.topic_ids.get(topic).or(until.topic_ids.get(topic)).map(|id| id.to_kafka()),
+            offsets: starts.map(|(at, offset)| (at.partition, *offset)).collect(),
+            is_assigned: matches!(endpoint, Endpoint::Topics { is_assigned: true, .. }),
+        });
+    }
+    change
 }
 
 impl Connection {
-    /// `of_server` are the default options of the tables of topics.
-    pub fn new(
-        session: &dyn ConnectorSession,
-        of_server: &Options,
-        of_source: &Options,
-        job_settings: &BTreeMap<String, String>,
-    ) -> Self {
+    fn new(session: &dyn ConnectorSession, source: &StartedSource<'_>) -> Self {
+        let StartedSource { options, defaults, job_settings, .. } = source;
         let property = |(key, value): (&str, &str)| Some((key.strip_prefix("kafka.")?.to_owned(), value.to_owned()));
-        let given = of_connection(of_source.iter().filter_map(property));
-        let of_tables = of_connection(client_properties(session, of_server, &Options::default()));
+        let given = of_connection(options.iter().filter_map(property));
+        let of_tables = of_connection(client_properties(session, defaults, &Options::default()));
         // The script itself may have set the options of the tables.
         let is_of_job =
-            |value: &String| of_server.iter().any(|(_, it)| it == value) || job_settings.values().any(|it| it == value);
+            |value: &String| defaults.iter().any(|(_, it)| it == value) || job_settings.values().any(|it| it == value);
         if given == of_tables && given.values().all(is_of_job) {
             return Self::default();
         }
@@ -82,44 +120,38 @@ impl Connection {
         Self { properties, settings: secrets.iter().map(|(name, value)| (name.clone(), setting(value))).collect() }
     }
 
-    /// Fails unless the records between two positions exist. With `allows_compaction` some may have been compacted away.
-    pub fn check<'a>(
-        &'a self,
-        session: &'a dyn ConnectorSession,
-        of_server: &'a Options,
-        [from, until]: [&'a Position; 2],
-        allows_compaction: bool,
-    ) -> Pending<'a, ()> {
-        Box::pin(async move {
-            let mut properties: IndexMap<_, _> = self.properties.clone().into_iter().collect();
-            let mut unknown = None;
-            for (name, setting) in &self.settings {
-                match setting.as_ref().and_then(|key| session.conf().get(key)) {
-                    Some(value) => drop(properties.insert(name.clone(), value)),
-                    None => unknown = Some(name),
-                }
+    /// Fails unless the records between two positions exist.
+    async fn check(
+        &self,
+        session: &dyn ConnectorSession,
+        rewind: &SourceRewind<'_>,
+        from: &Position,
+        until: &Position,
+    ) -> Result<(), SparkError> {
+        let mut properties: IndexMap<_, _> = self.properties.clone().into_iter().collect();
+        let mut unknown = None;
+        for (name, setting) in &self.settings {
+            match setting.as_ref().and_then(|key| session.conf().get(key)) {
+                Some(value) => drop(properties.insert(name.clone(), value)),
+                None => unknown = Some(name),
             }
-            // The ids of the topics show whether that is the same cluster.
-            if properties.is_empty() || unknown.is_some() {
-                properties = client_properties(session, of_server, &Options::default());
-            }
-            // Reports invalid properties.
-            session.kafka().access(&properties)?;
-            let network = session.kafka().network_client(&properties);
-            let client = network.ok_or_else(|| SparkError::unsupported("a rewind without a network client"))?.client;
-            check_records(&client, from, until, allows_compaction).await.map_err(|error| match unknown {
-                Some(name) => error.with_note(&format!(
-                    "The option kafka.{name} of the source is no setting of the job, so the topic was looked for with the \
+        }
+        // The ids of the topics show whether that is the same cluster.
+        if properties.is_empty() || unknown.is_some() {
+            properties = client_properties(session, rewind.defaults, &Options::default());
+        }
+        // Reports invalid properties.
+        session.kafka().access(&properties)?;
+        let network = session.kafka().network_client(&properties);
+        let client = network.ok_or_else(|| SparkError::unsupported("a rewind without a network client"))?.client;
+        check_records(&client, from, until, rewind.allows_compaction).await.map_err(|error| match unknown {
+            Some(name) => error.with_note(&format!(
+                "The option kafka.{name} of the source is no setting of the job, so the topic was looked for with the \
                      job's own login. Give the job a setting with that value, and let it run once."
-                )),
-                None => error,
-            })
+            )),
+            None => error,
         })
     }
-}
-
-fn obstacle(message: String) -> SparkError {
-    SparkError::plain(Exception::Spark, message)
 }
 
 async fn check_records(

@@ -123,6 +123,8 @@ pub struct SparkError {
     message: String,
     sql_state: Option<Box<str>>,
     parameters: BTreeMap<String, String>,
+    #[serde(skip)]
+    is_timeout: bool,
 }
 
 impl SparkError {
@@ -134,12 +136,29 @@ impl SparkError {
             message: message.into(),
             sql_state: Some(sql_state.into()),
             parameters: BTreeMap::new(),
+            is_timeout: false,
         }
+    }
+
+    /// Marks the error of a server that has not answered in time. The mark stays within the process.
+    pub fn into_timeout(self) -> Self {
+        Self { is_timeout: true, ..self }
+    }
+
+    pub fn is_timeout(&self) -> bool {
+        self.is_timeout
     }
 
     /// An error for which Spark has no class.
     pub fn plain(exception: Exception, message: impl Into<String>) -> Self {
-        Self { exception, class: None, message: message.into(), sql_state: None, parameters: BTreeMap::new() }
+        Self {
+            exception,
+            class: None,
+            message: message.into(),
+            sql_state: None,
+            parameters: BTreeMap::new(),
+            is_timeout: false,
+        }
     }
 
     /// An analysis error with a class.
@@ -522,6 +541,7 @@ impl From<andiron_plan::PlanError> for SparkError {
             message: error.message(),
             sql_state: Some(error.sql_state().into()),
             parameters: error.parameters(),
+            is_timeout: false,
         }
     }
 }

@@ -19,9 +19,10 @@ use std::sync::Arc;
 
 use andiron_connector_api::checkpoint::CheckpointStore;
 use andiron_connector_api::connector::Pending;
+use andiron_connector_api::connector::rewind::{RewindableFormat, obstacle};
 use andiron_jobs::api::RewindPlan;
 use andiron_jobs::job::{Query, Rewind};
-use andiron_values::{Exception, SparkError};
+use andiron_values::SparkError;
 use futures::future::BoxFuture;
 
 use self::apply::Steps;
@@ -45,12 +46,15 @@ pub enum RewindError {
     Interrupted(SparkError),
 }
 
-fn obstacle(message: String) -> SparkError {
-    SparkError::plain(Exception::Spark, message)
+/// None if the tables of this connector cannot go back.
+fn rewindable_format(session: &Session, name: &str) -> Option<&'static dyn RewindableFormat> {
+    session.connectors().table_format(name)?.rewindable()
 }
 
-fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+/// The format of a table that a checkpoint names. A later release may have written that.
+fn stored_format(session: &Session, name: &str) -> Result<&'static dyn RewindableFormat, SparkError> {
+    rewindable_format(session, name)
+        .ok_or_else(|| SparkError::unsupported(format!("rewinding a table of the format {name}")))
 }
 
 fn time_text(time_ms: i64) -> String {
@@ -113,7 +117,7 @@ async fn decision(session: &Session, queries: &[Query], to_ms: i64) -> Result<(D
     }
     match decide::decide(session, &histories, to_ms).await {
         // Each further try would wait as long.
-        Err(error) if error.message().contains("TimeoutException") => Err(error),
+        Err(error) if error.is_timeout() => Err(error),
         Err(error) => Err(error.with_note(&alternatives(session, &histories, to_ms).await)),
         decided => decided,
     }

@@ -9,6 +9,7 @@ use andiron_values::conf::Conf;
 use datafusion::catalog::TableProvider;
 use serde::{Deserialize, Serialize};
 
+use super::rewind::RewindableFormat;
 use super::{CatalogPlugin, Pending, SinkWrite, SourceRead};
 use crate::connector::ConnectorSession;
 
@@ -50,6 +51,11 @@ pub struct TableDetails {
 pub trait TableFormat: Send + Sync {
     /// The format's own catalogs. With them it has Spark's rules for V2 tables, and without them Delta's.
     fn catalogs(&self) -> Option<&dyn CatalogPlugin> {
+        None
+    }
+
+    /// None if its tables cannot go back.
+    fn rewindable(&self) -> Option<&dyn RewindableFormat> {
         None
     }
 

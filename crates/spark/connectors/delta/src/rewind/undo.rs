@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use andiron_connector_api::connector::rewind::{Cut, Versions};
 use andiron_values::SparkError;
 use serde_json::Value;
 
-use super::{Cut, Versions};
 use crate::commit::TableState;
 use crate::data_file::DataFile;
 use crate::evolution::has_fields_of;

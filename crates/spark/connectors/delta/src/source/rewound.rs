@@ -1,6 +1,8 @@
-//! A stream that the rewind of a job moves back: what it must read again, and the commits that it must pass over.
+//! A stream that the rewind of a job moves back, and whether its table still has what it must read again.
 
-use andiron_connector_api::checkpoint::{CheckpointStore, unreadable};
+use andiron_connector_api::connector::rewind::{
+    RewindableSource, SourceChange, SourceRewind, StartedSource, obstacle, skipped_versions,
+};
 use andiron_connector_api::connector::{ConnectorSession, Pending};
 use andiron_values::{Options, SparkError};
 use serde::{Deserialize, Serialize};
@@ -11,11 +13,8 @@ use super::offset::Offset;
 use super::options::StreamOptions;
 use crate::history::History;
 use crate::log::{self, Table};
-use crate::not_a_table;
-use crate::rewind::{Versions, missing_file, obstacle};
-
-/// In the folder of a source, followed by the batch with which a rewind has closed the logs.
-const SKIPPED: &str = "skipped.";
+use crate::rewind::missing_file;
+use crate::{Delta, NAME, not_a_table};
 
 /// The options that decide which files a stream reads.
 const OPTIONS: [&str; 8] = [
@@ -29,89 +28,87 @@ const OPTIONS: [&str; 8] = [
     "ignoreDeletes",
 ];
 
-/// Makes a source pass over some versions of its table.
-pub fn skip_versions<'a>(
-    checkpoint: &'a CheckpointStore,
-    source: usize,
-    batch: i64,
-    versions: &'a Versions,
-) -> Pending<'a, ()> {
-    Box::pin(async move {
-        let (store, folder) = checkpoint.source_folder(source);
-        let content = json!(Vec::from_iter(versions.iter().map(|range| [range.start(), range.end()]))).to_string();
-        store.put_if_absent(&format!("{folder}/{SKIPPED}{batch}"), content.into_bytes(), &[]).await.map(drop)
-    })
-}
-
-pub(super) async fn skipped_versions(checkpoint: &CheckpointStore, source: usize) -> Result<Versions, SparkError> {
-    let ((store, folder), mut versions) = (checkpoint.source_folder(source), Versions::new());
-    for name in store.list(&folder).await?.iter().filter(|name| name.starts_with(SKIPPED)) {
-        let content = store.get(&format!("{folder}/{name}")).await?.unwrap_or_default();
-        let ranges: Vec<[u64; 2]> = serde_json::from_slice(&content)
-            .map_err(|error| unreadable(&format!("{folder}/{name} is malformed: {error}")))?;
-        versions.extend(ranges.into_iter().map(|[first, last]| first..=last));
-    }
-    Ok(versions)
-}
-
 /// How a source reads its table. It is stored as JSON.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct StreamRead {
-    pub path: String,
+struct StreamRead {
+    path: String,
     options: Vec<(String, String)>,
 }
 
-impl StreamRead {
-    pub fn new(path: &str, options: &Options) -> Self {
+impl RewindableSource for Delta {
+    fn describe(&self, _session: &dyn ConnectorSession, source: &StartedSource<'_>) -> Value {
+        let path = source.endpoint.table_location(NAME).unwrap_or_default().to_owned();
+        let options = source.options;
         let given = OPTIONS.iter().filter_map(|name| Some(((*name).to_owned(), options.get(name)?.to_owned())));
-        Self { path: path.to_owned(), options: given.collect() }
+        json!(StreamRead { path, options: given.collect() })
     }
 
-    /// The version in which a stream at this offset goes on.
-    pub fn version(offset: &str) -> Result<u64, SparkError> {
-        let stored: Value = serde_json::from_str(offset).unwrap_or_default();
-        Ok(Offset::parse(offset, stored["reservoirId"].as_str().unwrap_or_default())?.version)
-    }
-
-    /// The first version of which a stream at this offset has read nothing.
-    pub fn first_unread(offset: &str, table_id: &str) -> Result<u64, SparkError> {
-        let Offset { version, is_snapshot, index } = Offset::parse(offset, table_id)?;
-        Ok(version + u64::from(is_snapshot || index >= 0))
-    }
-
-    /// Fails unless the commits and files between two offsets exist. Without `from` the stream is at its start.
-    pub fn check<'a>(
+    fn plan<'a>(
         &'a self,
         session: &'a dyn ConnectorSession,
-        (checkpoint, source): (&'a CheckpointStore, usize),
-        [from, until]: [Option<&'a str>; 2],
-        undone: &'a [u64],
-    ) -> Pending<'a, ()> {
+        rewind: &'a SourceRewind<'a>,
+    ) -> Pending<'a, SourceChange> {
         Box::pin(async move {
-            let Some(until) = until.filter(|_| from != until) else { return Ok(()) };
-            let table = log::open(&self.path, session.conf()).await?.ok_or_else(|| not_a_table(&self.path))?;
-            let (options, id) = (Options::new(self.options.iter().cloned()), table.state()?.id());
-            let initial = checkpoint.initial_offset(source).await?;
-            let mut at = match from.or(initial.as_deref()) {
-                Some(text) => Offset::parse(text, id)?,
-                None => match self.start(session, &table, &options).await? {
-                    // It reads the table as it is when the query starts.
-                    Offset { is_snapshot: true, .. } => return Ok(()),
-                    start => start,
-                },
-            };
-
-            let (options, end) = (StreamOptions::parse(&options)?, Self::first_unread(until, id)?);
-            let skipped = skipped_versions(checkpoint, source).await?;
-            while at.version < end {
-                let is_skipped = skipped.iter().any(|range| range.contains(&at.version));
-                if at.is_snapshot || !is_skipped && undone.binary_search(&at.version).is_err() {
-                    self.check_version(session, &table, at, &options).await?;
-                }
-                at = Offset::before(at.version + 1, false);
+            if rewind.from == rewind.until {
+                return Ok(SourceChange::default());
             }
-            Ok(())
+            let read: StreamRead = rewind.described()?;
+            read.check(session, rewind).await?;
+            let place = match rewind.from {
+                Some(offset) => format!("version {}", version_at(offset)?),
+                None => "its start".to_owned(),
+            };
+            let change = format!("The table {} is read again from {place}", read.path);
+            Ok(SourceChange { changes: vec![change], positions: Vec::new() })
         })
+    }
+
+    fn has_read(&self, offset: &str, table_id: &str, version: u64) -> Result<bool, SparkError> {
+        Ok(first_unread(offset, table_id)? > version)
+    }
+}
+
+/// The version in which a stream at this offset goes on.
+fn version_at(offset: &str) -> Result<u64, SparkError> {
+    let stored: Value = serde_json::from_str(offset).unwrap_or_default();
+    Ok(Offset::parse(offset, stored["reservoirId"].as_str().unwrap_or_default())?.version)
+}
+
+/// The first version of which a stream at this offset has read nothing.
+fn first_unread(offset: &str, table_id: &str) -> Result<u64, SparkError> {
+    let Offset { version, is_snapshot, index } = Offset::parse(offset, table_id)?;
+    Ok(version + u64::from(is_snapshot || index >= 0))
+}
+
+impl StreamRead {
+    /// Fails unless the commits and files between the two offsets exist.
+    async fn check(&self, session: &dyn ConnectorSession, rewind: &SourceRewind<'_>) -> Result<(), SparkError> {
+        let Some(until) = rewind.until else { return Ok(()) };
+        let table = log::open(&self.path, session.conf()).await?.ok_or_else(|| not_a_table(&self.path))?;
+        let options = Options::new(self.options.iter().cloned());
+        let id = table.state()?.id();
+        let initial = rewind.checkpoint.initial_offset(rewind.index).await?;
+        let mut at = match rewind.from.or(initial.as_deref()) {
+            Some(text) => Offset::parse(text, id)?,
+            None => match self.start(session, &table, &options).await? {
+                // It reads the table as it is when the query starts.
+                Offset { is_snapshot: true, .. } => return Ok(()),
+                start => start,
+            },
+        };
+
+        let options = StreamOptions::parse(&options)?;
+        let end = first_unread(until, id)?;
+        let skipped = skipped_versions(rewind.checkpoint, rewind.index).await?;
+        while at.version < end {
+            let is_undone = rewind.undone.binary_search(&at.version).is_ok();
+            let is_skipped = is_undone || skipped.iter().any(|range| range.contains(&at.version));
+            if at.is_snapshot || !is_skipped {
+                self.check_version(session, &table, at, &options).await?;
+            }
+            at = Offset::before(at.version + 1, false);
+        }
+        Ok(())
     }
 
     async fn start(

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use andiron_connector_api::checkpoint::concurrent;
 use andiron_connector_api::connector::Pending;
-use andiron_delta::skip_versions;
+use andiron_connector_api::connector::rewind::skip_versions;
 use andiron_stateful::rewind as state;
 use andiron_store::Location;
 use andiron_streaming::checkpoint::{CommitMetadata, OffsetSeq, OffsetSeqMetadata};
@@ -12,6 +12,7 @@ use andiron_values::SparkError;
 use andiron_values::datetime::now_ms;
 
 use super::folder::{Decision, Folder, QueryDecision, Rewound};
+use super::stored_format;
 use crate::Session;
 
 /// Among the settings in an entry of the offset log: the rewind that has written it.
@@ -72,7 +73,8 @@ impl<'a> Steps<'a> {
         let tables = if is_applied { &[][..] } else { &decision.tables };
         for decided in tables {
             self.step(format!("the commit in {}", decided.table.path)).await?;
-            let versions = decided.table.execute(self.session.for_connectors(), self.id).await?;
+            let format = stored_format(self.session, &decided.table.format)?;
+            let versions = format.execute(self.session.for_connectors(), &decided.table, self.id).await?;
             for &(query, source) in &decided.readers {
                 let Some((folder, rewound)) = folders.get(query).zip(results.get(query)) else { continue };
                 self.step(format!("the versions that source {source} of {} skips", folder.root())).await?;

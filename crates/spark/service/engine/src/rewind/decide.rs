@@ -1,7 +1,6 @@
 //! Chooses the target of each query, so that none has read what another takes back, and checks that all can go there.
 
-use andiron_delta::StreamRead;
-use andiron_delta::rewind::TableChange;
+use andiron_connector_api::connector::rewind::{RewindableSource, TableChange, obstacle};
 use andiron_jobs::api::{QueryRewind, RewindPlan};
 use andiron_jobs::endpoint::Endpoint;
 use andiron_streaming::machine::OffsetText;
@@ -9,7 +8,7 @@ use andiron_values::SparkError;
 
 use super::folder::{Decision, QueryDecision, TableDecision};
 use super::history::{History, Target};
-use super::obstacle;
+use super::stored_format;
 use super::tables::Tables;
 use crate::Session;
 
@@ -17,6 +16,7 @@ use crate::Session;
 struct Limit<'a> {
     query: usize,
     source: usize,
+    connector: &'a dyn RewindableSource,
     table_id: &'a str,
     version: u64,
 }
@@ -24,7 +24,7 @@ struct Limit<'a> {
 fn is_within(limits: &[Limit<'_>], query: usize, offsets: &[OffsetText]) -> Result<bool, SparkError> {
     for limit in limits.iter().filter(|limit| limit.query == query) {
         if let Some(Some(offset)) = offsets.get(limit.source)
-            && StreamRead::first_unread(offset, limit.table_id)? > limit.version
+            && limit.connector.has_read(offset, limit.table_id, limit.version)?
         {
             return Ok(false);
         }
@@ -48,10 +48,15 @@ async fn consistent_targets(
             targets.push(history.target(to_ms, &|offsets| is_within(&limits, query, offsets)).await?);
         }
         for table in &tables.all {
-            let change = table.rewind(histories, &targets).plan(session.for_connectors()).await?;
+            let rewind = table.rewind(histories, &targets);
+            let change = stored_format(session, &table.format)?.plan(session.for_connectors(), &rewind).await?;
             if let Some((found, &version)) = table.found.as_ref().zip(change.undone.first()) {
-                let limit = |&(query, source)| Limit { query, source, table_id: &found.id, version };
-                limits.extend(table.readers.iter().map(limit));
+                for &(query, source) in &table.readers {
+                    let Some((connector, _)) = histories[query].description.sources[source].connector(session) else {
+                        continue;
+                    };
+                    limits.push(Limit { query, source, connector, table_id: &found.id, version });
+                }
             }
             changes.push(change);
         }
@@ -81,7 +86,7 @@ pub(super) async fn decide(
         for (index, source) in history.description.sources.iter().enumerate() {
             let read = tables.all.iter().position(|table| table.readers.contains(&(query, index)));
             let undone = read.map_or(&[][..], |table| &changes[table].undone);
-            let moved = source.go_back(session, (history, index), target, undone).await?;
+            let moved = source.go_back(session, history, index, target, undone).await?;
             shown.changes.extend(moved.changes);
             positions.extend(moved.positions);
         }
@@ -125,10 +130,10 @@ fn outline(history: &History<'_>, target: &Target) -> Result<QueryRewind, SparkE
         time_ms: target.point.as_ref().map(|point| point.time_ms),
         ..QueryRewind::default()
     };
-    if history.last_batch <= target.batch() {
+    if !history.is_beyond(target) {
         return Ok(shown);
     }
-    if history.sink == Endpoint::Function && target.batch().map_or(0, |batch| batch + 1) < tracked_from {
+    if history.sink == Endpoint::Function && target.first_undone() < tracked_from {
         return Err(obstacle(format!(
             "the batches of the query {} before {tracked_from} ran outside a job, so what foreachBatch wrote in them is not known",
             shown.query

@@ -1,7 +1,7 @@
 //! The folder `rewind` of a checkpoint, which Spark ignores. Its files are JSON, so fields may be added but not renamed.
 
 use andiron_connector_api::checkpoint::{CheckpointStore, unreadable};
-use andiron_delta::rewind::TableRewind;
+use andiron_connector_api::connector::rewind::TableRewind;
 use andiron_jobs::job::Position;
 use andiron_store::{Location, Store, catalog};
 use andiron_streaming::checkpoint::{CheckpointError, CommitMetadata, OffsetSeq};
@@ -102,6 +102,12 @@ pub(super) struct Rewound {
     pub closing_batch: i64,
 }
 
+impl Rewound {
+    fn undoes(&self, batch: i64) -> bool {
+        self.batch.is_none_or(|kept| kept < batch) && batch <= self.closing_batch
+    }
+}
+
 /// The batch with which the query has begun, or will.
 pub(super) fn first_batch(rewinds: &[Rewound]) -> i64 {
     rewinds.iter().filter(|it| it.batch.is_none()).map(|it| it.closing_batch + 1).max().unwrap_or(0)
@@ -110,7 +116,7 @@ pub(super) fn first_batch(rewinds: &[Rewound]) -> i64 {
 /// The batch whose end an entry of the logs stands for. None for the start, and for a batch that was undone.
 pub(super) fn batch_of_entry(entry: i64, rewinds: &[Rewound]) -> Option<i64> {
     let batch = rewinds.iter().find(|it| it.closing_batch == entry).map_or(Some(entry), |it| it.batch)?;
-    rewinds.iter().all(|it| Some(batch) <= it.batch || batch > it.closing_batch).then_some(batch)
+    if rewinds.iter().any(|it| it.undoes(batch)) { None } else { Some(batch) }
 }
 
 fn malformed(error: CheckpointError) -> SparkError {

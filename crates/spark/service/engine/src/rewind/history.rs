@@ -1,5 +1,6 @@
 //! The past of one query, without the batches that earlier rewinds have undone.
 
+use andiron_connector_api::connector::rewind::obstacle;
 use andiron_connector_api::connector::{QueryWrites, WrittenTable};
 use andiron_jobs::endpoint::Endpoint;
 use andiron_jobs::job::Query;
@@ -9,7 +10,7 @@ use andiron_values::SparkError;
 use futures::{StreamExt as _, TryStreamExt as _};
 
 use super::folder::{Description, Folder, Point, batch_of_entry, first_batch};
-use super::{incomplete, obstacle, time_text};
+use super::{incomplete, rewindable_format, time_text};
 use crate::Session;
 
 const CONCURRENT_READS: usize = 16;
@@ -21,15 +22,15 @@ pub(super) struct History<'a> {
     pub folder: Folder,
     pub description: Description,
     pub tables: Vec<WrittenTable>,
-    /// Ascending.
+    /// The points to which it can go back, ascending.
     pub points: Vec<Point>,
     /// The last batch that has offsets, and whether it lacks its commit.
     pub last_batch: Option<i64>,
     pub is_unfinished: bool,
-    /// Its offsets.
+    /// The offsets of that batch.
     pub end: Vec<OffsetText>,
     first_batch: i64,
-    /// None if that is not known.
+    /// When the first batch was planned, if that is known.
     first_batch_ms: Option<i64>,
 }
 
@@ -47,6 +48,11 @@ impl Target {
         self.point.as_ref().map(|point| point.batch)
     }
 
+    /// The first batch that does not stay.
+    pub fn first_undone(&self) -> i64 {
+        self.batch().map_or(0, |batch| batch + 1)
+    }
+
     pub fn offset(&self, source: usize) -> Option<&str> {
         self.offsets.get(source)?.as_deref()
     }
@@ -60,10 +66,10 @@ impl<'a> History<'a> {
             let Query { checkpoint, .. } = query;
             obstacle(format!("the checkpoint {checkpoint} is gone, or the job has not run with it yet"))
         })?;
-        description.sources.iter().try_for_each(|source| source.check_kind())?;
+        description.sources.iter().try_for_each(|source| source.check_kind(session))?;
         let sink = query.endpoints().sink;
         if let Some(format) = &description.sink_format
-            && sink.table_location(andiron_delta::NAME).is_none()
+            && rewindable_format(session, format).is_none()
         {
             return Err(SparkError::unsupported(format!("rewinding the sink {} of the format {format}", query.sink)));
         }
@@ -104,6 +110,11 @@ impl<'a> History<'a> {
             first_batch,
             first_batch_ms,
         })
+    }
+
+    /// Whether it has a batch that going to the target undoes.
+    pub fn is_beyond(&self, target: &Target) -> bool {
+        self.last_batch.is_some_and(|last| last >= target.first_undone())
     }
 
     /// Its name, or else its id.

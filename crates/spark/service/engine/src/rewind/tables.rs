@@ -1,16 +1,18 @@
-//! The Delta tables that the queries of a job write and read.
+//! The tables that the queries of a job write and read.
 
 use andiron_connector_api::connector::WrittenTable;
-use andiron_delta::rewind::{self as delta, Cut, FoundTable, TableChange, TableRewind};
+use andiron_connector_api::connector::rewind::{Cut, FoundTable, TableChange, TableRewind, counted, obstacle};
 use andiron_jobs::endpoint::Endpoint;
 use andiron_values::SparkError;
 
 use super::history::{History, Target};
-use super::{counted, obstacle};
+use super::{rewindable_format, stored_format};
 use crate::Session;
 
 /// A table that goes back.
 pub(super) struct Table {
+    /// The name of its connector.
+    pub format: String,
     /// None if its first commit is under way.
     pub found: Option<FoundTable>,
     path: String,
@@ -22,7 +24,7 @@ pub(super) struct Table {
 
 pub(super) struct Writer {
     pub query: usize,
-    /// That of its first commit as part of a job.
+    /// The version of its first commit as part of a job.
     first_version: Option<u64>,
 }
 
@@ -43,99 +45,126 @@ impl Tables {
         }
         for (query, history) in histories.iter().enumerate() {
             for (index, source) in history.description.sources.iter().enumerate() {
-                let Some(read) = &source.delta else { continue };
-                let Some(found) = delta::find(session.for_connectors(), &read.path).await? else { continue };
-                let is_read = |table: &&mut Table| table.found.as_ref().is_some_and(|own| own.url == found.url);
+                let read = Table::of_endpoint(session, &source.endpoint()).await?;
+                let Some(found) = read.and_then(|table| table.found) else { continue };
+                let is_read = |table: &&mut Table| table.url() == Some(&found.url);
                 tables.all.iter_mut().filter(is_read).for_each(|table| table.readers.push((query, index)));
             }
         }
         Ok(tables)
     }
 
+    /// Adds the table of the query's sink, and those that it has noted before its commits.
     async fn add_written(&mut self, session: &Session, query: usize, history: &History<'_>) -> Result<(), SparkError> {
-        let sink_path = history.sink.table_location(andiron_delta::NAME);
-        let is_function = history.sink == Endpoint::Function;
-        let sink = match sink_path {
-            Some(path) => delta::find(session.for_connectors(), path).await?,
-            None => None,
-        };
+        let sink = Table::of_endpoint(session, &history.sink).await?;
         for records in history.tables.chunk_by(|one, other| one.path == other.path) {
             let [first, ..] = records else { continue };
-            let path = &first.path;
-            let found = delta::find(session.for_connectors(), &first.path).await?;
-            let own = records.iter().find(|record| found.as_ref().is_some_and(|found| found.id == record.id));
-            let is_under_way =
-                |record: &&WrittenTable| history.is_unfinished && history.last_batch == Some(record.batch);
-            let pending = records.iter().filter(is_under_way).find_map(|record| record.definition.clone());
-            let is_sink = sink_path.is_some() && found.as_ref().map(|it| &it.url) == sink.as_ref().map(|it| &it.url);
-            // A mirror has a second table in the directory of the first.
-            let is_inside =
-                found.as_ref().zip(sink.as_ref()).is_some_and(|(found, sink)| found.url.starts_with(&sink.url));
+            let table = Table::find(session, &first.format, &first.path).await?;
+            // A path has a record for each table that has been there.
+            let own = table.found.as_ref().and_then(|found| records.iter().find(|record| record.id == found.id));
 
-            if is_sink && own.is_none() {
-                self.lost.push((query, first.batch, path.clone()));
+            if let Some(own) = own {
+                // A mirror has a second table in the directory of the first.
+                let is_of_sink = sink.as_ref().is_some_and(|sink| sink.contains(&table));
+                if is_of_sink || history.sink == Endpoint::Function {
+                    self.add(table, Writer { query, first_version: Some(own.version) });
+                } else {
+                    self.left.push((query, table.path));
+                }
+                continue;
             }
-            match (found, own) {
-                (Some(found), Some(own)) if is_inside || is_function => {
-                    self.add(Some(found), path, None, Writer { query, first_version: Some(own.version) });
-                }
-                (Some(_), Some(_)) => self.left.push((query, path.clone())),
-                (None, _) if pending.is_some() => {
-                    self.add(None, path, pending, Writer { query, first_version: Some(0) })
-                }
-                _ => {}
+
+            if sink.as_ref().is_some_and(|sink| sink.url() == table.url()) {
+                self.lost.push((query, first.batch, table.path.clone()));
+            }
+            let definition = pending_definition(history, records);
+            if table.found.is_none() && definition.is_some() {
+                self.add(Table { definition, ..table }, Writer { query, first_version: Some(0) });
             }
         }
-        if let Some((found, path)) = sink.zip(sink_path) {
-            self.add(Some(found), path, None, Writer { query, first_version: None });
+        if let Some(sink) = sink.filter(|sink| sink.found.is_some()) {
+            self.add(sink, Writer { query, first_version: None });
         }
         Ok(())
     }
 
-    fn add(&mut self, found: Option<FoundTable>, path: &str, definition: Option<serde_json::Value>, writer: Writer) {
-        let is_same = |table: &&mut Table| match (&table.found, &found) {
-            (Some(one), Some(other)) => one.url == other.url,
-            _ => table.path == path,
+    fn add(&mut self, table: Table, writer: Writer) {
+        let Some(known) = self.all.iter_mut().find(|known| known.is_same(&table)) else {
+            return self.all.push(Table { writers: vec![writer], ..table });
         };
-        match self.all.iter_mut().find(is_same) {
-            Some(table) => match table.writers.iter_mut().find(|known| known.query == writer.query) {
-                // The query has written the table under another spelling of its path.
-                Some(known) => known.first_version = known.first_version.into_iter().chain(writer.first_version).min(),
-                None => table.writers.push(writer),
-            },
-            None => {
-                self.all.push(Table {
-                    found,
-                    path: path.to_owned(),
-                    definition,
-                    writers: vec![writer],
-                    readers: Vec::new(),
-                });
-            }
+        match known.writers.iter_mut().find(|known| known.query == writer.query) {
+            // The query has written the table under another spelling of its path.
+            Some(known) => known.first_version = known.first_version.into_iter().chain(writer.first_version).min(),
+            None => known.writers.push(writer),
         }
     }
 
     /// Fails if a table is gone that had rows which are to stay.
     pub fn check_present(&self, targets: &[Target]) -> Result<(), SparkError> {
-        let lost = self.lost.iter().find(|(query, batch, _)| Some(*batch) <= targets[*query].batch());
+        let lost = self.lost.iter().find(|(query, batch, _)| *batch < targets[*query].first_undone());
         lost.map_or(Ok(()), |(_, _, path)| Err(obstacle(format!("the table {path} was deleted or replaced"))))
     }
 }
 
+/// The definition of a table that the query's unfinished batch has begun to create.
+fn pending_definition(history: &History<'_>, records: &[WrittenTable]) -> Option<serde_json::Value> {
+    if !history.is_unfinished {
+        return None;
+    }
+    let last_batch = history.last_batch?;
+    records.iter().filter(|record| record.batch == last_batch).find_map(|record| record.definition.clone())
+}
+
 impl Table {
+    async fn find(session: &Session, format: &str, path: &str) -> Result<Self, SparkError> {
+        Ok(Self {
+            found: stored_format(session, format)?.find(session.for_connectors(), path).await?,
+            format: format.to_owned(),
+            path: path.to_owned(),
+            definition: None,
+            writers: Vec::new(),
+            readers: Vec::new(),
+        })
+    }
+
+    /// None unless the endpoint is a table that can go back.
+    async fn of_endpoint(session: &Session, endpoint: &Endpoint) -> Result<Option<Self>, SparkError> {
+        if let Endpoint::Table { format, locations, .. } = endpoint
+            && let Some(path) = locations.first()
+            && rewindable_format(session, format).is_some()
+        {
+            return Self::find(session, format, path).await.map(Some);
+        }
+        Ok(None)
+    }
+
+    fn url(&self) -> Option<&str> {
+        self.found.as_ref().map(|found| found.url.as_str())
+    }
+
+    fn is_same(&self, other: &Self) -> bool {
+        self.url().zip(other.url()).map_or(self.path == other.path, |(own, other)| own == other)
+    }
+
+    /// Whether both exist, and the other is this one or in its directory.
+    fn contains(&self, other: &Self) -> bool {
+        self.url().zip(other.url()).is_some_and(|(own, other)| other.starts_with(own))
+    }
+
     pub fn rewind(&self, histories: &[History<'_>], targets: &[Target]) -> TableRewind {
         let cut = |writer: &Writer| {
             let history = &histories[writer.query];
-            let batch = targets[writer.query].batch();
-            let is_tracked = batch.map_or(0, |batch| batch + 1) >= history.description.tracked_from;
+            let target = &targets[writer.query];
+            let is_tracked = target.first_undone() >= history.description.tracked_from;
             let first_version = if is_tracked { writer.first_version.unwrap_or(0) } else { 0 };
             Cut {
                 query_id: history.query.id.clone(),
-                batch,
-                first_version: (history.last_batch > batch).then_some(first_version),
+                batch: target.batch(),
+                first_version: history.is_beyond(target).then_some(first_version),
             }
         };
         TableRewind {
+            format: self.format.clone(),
             path: self.path.clone(),
             version: self.found.as_ref().map(|found| found.version),
             definition: self.definition.clone(),
