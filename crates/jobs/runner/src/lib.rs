@@ -7,6 +7,7 @@ mod limits;
 mod pipeline;
 mod programs;
 mod requests;
+pub mod rewind;
 mod run;
 mod script;
 mod server;

@@ -7,7 +7,6 @@ use andiron_client::{Client, ClientConfig};
 use andiron_connect_client::{SparkSession, mirror};
 use andiron_engine::Options;
 use andiron_engine::job::{JobLease as _, JobRun as _};
-use andiron_engine::rewind::{self, RewindError};
 use andiron_jobs::definition::{Mirror, Program};
 use andiron_jobs::heartbeat::{Ending, RunId, Task};
 use andiron_jobs::job::{Query, Rewind};
@@ -15,6 +14,7 @@ use futures::FutureExt as _;
 use tokio::sync::oneshot;
 
 use crate::pipeline;
+use crate::rewind::{self, RewindError};
 use crate::run::Run;
 use crate::script::ScriptProcess;
 use crate::shared::Shared;

@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use andiron_engine::conf::Conf;
 use andiron_engine::job::JobRun as _;
-use andiron_engine::{rewind, without_panic};
+use andiron_engine::without_panic;
 use andiron_jobs::api::{Answer, JobError, Request, Response};
 use andiron_jobs::definition::{Definition, Program, check_name};
 use andiron_jobs::heartbeat::RunId;
 
 use crate::pipeline;
+use crate::rewind;
 use crate::run::Run;
 use crate::script;
 use crate::shared::Shared;

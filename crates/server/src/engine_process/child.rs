@@ -6,6 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
 use andiron_engine::{Engine, EngineOptions};
+use andiron_job_runner::rewind::Rewinds;
 use andiron_job_runner::{Runner, RunnerOptions};
 use parking_lot::Mutex;
 use rustix::process::{Signal, getpid, kill_process_group};
@@ -42,7 +43,7 @@ pub fn run_engine<F: Fn(&str) + Send + 'static>(
         warehouse_dir: start.warehouse_dir.into(),
         table_options: start.table_options,
         settings: start.settings,
-        start_hook: Some(&andiron_engine::rewind::Rewinds),
+        start_hook: Some(&Rewinds),
         ..Default::default()
     });
     engine.set_connect_url(start.connect_url);

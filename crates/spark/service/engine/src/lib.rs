@@ -11,7 +11,6 @@ pub mod observed;
 mod panics;
 pub mod query;
 mod query_manager;
-pub mod rewind;
 mod session;
 
 pub use andiron_analyzer::names::pretty;

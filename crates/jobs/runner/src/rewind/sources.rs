@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::history::{History, Target};
-use crate::Session;
-use crate::hooks::PlannedSource;
+use andiron_engine::Session;
+use andiron_engine::hooks::PlannedSource;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

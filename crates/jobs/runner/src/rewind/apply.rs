@@ -13,7 +13,7 @@ use andiron_values::datetime::now_ms;
 
 use super::folder::{Decision, Folder, QueryDecision, Rewound};
 use super::stored_format;
-use crate::Session;
+use andiron_engine::Session;
 
 /// Among the settings in an entry of the offset log: the rewind that has written it.
 const REWIND_ID: &str = "spark.andiron.rewind.id";

@@ -11,7 +11,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 
 use super::folder::{Description, Folder, Point, batch_of_entry, first_batch};
 use super::{incomplete, rewindable_format, time_text};
-use crate::Session;
+use andiron_engine::Session;
 
 const CONCURRENT_READS: usize = 16;
 const STATE_IS_GONE: &str = "CANNOT_LOAD_STATE_STORE.CANNOT_READ_DELTA_FILE_NOT_EXISTS";

@@ -9,8 +9,8 @@ use andiron_values::conf::{Conf, Settings};
 
 use super::folder::{Description, FirstBatch, Folder, Rewound, batch_of_entry, first_batch};
 use super::sources::Source;
-use crate::hooks::{QueryObserver, Recovered};
-use crate::{NewQuery, Recording, Session};
+use andiron_engine::hooks::{QueryObserver, Recovered};
+use andiron_engine::{NewQuery, Recording, Session};
 
 const HOURS: &str = "spark.andiron.rewind.hours";
 /// For tests: the length of an hour.

@@ -7,7 +7,7 @@ use andiron_values::SparkError;
 
 use super::history::{History, Target};
 use super::{rewindable_format, stored_format};
-use crate::Session;
+use andiron_engine::Session;
 
 /// A table that goes back.
 pub(super) struct Table {

@@ -29,7 +29,7 @@ use self::apply::Steps;
 use self::folder::{Decision, Folder};
 use self::history::History;
 use self::recorder::Recorder;
-use crate::{NewQuery, Recording, Session, StartHook};
+use andiron_engine::{NewQuery, Recording, Session, StartHook};
 
 /// Lets the start of a query complete a rewind whose job was removed.
 const COMPLETE: &str = "spark.andiron.rewind.complete";

@@ -10,7 +10,7 @@ use super::folder::{Decision, QueryDecision, TableDecision};
 use super::history::{History, Target};
 use super::stored_format;
 use super::tables::Tables;
-use crate::Session;
+use andiron_engine::Session;
 
 /// A source must not have read this version of its table or a later one.
 struct Limit<'a> {
