@@ -2,6 +2,7 @@
 //! may get, cycles between modules, which words are refused, and the licences of the dependencies. The rules are
 //! pure functions, so that each has a test that shows it refusing.
 
+mod connectors;
 mod cycles;
 mod dependencies;
 mod files;
@@ -46,6 +47,7 @@ pub fn run() -> anyhow::Result<()> {
     refusals.extend(licences::check(&licensed));
     let sources = files::read(&root)?;
     refusals.extend(files::check(&sources));
+    refusals.extend(connectors::check(&sources));
     refusals.extend(cycles::check(&sources));
     refusals.extend(wording::check(&sources));
     for refusal in &refusals {

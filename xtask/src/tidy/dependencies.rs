@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::connectors::CONNECTORS;
+
 /// A crate of the workspace and the names of its normal and build dependencies.
 pub struct Member {
     pub name: String,
@@ -58,7 +60,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 
 /// Dependencies that only some crates may have.
 struct Restriction {
-    /// Names, each also as a prefix before a hyphen.
+    /// Names. That of another project's crate also counts as a prefix before a hyphen.
     dependencies: &'static [&'static str],
     users: &'static [&'static str],
     /// The crates of the Spark half that are no users, although `users` has that half.
@@ -93,8 +95,8 @@ const RESTRICTIONS: [Restriction; 3] = [
         reason: "DataFusion and Arrow are known to the engine's layers only, so that the broker half builds without them",
     },
     Restriction {
-        dependencies: &["andiron-delta", "andiron-kafka-connector", "andiron-jdbc", "andiron-nosql", "andiron-iceberg"],
-        users: &["engine", "job-runner", "iceberg", "server"],
+        dependencies: &CONNECTORS,
+        users: &["engine", "job-runner"],
         except: &[],
         reason: "other crates reach a connector through the trait Connector",
     },
@@ -115,7 +117,8 @@ impl Member {
 
 impl Restriction {
     fn forbids(&self, member: &Member, used: &str) -> bool {
-        let is_restricted = self.dependencies.iter().any(|name| used == *name || used.starts_with(&format!("{name}-")));
+        let is_part_of = |name: &str| !name.starts_with("andiron-") && used.starts_with(&format!("{name}-"));
+        let is_restricted = self.dependencies.iter().any(|name| used == *name || is_part_of(name));
         let is_of_half = member.layer().is_some() && !self.except.contains(&member.short_name());
         let is_user = self.users.contains(&member.short_name()) || (is_of_half && self.users.contains(&SPARK_HALF));
         is_restricted && !is_user

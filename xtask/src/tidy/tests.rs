@@ -49,6 +49,7 @@ fn the_folders_of_the_spark_half_are_its_layers() {
 fn the_analyzer_may_not_use_a_connector() {
     assert!(uses("andiron-analyzer", &["andiron-delta"])[0].contains("through the trait Connector"));
     assert!(uses("andiron-engine", &["andiron-delta"]).is_empty());
+    assert_eq!(uses("andiron-server", &["andiron-iceberg", "andiron-iceberg-metadata"]).len(), 1);
 }
 
 #[test]

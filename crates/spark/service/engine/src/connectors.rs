@@ -5,8 +5,7 @@ mod console;
 pub(crate) mod memory;
 mod state;
 
-use andiron_connector_api::connector::Connectors;
-use andiron_connector_api::connector::{Capability, Connector};
+use andiron_connector_api::connector::{Capability, Connector, Connectors};
 use andiron_connector_api::formats::{noop, rate, socket};
 use andiron_delta as delta;
 use andiron_files::{self as files, Files};
@@ -42,6 +41,9 @@ pub(crate) const ALL: Connectors = Connectors::new(&[
 
 /// The provider of a table that is created without one.
 pub(crate) const DEFAULT_PROVIDER: &str = delta::NAME;
+
+/// The format of Delta's own statements that get no Delta table: CONVERT TO DELTA and `isDeltaTable`.
+pub(crate) const DELTA: &delta::Delta = &delta::Delta;
 
 /// The operators of connectors and of streams that can run on workers.
 pub(crate) const CODECS: &[&[Codec]] = &[

@@ -3,6 +3,7 @@
 use andiron_analyzer::ResolverSession;
 use andiron_catalog::ddl::comment_of;
 use andiron_catalog::{GLOBAL_DATABASE, databases, namespaces, plugins, tables, views};
+use andiron_connector_api::connector::TableFormat as _;
 use andiron_plan::spec::{
     CatalogOperation as Op, CreateTable, DataType, Expr, Literal, LocalRelation, NameParts, Relation, RelationNode,
     SaveMode, StructField, clustering,
@@ -95,7 +96,7 @@ pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
             flag(session.resolve(&read(table)).await.is_ok())
         }
         Op::TableExists { table, database } => flag(exists(session, &qualified(database, table)).await?),
-        Op::IsDeltaTable { path } => flag(table_command::delta().schema(path, session.conf()).await?.is_some()),
+        Op::IsDeltaTable { path } => flag(crate::connectors::DELTA.schema(path, session.conf()).await?.is_some()),
         Op::IndirectQuery(statement) => super::indirect::query(session, statement).await,
         Op::Report(statement) => crate::command::rows_of(session, statement).await,
         Op::ListColumns { table, database } => columns(session, &qualified(database, table)).await,

@@ -3,7 +3,7 @@
 use andiron_analyzer::ResolverSession;
 use andiron_catalog::tables::{self, TableEntry};
 use andiron_catalog::{bindings, views};
-use andiron_connector_api::connector::{Capability, TableDetails, TableFormat, TargetTable};
+use andiron_connector_api::connector::{Capability, Connector as _, TableDetails, TableFormat, TargetTable};
 use andiron_plan::spec::{
     ChangedTable, NameParts, ReadSource, Relation, RelationNode, StructType, TableChange, TableOperation, clustering,
 };
@@ -16,6 +16,7 @@ use futures::TryStreamExt as _;
 
 use super::{alter_table, cache_command, catalog_command, log_partitions, partition_command};
 use crate::CommandOutcome;
+use crate::connectors::DELTA;
 
 /// The format and path of a name such as ``delta.`/path` ``.
 pub(crate) fn as_path(session: &ResolverSession, name: &[String]) -> Option<(String, String)> {
@@ -72,11 +73,6 @@ pub(crate) async fn dml_target(
     Ok((format, TargetTable { path: entry.location, alias, plan_ids: plan_ids.clone(), name: None }))
 }
 
-/// The table format of CONVERT TO DELTA and `isDeltaTable`.
-pub(super) fn delta() -> &'static dyn TableFormat {
-    &andiron_delta::Delta
-}
-
 /// Runs one of Delta's statements, or changes the columns or properties of any table.
 pub(crate) async fn on_table(
     session: &ResolverSession,
@@ -118,7 +114,7 @@ pub(crate) async fn on_table(
                 partition_columns = columns(session, &entry).await?;
                 partition_columns.fields.drain(..partition_columns.fields.len() - entry.partition_by.len());
             }
-            delta().run(session, &table, &TableOperation::Convert { partition_columns }).await?;
+            DELTA.run(session, &table, &TableOperation::Convert { partition_columns }).await?;
             if is_named {
                 let properties = Vec::from_iter(
                     entry
@@ -127,12 +123,10 @@ pub(crate) async fn on_table(
                         .chain(entry.comment.map(|text| ("comment".to_owned(), text)))
                         .filter(|(key, _)| key != clustering::PROPERTY),
                 );
-                let converted = TableEntry::new(andiron_delta::NAME.to_owned(), entry.location, entry.external);
+                let converted = TableEntry::new(DELTA.name(), entry.location, entry.external);
                 tables::remember(session, name, converted).await?;
                 if !properties.is_empty() {
-                    delta()
-                        .run(session, &table, &TableOperation::Alter(TableChange::SetProperties(properties)))
-                        .await?;
+                    DELTA.run(session, &table, &TableOperation::Alter(TableChange::SetProperties(properties))).await?;
                 }
             }
             Ok(CommandOutcome::Done)
