@@ -4,7 +4,7 @@
 mod files;
 mod heartbeats;
 mod limits;
-mod pipeline;
+pub mod pipeline;
 mod programs;
 mod requests;
 pub mod rewind;

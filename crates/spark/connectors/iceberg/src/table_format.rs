@@ -12,7 +12,6 @@ use andiron_store::Location;
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
 use andiron_values::error::quote_name;
-use datafusion::catalog::TableProvider;
 
 use crate::options::reading;
 use crate::reference::{self, Selected, catalog, identifier};
@@ -125,20 +124,6 @@ impl TableFormat for Iceberg {
             .iter()
             .chain(&[reading::START_SNAPSHOT_ID.key])
             .any(|option| read.options.get(option).is_some())
-    }
-
-    /// Only its catalog knows whether a table has changed, so it is opened again for each statement.
-    fn fingerprint(&self, _path: &str) -> Option<u64> {
-        None
-    }
-
-    fn reuse(&self, _session: &dyn ConnectorSession, _table: &dyn TableProvider) -> bool {
-        false
-    }
-
-    /// A view of a table that is gone fails like a read of it.
-    fn is_missing(&self, _error: &SparkError) -> bool {
-        false
     }
 }
 

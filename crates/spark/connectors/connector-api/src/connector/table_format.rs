@@ -47,7 +47,7 @@ pub struct TableDetails {
     pub properties: Vec<(String, String)>,
 }
 
-/// The operations on tables with a transaction log.
+/// The operations on tables with a transaction log. A statement that a format does not implement is refused.
 pub trait TableFormat: Send + Sync {
     /// The format's own catalogs. With them it has Spark's rules for V2 tables, and without them Delta's.
     fn catalogs(&self) -> Option<&dyn CatalogPlugin> {
@@ -75,64 +75,87 @@ pub trait TableFormat: Send + Sync {
     /// false if the statement has a path in place of the name. `rows` are those of AS SELECT.
     fn create<'a>(
         &'a self,
-        session: &'a dyn ConnectorSession,
-        create: &'a CreateTable,
-        rows: Option<Resolved>,
-        request: SinkWrite,
-        is_named: bool,
-    ) -> Pending<'a, ()>;
+        _session: &'a dyn ConnectorSession,
+        _create: &'a CreateTable,
+        _rows: Option<Resolved>,
+        _request: SinkWrite,
+        _is_named: bool,
+    ) -> Pending<'a, ()> {
+        Box::pin(async { Err(lacking("CREATE TABLE")) })
+    }
 
     /// Renames the first columns of an INSERT to `names` and casts them to the table's types.
     fn inserted_rows(
         &self,
-        session: &dyn ConnectorSession,
-        rows: Resolved,
-        table: &StructType,
-        names: &[String],
-    ) -> Result<Resolved, SparkError>;
+        _session: &dyn ConnectorSession,
+        _rows: Resolved,
+        _table: &StructType,
+        _names: &[String],
+    ) -> Result<Resolved, SparkError> {
+        Err(lacking("INSERT"))
+    }
 
     /// DELETE; of all rows if there is no condition. Returns none like [`TableFormat::update`].
     fn delete<'a>(
         &'a self,
-        session: &'a dyn ConnectorSession,
-        table: &'a TargetTable,
-        condition: Option<&'a Expr>,
-    ) -> Pending<'a, Option<RowCounts>>;
+        _session: &'a dyn ConnectorSession,
+        _table: &'a TargetTable,
+        _condition: Option<&'a Expr>,
+    ) -> Pending<'a, Option<RowCounts>> {
+        Box::pin(async { Err(lacking("DELETE")) })
+    }
 
     /// UPDATE. Returns none if the statement was skipped because its transaction version is committed already.
     fn update<'a>(
         &'a self,
-        session: &'a dyn ConnectorSession,
-        table: &'a TargetTable,
-        assignments: &'a [(Expr, Expr)],
-        condition: Option<&'a Expr>,
-    ) -> Pending<'a, Option<RowCounts>>;
+        _session: &'a dyn ConnectorSession,
+        _table: &'a TargetTable,
+        _assignments: &'a [(Expr, Expr)],
+        _condition: Option<&'a Expr>,
+    ) -> Pending<'a, Option<RowCounts>> {
+        Box::pin(async { Err(lacking("UPDATE")) })
+    }
 
     /// MERGE. Returns none like [`TableFormat::update`].
     fn merge<'a>(
         &'a self,
-        session: &'a dyn ConnectorSession,
-        table: &'a TargetTable,
-        merge: &'a MergeIntoTable,
-    ) -> Pending<'a, Option<RowCounts>>;
+        _session: &'a dyn ConnectorSession,
+        _table: &'a TargetTable,
+        _merge: &'a MergeIntoTable,
+    ) -> Pending<'a, Option<RowCounts>> {
+        Box::pin(async { Err(lacking("MERGE")) })
+    }
 
     /// Inspects, maintains or alters a table. Returns the statement's rows, if it has any.
     fn run<'a>(
         &'a self,
-        session: &'a dyn ConnectorSession,
-        table: &'a TargetTable,
-        operation: &'a TableOperation,
-    ) -> Pending<'a, Option<Relation>>;
+        _session: &'a dyn ConnectorSession,
+        _table: &'a TargetTable,
+        _operation: &'a TableOperation,
+    ) -> Pending<'a, Option<Relation>> {
+        Box::pin(async { Err(lacking("this statement")) })
+    }
 
     /// Whether a read is of the latest version, not of an older one or of the change feed.
     fn reads_latest(&self, read: &SourceRead) -> bool;
 
-    /// A hash that changes with every commit and is cheaper than opening the table; none if the log cannot be read.
-    fn fingerprint(&self, path: &str) -> Option<u64>;
+    /// A hash that changes with every commit and is cheaper than opening the table. Without one, as when only a catalog
+    /// knows the latest version, the table is opened again for each statement.
+    fn fingerprint(&self, _path: &str) -> Option<u64> {
+        None
+    }
 
     /// Lets the current statement use the latest version that an earlier one opened; false if it must be opened again.
-    fn reuse(&self, session: &dyn ConnectorSession, table: &dyn TableProvider) -> bool;
+    fn reuse(&self, _session: &dyn ConnectorSession, _table: &dyn TableProvider) -> bool {
+        false
+    }
 
-    /// Whether an error of a read means that there is no table.
-    fn is_missing(&self, error: &SparkError) -> bool;
+    /// Whether an error of a read means that there is no table. Otherwise a view of a table that is gone fails like a read of it.
+    fn is_missing(&self, _error: &SparkError) -> bool {
+        false
+    }
+}
+
+fn lacking(statement: &str) -> SparkError {
+    SparkError::unsupported(format!("{statement} for a table of this format"))
 }

@@ -1,0 +1,7 @@
+//! Pipelines and rewinds in an engine without a server. `tests/compat/jobs` has those with a coordinator and topics.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod job;
+mod pipelines;
+mod rewinds;
+mod toy_format;
