@@ -10,6 +10,7 @@ pub mod generator_calls;
 mod interval_fields;
 pub mod items;
 pub mod metadata;
+pub mod names;
 pub mod operands;
 pub mod outer;
 mod pruning;
@@ -23,5 +24,3 @@ pub mod udts;
 pub mod windows;
 
 use andiron_plan::spec::walk;
-
-use crate::names;

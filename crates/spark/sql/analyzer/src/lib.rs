@@ -7,7 +7,6 @@ mod coercion;
 mod connector_session;
 mod expressions;
 mod kept;
-pub mod names;
 pub mod resolve;
 mod rewrites;
 pub mod routines;
@@ -15,4 +14,5 @@ mod session;
 mod show;
 pub mod strings;
 
+pub use expressions::names;
 pub use session::{PlanRunner, ResolverSession};

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-pub use crate::names::HIDDEN;
+pub use super::names::HIDDEN;
 use andiron_catalog::CatalogSession;
 use andiron_codecs::registry::RegistryClients;
 use andiron_functions::scalar::cast::CastRules;
