@@ -4,6 +4,8 @@ pub mod modes;
 pub mod murmur;
 pub mod partition_state;
 pub mod prepared;
+pub mod properties;
+pub mod restrictions;
 pub mod result_limit;
 pub mod summary;
 pub mod table;

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::modes::{CastRules, Mode};
 use crate::partition_state::PartitionState;
 use crate::prepared::Prepared;
+use crate::properties::{DefaultArg, Properties};
 use crate::result_limit::check_result_size;
 
 /// The context in which a kernel evaluates one batch.
@@ -108,6 +109,8 @@ pub enum Arg {
     OneOf(&'static [Arg]),
     /// A constant of this kind, and the name of the parameter.
     Constant(&'static Arg, &'static str),
+    /// A constant string of one character or NULL, and the name of the parameter.
+    Character(&'static str),
     Variant,
     /// Any type that can be cast to VARIANT.
     AsVariant,
@@ -182,12 +185,20 @@ pub enum Nulls {
     Always,
 }
 
-/// The value of an omitted argument.
-#[derive(Debug, Clone, Copy)]
-pub enum DefaultArg {
-    Boolean(bool),
-    Int(i32),
-    Text(&'static str),
+/// When a kernel fails. The optimizer moves only calls that cannot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fails {
+    Never,
+    /// It fails only for an invalid pattern, which does not depend on the row if it is a literal.
+    ForBadPattern,
+    /// It may fail for extreme values. This is assumed unless the row says otherwise.
+    Rarely,
+    /// It rejects malformed input or a missing index in ANSI mode.
+    ForBadInputIfAnsi,
+    /// It rejects malformed input in any mode.
+    ForBadInput,
+    /// It exists to raise an error, which it must do only if there is a row.
+    OnPurpose,
 }
 
 pub struct FunctionDef<F = KernelFn> {
@@ -197,12 +208,12 @@ pub struct FunctionDef<F = KernelFn> {
     pub least: usize,
     /// The type of any further, variadic arguments.
     pub more: Option<Arg>,
-    /// The defaults of the last arguments.
-    pub defaults: &'static [DefaultArg],
-    /// The names of the parameters, if a call may use them.
-    pub parameters: &'static [&'static str],
     pub returns: ReturnType,
     pub nulls: Nulls,
+    pub fails: Fails,
+    /// The kernel parses records, so the optimizer must not copy a call.
+    pub is_expensive: bool,
+    pub properties: Properties,
     pub run: F,
 }
 
@@ -224,23 +235,36 @@ impl<F> FunctionDef<F> {
         nulls: Nulls,
         run: F,
     ) -> Self {
-        Self { name, args, least: args.len(), more: None, defaults: &[], parameters: &[], returns, nulls, run }
+        Self {
+            name,
+            args,
+            least: args.len(),
+            more: None,
+            returns,
+            nulls,
+            fails: Fails::Rarely,
+            is_expensive: false,
+            properties: Properties::NONE,
+            run,
+        }
     }
 
-    pub const fn defaults(mut self, defaults: &'static [DefaultArg]) -> Self {
-        self.least -= defaults.len();
-        self.defaults = defaults;
+    crate::property_setters!();
+
+    /// Makes the last arguments optional, with these defaults.
+    pub const fn defaults(self, defaults: &'static [DefaultArg]) -> Self {
+        let required = self.args.len() - defaults.len();
+        self.least(required).defaults_from(required, defaults)
+    }
+
+    pub const fn fails(mut self, fails: Fails) -> Self {
+        self.fails = fails;
         self
     }
 
-    pub const fn parameters(mut self, parameters: &'static [&'static str]) -> Self {
-        self.parameters = parameters;
+    pub const fn expensive(mut self) -> Self {
+        self.is_expensive = true;
         self
-    }
-
-    /// The defaults that complete a call with `count` arguments.
-    pub fn omitted(&self, count: usize) -> &'static [DefaultArg] {
-        count.checked_sub(self.least).and_then(|given| self.defaults.get(given..)).unwrap_or_default()
     }
 
     pub const fn least(mut self, least: usize) -> Self {

@@ -47,4 +47,4 @@ pub mod urls;
 pub mod vectors;
 pub mod words;
 
-pub use andiron_function_def::table;
+pub use andiron_function_def::{properties, property_setters, restrictions, table};

@@ -2,6 +2,7 @@
 
 pub mod aggregates;
 pub mod aliases;
+pub mod built_ins;
 pub mod calls;
 pub mod coerce;
 mod expression;

@@ -14,9 +14,12 @@ use serde_json::Value;
 
 use super::Aggregator;
 
+pub fn definitions() -> impl Iterator<Item = &'static SummaryDef> {
+    crate::sketches::AGGREGATES.into_iter().chain([crate::variant::AGGREGATES]).flatten()
+}
+
 pub fn definition(name: &str) -> Option<&'static SummaryDef> {
-    let tables = crate::sketches::AGGREGATES.into_iter().chain([crate::variant::AGGREGATES]);
-    tables.flatten().find(|definition| definition.name.eq_ignore_ascii_case(name))
+    definitions().find(|definition| definition.name.eq_ignore_ascii_case(name))
 }
 
 /// A function of [`definition`] with its constant arguments.

@@ -17,50 +17,71 @@ use arrow::datatypes::{
 };
 
 use super::arithmetic::Mode;
+use super::properties::{Collated, DefaultArg, Spelling};
+use super::restrictions::{Checked, WrittenCall};
 use super::table::{
-    Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, each_text, micros, numbers, text,
+    Arg, ArrayResult, Call, Fails, FunctionDef, Nulls, ReturnType, define, each, each_text, micros, numbers, text,
 };
 use crate::result_limit::check_result_size;
 
 pub const TABLE: &[FunctionDef] = &[
-    define("year", &[Date], ReturnType::Int, Given, date_field),
+    define("year", &[Date], ReturnType::Int, Given, date_field).fails(Fails::Never),
     define("yearofweek", &[Date], ReturnType::Int, Given, date_field),
-    define("quarter", &[Date], ReturnType::Int, Given, date_field),
-    define("month", &[Date], ReturnType::Int, Given, date_field),
-    define("dayofmonth", &[Date], ReturnType::Int, Given, date_field),
-    define("dayofweek", &[Date], ReturnType::Int, Given, date_field),
+    define("quarter", &[Date], ReturnType::Int, Given, date_field).fails(Fails::Never),
+    define("month", &[Date], ReturnType::Int, Given, date_field).fails(Fails::Never),
+    define("dayofmonth", &[Date], ReturnType::Int, Given, date_field).aliases(&["day"]).fails(Fails::Never),
+    define("dayofweek", &[Date], ReturnType::Int, Given, date_field).fails(Fails::Never),
     define("dayofweek_iso", &[Date], ReturnType::Int, Given, date_field),
-    define("dayofyear", &[Date], ReturnType::Int, Given, date_field),
-    define("weekday", &[Date], ReturnType::Int, Given, date_field),
-    define("weekofyear", &[Date], ReturnType::Int, Given, date_field),
-    define("unix_date", &[Only(&Date)], ReturnType::Int, Given, date_field),
+    define("dayofyear", &[Date], ReturnType::Int, Given, date_field).fails(Fails::Never),
+    define("weekday", &[Date], ReturnType::Int, Given, date_field).fails(Fails::Never),
+    define("weekofyear", &[Date], ReturnType::Int, Given, date_field).fails(Fails::Never),
+    define("unix_date", &[Only(&Date)], ReturnType::Int, Given, date_field).fails(Fails::Never),
     define("monthname", &[Date], ReturnType::Text, Given, field_name),
     define("dayname", &[Date], ReturnType::Text, Given, field_name),
-    define("hour", &[AnyTimestamp], ReturnType::Int, Given, time_field),
-    define("minute", &[AnyTimestamp], ReturnType::Int, Given, time_field),
-    define("second", &[AnyTimestamp], ReturnType::Int, Given, time_field),
-    define("date_add", &[Date, Days], ReturnType::Date, Given, date_add),
-    define("date_sub", &[Date, Days], ReturnType::Date, Given, date_add),
-    define("datediff", &[Date, Date], ReturnType::Int, Given, datediff),
+    define("hour", &[AnyTimestamp], ReturnType::Int, Given, time_field).fails(Fails::Never),
+    define("minute", &[AnyTimestamp], ReturnType::Int, Given, time_field).fails(Fails::Never),
+    define("second", &[AnyTimestamp], ReturnType::Int, Given, time_field).fails(Fails::Never),
+    define("date_add", &[Date, Days], ReturnType::Date, Given, date_add)
+        .aliases(&["dateadd"])
+        .spelling(Spelling::Always("date_add"))
+        .restriction(check_days),
+    define("date_sub", &[Date, Days], ReturnType::Date, Given, date_add).restriction(check_days),
+    define("datediff", &[Date, Date], ReturnType::Int, Given, datediff).aliases(&["date_diff"]).fails(Fails::Never),
     define("add_months", &[Date, Int], ReturnType::Date, Given, add_months),
     define("last_day", &[Date], ReturnType::Date, Given, last_day),
     define("next_day", &[Date, Text], ReturnType::Date, Always, next_day),
     define("trunc", &[Date, Text], ReturnType::Date, Always, trunc),
     define("date_trunc", &[Text, Timestamp], ReturnType::Timestamp, Always, date_trunc),
-    define("months_between", &[Timestamp, Timestamp, Boolean], ReturnType::Double, Given, months_between).least(2),
+    define("months_between", &[Timestamp, Timestamp, Boolean], ReturnType::Double, Given, months_between)
+        .defaults(&[DefaultArg::Boolean(true)]),
     define("date_from_unix_date", &[Int], ReturnType::Date, Given, date_from_unix_date),
-    define("unix_seconds", &[Only(&AnyTimestamp)], ReturnType::Long, Given, unix),
-    define("unix_millis", &[Only(&AnyTimestamp)], ReturnType::Long, Given, unix),
-    define("unix_micros", &[Only(&AnyTimestamp)], ReturnType::Long, Given, unix),
+    define("unix_seconds", &[Only(&AnyTimestamp)], ReturnType::Long, Given, unix).fails(Fails::Never),
+    define("unix_millis", &[Only(&AnyTimestamp)], ReturnType::Long, Given, unix).fails(Fails::Never),
+    define("unix_micros", &[Only(&AnyTimestamp)], ReturnType::Long, Given, unix).fails(Fails::Never),
     define("timestamp_seconds", &[Only(&Arg::Number)], ReturnType::Timestamp, Given, timestamp_from_epoch),
     define("timestamp_millis", &[Only(&Integral)], ReturnType::Timestamp, Given, timestamp_from_epoch),
     define("timestamp_micros", &[Only(&Integral)], ReturnType::Timestamp, Given, timestamp_from_epoch),
     define("from_utc_timestamp", &[Timestamp, Text], ReturnType::Timestamp, Given, shift_zone),
     define("to_utc_timestamp", &[Timestamp, Text], ReturnType::Timestamp, Given, shift_zone),
-    define("make_date", &[Int, Int, Int], ReturnType::Date, Nulls::Failure, make_date),
-    define("date_format", &[Timestamp, Text], ReturnType::Text, Given, date_format),
-    define("from_unixtime", &[Long, Text], ReturnType::Text, Always, date_format),
+    define("make_date", &[Int, Int, Int], ReturnType::Date, Nulls::Failure, make_date).fails(Fails::ForBadInputIfAnsi),
+    define("date_format", &[Timestamp, Text], ReturnType::Text, Given, date_format)
+        .fails(Fails::ForBadPattern)
+        .collated(Collated::Reads),
+    define("from_unixtime", &[Long, Text], ReturnType::Text, Always, date_format)
+        .defaults_from(1, &[DefaultArg::Text("yyyy-MM-dd HH:mm:ss")]),
 ];
+
+fn check_days(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [_, _] if !call.is_ansi() && call.is_malformed(1, &DataType::Int32) => {
+            let name = call.name();
+            let message = format!("The second argument of {name} function needs to be an integer.");
+            Err(SparkError::analysis("SECOND_FUNCTION_ARGUMENT_NOT_INTEGER", "22023", message)
+                .with("functionName", name))
+        }
+        _ => Ok(()),
+    }
+}
 
 /// The ISO 8601 week-based year and week. A week belongs to the year that contains its Thursday.
 fn iso_week(days: i64) -> (i64, i64) {

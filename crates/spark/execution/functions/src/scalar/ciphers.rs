@@ -11,9 +11,10 @@ use cipher::{
 };
 use ring::rand::{SecureRandom as _, SystemRandom};
 
+use super::properties::DefaultArg;
 use super::table::Arg::{Bytes, Text};
 use super::table::{
-    ArrayResult, Call, DefaultArg, FunctionDef, Nulls, ReturnType, bytes, define, each_bytes, invalid_parameter, text,
+    ArrayResult, Call, Fails, FunctionDef, Nulls, ReturnType, bytes, define, each_bytes, invalid_parameter, text,
 };
 
 const DEFAULTS: &[DefaultArg] =
@@ -22,7 +23,7 @@ const DEFAULTS: &[DefaultArg] =
 pub const TABLE: &[FunctionDef] = &[
     define("aes_encrypt", &[Bytes, Bytes, Text, Text, Bytes, Bytes], ReturnType::Bytes, Nulls::Always, run)
         .defaults(DEFAULTS),
-    decryption("aes_decrypt"),
+    decryption("aes_decrypt").fails(Fails::ForBadInput),
     decryption("try_aes_decrypt"),
 ];
 

@@ -10,25 +10,31 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD, STANDARD};
 use encoding_rs::Encoding;
 
+use super::properties::Collated;
 use super::table::{
-    Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, bytes, define, each_bytes, each_text, numbers, text,
+    Arg, ArrayResult, Call, Fails, FunctionDef, Nulls, ReturnType, bytes, define, each_bytes, each_text, numbers, text,
 };
 
 pub const TABLE: &[FunctionDef] = &[
-    define("hex", &[Any], ReturnType::Text, Given, hex),
-    define("unhex", &[Text], ReturnType::Bytes, Always, unhex),
+    define("hex", &[Any], ReturnType::Text, Given, hex).collated(Collated::Keeps),
+    define("unhex", &[Text], ReturnType::Bytes, Always, unhex).collated(Collated::Reads),
     define("bin", &[Long], ReturnType::Text, Given, bin),
-    define("conv", &[Text, Int, Int], ReturnType::Text, Always, conv),
-    define("base64", &[Bytes], ReturnType::Text, Given, base64),
-    define("unbase64", &[Text], ReturnType::Bytes, Given, unbase64),
+    define("conv", &[Text, Int, Int], ReturnType::Text, Always, conv).collated(Collated::Keeps),
+    define("base64", &[Bytes], ReturnType::Text, Given, base64).collated(Collated::Reads),
+    define("unbase64", &[Text], ReturnType::Bytes, Given, unbase64).fails(Fails::ForBadInput).collated(Collated::Reads),
     define("to_base32", &[Bytes], ReturnType::Text, Given, to_base32),
     define("from_base32", &[Text], ReturnType::Bytes, Given, from_base32),
-    define("is_valid_utf8", &[TextOrBytes], ReturnType::Boolean, Always, utf8),
-    define("make_valid_utf8", &[TextOrBytes], ReturnType::Text, Always, utf8),
-    define("validate_utf8", &[TextOrBytes], ReturnType::Text, Always, utf8),
-    define("try_validate_utf8", &[TextOrBytes], ReturnType::Text, Always, utf8),
-    define("to_binary", &[Text, Text], ReturnType::Bytes, Always, to_binary).least(1),
-    define("try_to_binary", &[Text, Text], ReturnType::Bytes, Always, to_binary).least(1),
+    define("is_valid_utf8", &[TextOrBytes], ReturnType::Boolean, Always, utf8).collated(Collated::Reads),
+    define("make_valid_utf8", &[TextOrBytes], ReturnType::Text, Always, utf8).collated(Collated::Keeps),
+    define("validate_utf8", &[TextOrBytes], ReturnType::Text, Always, utf8)
+        .fails(Fails::ForBadInput)
+        .collated(Collated::Keeps),
+    define("try_validate_utf8", &[TextOrBytes], ReturnType::Text, Always, utf8).collated(Collated::Keeps),
+    define("to_binary", &[Text, Text], ReturnType::Bytes, Always, to_binary)
+        .least(1)
+        .fails(Fails::ForBadInput)
+        .collated(Collated::Reads),
+    define("try_to_binary", &[Text, Text], ReturnType::Bytes, Always, to_binary).least(1).collated(Collated::Reads),
 ];
 
 pub(super) fn write_hex(out: &mut String, bytes: &[u8]) {

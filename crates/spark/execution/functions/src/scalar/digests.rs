@@ -7,18 +7,23 @@ use arrow::datatypes::{Int32Type, Int64Type};
 use sha2::Digest;
 
 use super::codes::write_hex;
+use super::properties::{Collated, DefaultArg};
 use super::table::Arg::{Bytes, Int, Text};
 use super::table::{
-    ArrayResult, Call, FunctionDef, Nulls, ReturnType, bytes, define, each, each_bytes, each_text, invalid_parameter,
-    numbers, text,
+    ArrayResult, Call, Fails, FunctionDef, Nulls, ReturnType, bytes, define, each, each_bytes, each_text,
+    invalid_parameter, numbers, text,
 };
 
 pub const TABLE: &[FunctionDef] = &[
-    define("crc32", &[Bytes], ReturnType::Long, Nulls::Given, crc32),
-    define("md5", &[Bytes], ReturnType::Text, Nulls::Given, hex_digest),
-    define("sha1", &[Bytes], ReturnType::Text, Nulls::Given, hex_digest),
-    define("sha2", &[Bytes, Int], ReturnType::Text, Nulls::Always, hex_digest),
-    define("hmac", &[Bytes, Bytes, Text], ReturnType::Bytes, Nulls::Always, hmac),
+    define("crc32", &[Bytes], ReturnType::Long, Nulls::Given, crc32).fails(Fails::Never).collated(Collated::Reads),
+    define("md5", &[Bytes], ReturnType::Text, Nulls::Given, hex_digest).fails(Fails::Never).collated(Collated::Reads),
+    define("sha1", &[Bytes], ReturnType::Text, Nulls::Given, hex_digest)
+        .aliases(&["sha"])
+        .fails(Fails::Never)
+        .collated(Collated::Reads),
+    define("sha2", &[Bytes, Int], ReturnType::Text, Nulls::Always, hex_digest).collated(Collated::Reads),
+    define("hmac", &[Bytes, Bytes, Text], ReturnType::Bytes, Nulls::Always, hmac)
+        .defaults_from(2, &[DefaultArg::Text("SHA-256")]),
 ];
 
 /// A digest function and its block size in bytes.

@@ -1,9 +1,6 @@
 //! The effects of evaluating an expression: failure, nondeterminism and cost. The optimizer moves and duplicates only
 //! pure expressions.
 
-use std::collections::HashSet;
-use std::sync::LazyLock;
-
 use andiron_traversal::Traverse as _;
 use andiron_values::types::is_text;
 use arrow::datatypes::DataType;
@@ -16,47 +13,13 @@ use serde::{Deserialize, Serialize};
 use super::arithmetic::{Mode, Operator};
 use super::compiled::Compiled;
 use super::conditional::Conditional;
+use super::kernels::definition;
 use super::lambda::Kind;
-use super::udf::{ScalarKernel, SparkFunction, is_random};
+use super::table::Fails;
+use super::udf::{ScalarKernel, SparkFunction, TableKernel, is_random};
 
 /// The name of the call that marks the time of a micro-batch, which counts as random while filters are pushed down.
 pub const BATCH_TIME: &str = "batch_time";
-
-/// Functions that cannot fail. Every other function is assumed to be fallible.
-static INFALLIBLE: LazyLock<HashSet<&str>> = LazyLock::new(|| {
-    let names = "array array_contains array_field array_size ascii bit_length bitwise_not btrim concat concat_ws \
-        contains crc32 datediff dayofmonth dayofweek dayofyear endswith get get_json_object greatest hash \
-        hour initcap instr isnan json_field json_values least left length locate lower ltrim map_entries map_keys map_value \
-        map_values md5 minute month monotonically_increasing_id normalize not_null nullable \
-        octet_length quarter rand randn reinterpret reverse right rtrim second sha1 size sortable \
-        spark_partition_id startswith struct substring substring_index translate trim unix_date \
-        unix_micros unix_millis unix_seconds upper uuid weekday weekofyear xor xxhash64 year";
-    names.split(' ').collect()
-});
-
-/// Functions that fail only for an invalid pattern, which does not depend on the row if it is a literal.
-const INFALLIBLE_WITH_LITERAL_PATTERN: &[&str] = &["date_format", "ilike", "like", "regexp_replace", "rlike", "split"];
-
-/// Functions that reject malformed input in any mode.
-const VALIDATING: &[&str] = &[
-    "assert_true",
-    "raise_error",
-    "to_binary",
-    "to_number",
-    "unbase64",
-    "url_decode",
-    "validate_utf8",
-    "parse_json",
-    "aes_decrypt",
-    "variant_get",
-    "variant_insert",
-    "variant_set",
-    "variant_array_append",
-];
-
-/// Functions that reject malformed input or a missing index in ANSI mode.
-const VALIDATING_IF_ANSI: &[&str] =
-    &["array_item", "element_at", "elt", "make_date", "make_timestamp", "parse_time", "parse_url"];
 
 /// The kind of input for which an expression can fail.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -202,8 +165,8 @@ fn call_effects(call: &ScalarFunction) -> Effects {
         }
         Some(ScalarKernel::Table(kernel)) => Effects {
             determinism: determinism(call),
-            is_expensive: call.name().ends_with("parse_json"),
-            ..failing(function_failure(call, kernel.rules.ansi))
+            is_expensive: definition(call.name()).is_some_and(|definition| definition.is_expensive),
+            ..failing(function_failure(call, kernel))
         },
     }
 }
@@ -220,15 +183,14 @@ fn arithmetic_failure(operator: Operator, args: &[Expr]) -> Failure {
     }
 }
 
-fn function_failure(call: &ScalarFunction, ansi: bool) -> Failure {
-    let is_among = |names: &[&str]| names.contains(&call.name());
+fn function_failure(call: &ScalarFunction, kernel: &TableKernel) -> Failure {
     let has_literal_pattern = || call.args.iter().skip(1).all(|arg| matches!(arg, Expr::Literal(..)));
-    if INFALLIBLE.contains(call.name()) || (is_among(INFALLIBLE_WITH_LITERAL_PATTERN) && has_literal_pattern()) {
-        Failure::Never
-    } else if is_among(VALIDATING) || call.name().starts_with("xpath") || (ansi && is_among(VALIDATING_IF_ANSI)) {
-        Failure::Common
-    } else {
-        Failure::Rare
+    match kernel.id.fails(call.name()) {
+        Fails::Never => Failure::Never,
+        Fails::ForBadPattern if has_literal_pattern() => Failure::Never,
+        Fails::ForBadInput | Fails::OnPurpose => Failure::Common,
+        Fails::ForBadInputIfAnsi if kernel.rules.ansi => Failure::Common,
+        Fails::Rarely | Fails::ForBadPattern | Fails::ForBadInputIfAnsi => Failure::Rare,
     }
 }
 

@@ -5,16 +5,33 @@ use std::sync::Arc;
 
 use andiron_function_def::murmur::{Murmur, murmur3};
 use andiron_values::SparkError;
+use andiron_values::types::has_variant;
 use arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array};
 use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int32Type, Int64Type, IntervalUnit};
 
-use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, bytes, define, list, map, numbers, range};
+use super::restrictions::{Checked, WrittenCall};
+use super::table::{
+    Arg, ArrayResult, Call, Fails, FunctionDef, Nulls, ReturnType, bytes, define, list, map, numbers, range,
+};
 
 pub const TABLE: &[FunctionDef] = &[
-    define("hash", &[], ReturnType::Int, Nulls::Never, hash).more(Arg::Any),
-    define("xxhash64", &[], ReturnType::Long, Nulls::Never, xxhash64).more(Arg::Any),
+    define("hash", &[], ReturnType::Int, Nulls::Never, hash)
+        .more(Arg::Any)
+        .restriction(check_no_variant)
+        .fails(Fails::Never),
+    define("xxhash64", &[], ReturnType::Long, Nulls::Never, xxhash64)
+        .more(Arg::Any)
+        .restriction(check_no_variant)
+        .fails(Fails::Never),
 ];
+
+fn check_no_variant(call: &dyn WrittenCall) -> Checked {
+    if call.types().iter().copied().any(has_variant) {
+        return Err(call.incompatible_types("HASH_VARIANT_TYPE"));
+    }
+    Ok(())
+}
 
 /// A hash function over the three representations to which all values are reduced.
 trait Hasher: Copy + 'static {

@@ -17,14 +17,16 @@ use super::calendar::{days_in_month, plus_months, timestamps};
 use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, micros, numbers, text};
 
 pub const TABLE: &[FunctionDef] = &[
-    define("timestampadd", &[Arg::Text, Arg::Long, Arg::AnyTimestamp], ReturnType::Last, Nulls::Given, timestampadd),
+    define("timestampadd", &[Arg::Text, Arg::Long, Arg::AnyTimestamp], ReturnType::Last, Nulls::Given, timestampadd)
+        .aliases(&["timestamp_add"]),
     define(
         "timestampdiff",
         &[Arg::Text, Arg::Timestamp, Arg::Timestamp],
         ReturnType::Long,
         Nulls::Given,
         timestampdiff,
-    ),
+    )
+    .aliases(&["timestamp_diff"]),
 ];
 
 pub const YEAR_MONTH: DataType = DataType::Interval(IntervalUnit::YearMonth);

@@ -7,14 +7,22 @@ use andiron_values::SparkError;
 use arrow::array::{ArrayRef, StringViewBuilder, StructArray};
 use arrow::datatypes::{DataType, Int32Type};
 
-use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, each_text, each_texts, text};
+use super::properties::Collated;
+use super::restrictions::check_first_is_string;
+use super::table::{
+    Arg, ArrayResult, Call, Fails, FunctionDef, Nulls, ReturnType, define, each, each_text, each_texts, text,
+};
 use crate::result_limit::check_result_size;
 
 pub const TABLE: &[FunctionDef] = &[
-    define("get_json_object", &[Arg::Text, Arg::Text], ReturnType::Text, Nulls::Always, get_json_object),
-    define("json_field", &[Arg::Text, Arg::Text], ReturnType::Text, Nulls::Always, json_field),
-    define("json_array_length", &[Arg::Text], ReturnType::Int, Nulls::Always, json_array_length),
-    define("json_object_keys", &[Arg::Text], ReturnType::Texts, Nulls::Always, json_object_keys),
+    define("get_json_object", &[Arg::Text, Arg::Text], ReturnType::Text, Nulls::Always, get_json_object)
+        .fails(Fails::Never)
+        .collated(Collated::Reads),
+    define("json_field", &[Arg::Text, Arg::Text], ReturnType::Text, Nulls::Always, json_field).fails(Fails::Never),
+    define("json_array_length", &[Arg::Text], ReturnType::Int, Nulls::Always, json_array_length)
+        .restriction(check_first_is_string),
+    define("json_object_keys", &[Arg::Text], ReturnType::Texts, Nulls::Always, json_object_keys)
+        .restriction(check_first_is_string),
 ];
 
 /// Parses a path such as `$.a['b'][0][*]`. Returns `None` if Spark rejects it too, in which case the result is null.

@@ -11,6 +11,8 @@ use arrow::compute;
 use arrow::datatypes::{DataType, Int32Type, UInt32Type};
 
 use super::keys::{KeyMap, Keys};
+use super::properties::{Collated, DefaultArg, IntervalFields};
+use super::restrictions::{Checked, WrittenCall, check_element_type};
 use super::table::{
     Arg, ArrayResult, Call, FunctionDef, ListOffsets, Nulls, ReturnType, cast_if_needed, define, each, each_boolean,
     each_text, element_of, list, nulls_of, numbers, range, take_index, text,
@@ -19,24 +21,101 @@ use super::table::{
 pub const TABLE: &[FunctionDef] = &[
     define("pandas binary_search", &[Ordered, Element], ReturnType::Int, Given, binary_search),
     define("pandas modes", &[Ordered], ReturnType::Same, Given, super::finish::modes),
-    define("array_distinct", &[Ordered], ReturnType::Same, Given, array_distinct),
-    define("array_compact", &[List], ReturnType::Same, Given, array_compact),
-    define("array_remove", &[Ordered, Element], ReturnType::Same, Given, array_remove),
-    define("array_except", &[Ordered, Same], ReturnType::Same, Given, array_set),
-    define("array_intersect", &[Ordered, Same], ReturnType::Same, Given, array_set),
-    define("array_union", &[Ordered, Same], ReturnType::Same, Given, array_set),
-    define("arrays_overlap", &[Ordered, Same], ReturnType::Boolean, Nulls::Elements, arrays_overlap),
-    define("array_join", &[Arg::Texts, Text, Text], ReturnType::Text, Given, array_join).least(2),
-    define("array_max", &[Ordered], ReturnType::Element, Always, array_max),
-    define("array_min", &[Ordered], ReturnType::Element, Always, array_max),
-    define("array_append", &[List, Element], ReturnType::Extended, Nulls::First, array_append),
-    define("array_prepend", &[List, Element], ReturnType::Extended, Nulls::First, array_append),
-    define("array_insert", &[List, Int, Element], ReturnType::Extended, Given, array_insert),
-    define("sort_array", &[Ordered, Boolean], ReturnType::Same, Given, sort_array),
-    define("array_sort", &[Ordered], ReturnType::Same, Given, sort_array),
-    define("slice", &[List, Int, Int], ReturnType::Same, Given, slice),
-    define("flatten", &[Arg::Lists], ReturnType::Element, Nulls::Elements, flatten),
+    define("array_distinct", &[Ordered], ReturnType::Same, Given, array_distinct)
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::First),
+    define("array_compact", &[List], ReturnType::Same, Given, array_compact)
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::First),
+    define("array_remove", &[Ordered, Element], ReturnType::Same, Given, array_remove)
+        .restriction(check_remove)
+        .collated(Collated::Alike),
+    define("array_except", &[Ordered, Same], ReturnType::Same, Given, array_set)
+        .restriction(check_two_lists)
+        .collated(Collated::Alike)
+        .interval_fields(IntervalFields::All),
+    define("array_intersect", &[Ordered, Same], ReturnType::Same, Given, array_set)
+        .restriction(check_two_lists)
+        .collated(Collated::Alike)
+        .interval_fields(IntervalFields::All),
+    define("array_union", &[Ordered, Same], ReturnType::Same, Given, array_set)
+        .restriction(check_two_lists)
+        .collated(Collated::Alike)
+        .interval_fields(IntervalFields::All),
+    define("arrays_overlap", &[Ordered, Same], ReturnType::Boolean, Nulls::Elements, arrays_overlap)
+        .restriction(check_two_lists)
+        .collated(Collated::Alike),
+    define("array_join", &[Arg::Texts, Text, Text], ReturnType::Text, Given, array_join)
+        .least(2)
+        .collated(Collated::Joins),
+    define("array_max", &[Ordered], ReturnType::Element, Always, array_max)
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::Element),
+    define("array_min", &[Ordered], ReturnType::Element, Always, array_max)
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::Element),
+    define("array_append", &[List, Element], ReturnType::Extended, Nulls::First, array_append)
+        .restriction(check_append)
+        .collated(Collated::Alike)
+        .interval_fields(IntervalFields::Extended),
+    define("array_prepend", &[List, Element], ReturnType::Extended, Nulls::First, array_append)
+        .restriction(check_append)
+        .collated(Collated::Alike)
+        .interval_fields(IntervalFields::Extended),
+    define("array_insert", &[List, Int, Element], ReturnType::Extended, Given, array_insert)
+        .collated(Collated::Alike)
+        .interval_fields(IntervalFields::Extended),
+    define("sort_array", &[Ordered, Boolean], ReturnType::Same, Given, sort_array)
+        .defaults_from(1, &[DefaultArg::Boolean(true)])
+        .restriction(check_sort_array)
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::First),
+    define("array_sort", &[Ordered], ReturnType::Same, Given, sort_array)
+        .restriction(check_array_sort)
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::First),
+    define("slice", &[List, Int, Int], ReturnType::Same, Given, slice)
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::First),
+    define("flatten", &[Arg::Lists], ReturnType::Element, Nulls::Elements, flatten)
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::Element),
 ];
+
+fn check_array_sort(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [DataType::Null] => Err(call.wrong_type(0, "ARRAY")),
+        _ => Ok(()),
+    }
+}
+
+fn check_sort_array(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [_, _] => call.check_foldable(1, "ascendingOrder"),
+        _ => Ok(()),
+    }
+}
+
+fn check_append(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [DataType::Null, _] => Err(call.wrong_type(0, "ARRAY")),
+        _ => check_element_type(call),
+    }
+}
+
+fn check_remove(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [DataType::Null, _] => Err(call.incompatible_types("ARRAY_FUNCTION_DIFF_TYPES")),
+        _ => check_element_type(call),
+    }
+}
+
+fn check_two_lists(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [DataType::Null, _] | [_, DataType::Null] => Err(call.incompatible_types("BINARY_ARRAY_DIFF_TYPES")),
+        _ => Ok(()),
+    }
+}
 
 /// Builds lists from the elements of other arrays, each given as (source, index).
 pub(crate) struct ListInterleaver {

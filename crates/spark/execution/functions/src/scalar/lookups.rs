@@ -16,20 +16,65 @@ use arrow::datatypes::{DataType, Int32Type, Int64Type, UInt32Type};
 
 use super::keys::{KeyMap, Keys};
 use super::lists::invalid_zero;
+use super::properties::{Collated, IntervalFields};
+use super::restrictions::{Checked, WrittenCall, check_element_type, check_no_null_type};
 use super::table::{
-    Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, each_boolean, list, map, numbers, range,
-    take_index,
+    Arg, ArrayResult, Call, Fails, FunctionDef, Nulls, ReturnType, define, each, each_boolean, list, map, numbers,
+    pair_of, range, take_index,
 };
 use super::text::invalid_index;
 
 pub const TABLE: &[FunctionDef] = &[
-    define("array_size", &[List], ReturnType::Int, Given, array_size),
-    define("array_contains", &[Ordered, Element], ReturnType::Boolean, Nulls::Elements, array_contains),
-    define("array_position", &[Ordered, Element], ReturnType::Long, Given, array_position),
-    define("element_at", &[List, Int], ReturnType::Element, Always, get),
-    define("try_element_at", &[List, Int], ReturnType::Element, Always, get),
-    define("get", &[List, Int], ReturnType::Element, Always, get),
+    define("array_size", &[List], ReturnType::Int, Given, array_size).fails(Fails::Never).collated(Collated::Generic),
+    define("array_contains", &[Ordered, Element], ReturnType::Boolean, Nulls::Elements, array_contains)
+        .restriction(check_no_null_type)
+        .fails(Fails::Never)
+        .collated(Collated::Alike),
+    define("array_position", &[Ordered, Element], ReturnType::Long, Given, array_position)
+        .restriction(check_position)
+        .collated(Collated::Alike),
+    define("element_at", &[List, Int], ReturnType::Element, Always, get)
+        .restriction(check_element_at)
+        .fails(Fails::ForBadInputIfAnsi)
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::Element),
+    define("try_element_at", &[List, Int], ReturnType::Element, Always, get)
+        .restriction(check_element_at)
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::Element),
+    define("get", &[List, Int], ReturnType::Element, Always, get)
+        .restriction(check_get)
+        .fails(Fails::Never)
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::Element),
 ];
+
+fn check_position(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [DataType::Null, _] => Err(call.incompatible_types("NULL_TYPE")),
+        _ => check_element_type(call),
+    }
+}
+
+fn check_get(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [DataType::Null, _] => Err(call.wrong_type(0, "ARRAY")),
+        _ => Ok(()),
+    }
+}
+
+fn check_element_at(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [DataType::List(_), DataType::Int8 | DataType::Int16 | DataType::Int32] => Ok(()),
+        // Spark rejects this too; programs written for Andiron may rely on it.
+        [DataType::List(_), DataType::Int64] if call.name() == "element_at" => Ok(()),
+        [DataType::List(_), _] => Err(call.wrong_type(1, "INT")),
+        [map @ DataType::Map(..), key] if !call.has_exact_common_type(&pair_of(map).0, key) => {
+            Err(call.incompatible_types("MAP_FUNCTION_DIFF_TYPES"))
+        }
+        _ => check_get(call),
+    }
+}
 
 /// The given rows of a column of arrays or maps, as the first argument of these functions.
 pub(super) fn shared(collections: ArrayRef, rows: UInt32Array) -> ArrayResult {

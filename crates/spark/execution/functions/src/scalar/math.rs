@@ -12,7 +12,8 @@ use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int8T
 
 use super::arithmetic::overflow;
 use super::intervals::{CALENDAR, amounts, build_ansi_intervals};
-use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, numbers};
+use super::properties::Spelling;
+use super::table::{Arg, ArrayResult, Call, Fails, FunctionDef, Nulls, ReturnType, define, each, numbers};
 
 /// Defines a function of one DOUBLE. Spark declares its result nullable.
 macro_rules! real {
@@ -47,44 +48,50 @@ macro_rules! real2 {
 }
 
 pub const TABLE: &[FunctionDef] = &[
-    real!("acos", libm::acos),
-    define("acosh", &[Double], ReturnType::Double, Always, inverse_hyperbolic),
-    real!("asin", libm::asin),
-    define("asinh", &[Double], ReturnType::Double, Always, inverse_hyperbolic),
-    real!("atan", libm::atan),
-    real!("atanh", |x| 0.5 * (x.ln_1p() - (-x).ln_1p())),
-    real!("cbrt", libm::cbrt),
-    real!("cos", f64::cos),
-    real!("cosh", libm::cosh),
-    real!("cot", |x| 1.0 / x.tan()),
-    real!("csc", |x| 1.0 / libm::sin(x)),
-    real!("degrees", |x| x * (180.0 / std::f64::consts::PI)),
-    real!("exp", libm::exp),
-    real!("expm1", libm::expm1),
-    real!("radians", |x| x * (std::f64::consts::PI / 180.0)),
+    real!("acos", libm::acos).spelling(Spelling::UpperCase),
+    define("acosh", &[Double], ReturnType::Double, Always, inverse_hyperbolic).spelling(Spelling::UpperCase),
+    real!("asin", libm::asin).spelling(Spelling::UpperCase),
+    define("asinh", &[Double], ReturnType::Double, Always, inverse_hyperbolic).spelling(Spelling::UpperCase),
+    real!("atan", libm::atan).spelling(Spelling::UpperCase),
+    real!("atanh", |x| 0.5 * (x.ln_1p() - (-x).ln_1p())).spelling(Spelling::UpperCase),
+    real!("cbrt", libm::cbrt).spelling(Spelling::UpperCase),
+    real!("cos", f64::cos).spelling(Spelling::UpperCase),
+    real!("cosh", libm::cosh).spelling(Spelling::UpperCase),
+    real!("cot", |x| 1.0 / x.tan()).spelling(Spelling::UpperCase),
+    real!("csc", |x| 1.0 / libm::sin(x)).spelling(Spelling::UpperCase),
+    real!("degrees", |x| x * (180.0 / std::f64::consts::PI)).spelling(Spelling::UpperCase),
+    real!("exp", libm::exp).spelling(Spelling::UpperCase),
+    real!("expm1", libm::expm1).spelling(Spelling::UpperCase),
+    real!("radians", |x| x * (std::f64::consts::PI / 180.0)).spelling(Spelling::UpperCase),
     real!("rint", f64::round_ties_even),
-    real!("sec", |x| 1.0 / x.cos()),
-    real!("signum", |x| if x == 0.0 || x.is_nan() { x } else { x.signum() }),
-    real!("sin", libm::sin),
-    real!("sinh", libm::sinh),
-    real!("sqrt", f64::sqrt),
-    real!("tan", f64::tan),
-    real!("tanh", libm::tanh),
+    real!("sec", |x| 1.0 / x.cos()).spelling(Spelling::UpperCase),
+    real!("signum", |x| if x == 0.0 || x.is_nan() { x } else { x.signum() })
+        .aliases(&["sign"])
+        .spelling(Spelling::UpperCase),
+    real!("sin", libm::sin).spelling(Spelling::UpperCase),
+    real!("sinh", libm::sinh).spelling(Spelling::UpperCase),
+    real!("sqrt", f64::sqrt).spelling(Spelling::UpperCase),
+    real!("tan", f64::tan).spelling(Spelling::UpperCase),
+    real!("tanh", libm::tanh).spelling(Spelling::UpperCase),
     logarithm!("ln", 0.0, libm::log),
-    logarithm!("log10", 0.0, libm::log10),
-    logarithm!("log2", 0.0, |x| libm::log(x) / libm::log(2.0)),
-    logarithm!("log1p", -1.0, libm::log1p),
-    real2!("atan2", |y, x| libm::atan2(y + 0.0, x + 0.0)),
-    real2!("hypot", libm::hypot),
-    real2!("power", |x, y| if x.abs() == 1.0 && !y.is_finite() { f64::NAN } else { libm::pow(x, y) }),
-    define("log", &[Double, Double], ReturnType::Double, Always, log),
-    define("isnan", &[Double], ReturnType::Boolean, Nulls::Never, isnan),
+    logarithm!("log10", 0.0, libm::log10).spelling(Spelling::UpperCase),
+    logarithm!("log2", 0.0, |x| libm::log(x) / libm::log(2.0)).spelling(Spelling::UpperCase),
+    logarithm!("log1p", -1.0, libm::log1p).spelling(Spelling::UpperCase),
+    real2!("atan2", |y, x| libm::atan2(y + 0.0, x + 0.0)).spelling(Spelling::UpperCase),
+    real2!("hypot", libm::hypot).spelling(Spelling::UpperCase),
+    real2!("power", |x, y| if x.abs() == 1.0 && !y.is_finite() { f64::NAN } else { libm::pow(x, y) })
+        .aliases(&["pow"])
+        .spelling(Spelling::UpperCase),
+    define("log", &[Double, Double], ReturnType::Double, Always, log).spelling(Spelling::UpperCase),
+    define("isnan", &[Double], ReturnType::Boolean, Nulls::Never, isnan).fails(Fails::Never),
     define("bitmap_bit_position", &[Long], ReturnType::Long, Given, bitmap_position),
     define("bitmap_bucket_number", &[Long], ReturnType::Long, Given, bitmap_position),
     define("bitmap_count", &[Arg::Only(&Arg::Bytes)], ReturnType::Long, Given, bitmap_count),
     define("factorial", &[Int], ReturnType::Long, Always, factorial),
     define("bit_count", &[Arg::Only(&Integral)], ReturnType::Int, Given, bit_count),
-    define("bitwise_not", &[Arg::Only(&Integral)], ReturnType::Same, Given, bitwise_not),
+    define("bitwise_not", &[Arg::Only(&Integral)], ReturnType::Same, Given, bitwise_not)
+        .aliases(&["~"])
+        .fails(Fails::Never),
     define("width_bucket", &[Double, Double, Double, Long], ReturnType::Long, Always, width_bucket),
 ];
 

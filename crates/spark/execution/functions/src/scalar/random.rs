@@ -10,21 +10,48 @@ use datafusion_expr::Expr;
 use datafusion_expr::expr::ScalarFunction;
 
 use super::lists::select_elements;
+use super::properties::{Collated, IntervalFields, Spelling};
+use super::restrictions::{Checked, WrittenCall, not_constant};
 use super::table::{
-    Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each_text, invalid_parameter, list, numbers,
+    Arg, ArrayResult, Call, Fails, FunctionDef, Nulls, ReturnType, define, each_text, invalid_parameter, list, numbers,
     take_index,
 };
 
 /// The seed is the last argument; null selects a random seed.
 pub const TABLE: &[FunctionDef] = &[
-    define("rand", &[Arg::Long], ReturnType::Double, Nulls::Never, rand),
-    define("randn", &[Arg::Long], ReturnType::Double, Nulls::Never, rand),
-    define("randstr", &[Arg::Int, Arg::Long], ReturnType::Text, Nulls::Never, randstr),
-    define("uuid", &[Arg::Long], ReturnType::Text, Nulls::Never, uuid),
-    define("shuffle", &[Arg::List, Arg::Long], ReturnType::Same, Nulls::First, shuffle),
-    define("monotonically_increasing_id", &[], ReturnType::Long, Nulls::Never, monotonically_increasing_id),
-    define("spark_partition_id", &[], ReturnType::Int, Nulls::Never, partition_id),
+    define("rand", &[Arg::Long], ReturnType::Double, Nulls::Never, rand)
+        .aliases(&["random"])
+        .spelling(Spelling::Always("rand"))
+        .restriction(check_seed)
+        .fails(Fails::Never),
+    define("randn", &[Arg::Long], ReturnType::Double, Nulls::Never, rand).restriction(check_seed).fails(Fails::Never),
+    define("randstr", &[Arg::Int, Arg::Long], ReturnType::Text, Nulls::Never, randstr).restriction(check_length),
+    define("uuid", &[Arg::Long], ReturnType::Text, Nulls::Never, uuid).fails(Fails::Never),
+    define("shuffle", &[Arg::List, Arg::Long], ReturnType::Same, Nulls::First, shuffle)
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::First),
+    define("monotonically_increasing_id", &[], ReturnType::Long, Nulls::Never, monotonically_increasing_id)
+        .fails(Fails::Never),
+    define("spark_partition_id", &[], ReturnType::Int, Nulls::Never, partition_id)
+        .spelling(Spelling::UpperCase)
+        .fails(Fails::Never),
 ];
+
+fn check_seed(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [_] if !call.is_constant(0)? => Err(not_constant(call, "SEED_EXPRESSION_IS_UNFOLDABLE", "seed")),
+        _ => Ok(()),
+    }
+}
+
+fn check_length(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [_, ..] if call.integer(0).is_some_and(i64::is_negative) => {
+            Err(call.mismatch("VALUE_OUT_OF_RANGE", "the `length` must not be negative"))
+        }
+        _ => Ok(()),
+    }
+}
 
 fn rand(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     if call.rows == 0 {

@@ -14,8 +14,10 @@ use arrow::datatypes::Int32Type;
 use datafusion_common::HashSet;
 use indexmap::IndexMap;
 
+use super::properties::{Collated, DefaultArg};
+use super::restrictions::{Checked, WrittenCall};
 use super::table::{
-    Arg, ArrayResult, Call, FunctionDef, KernelFn, Nulls, ReturnType, define, each, each_boolean, each_text,
+    Arg, ArrayResult, Call, Fails, FunctionDef, KernelFn, Nulls, ReturnType, define, each, each_boolean, each_text,
     each_texts, numbers, text,
 };
 use super::text::{char_count, char_offset};
@@ -26,31 +28,62 @@ use Arg::{Int, Text};
 use Nulls::{Always, Given};
 
 pub const TABLE: &[FunctionDef] = &[
-    define("rlike", &[Text, Text], ReturnType::Boolean, Given, |call, args| by_pattern(call, args, rlike)),
-    define("like", &[Text, Text, Text], ReturnType::Boolean, Given, like).least(2),
-    define("ilike", &[Text, Text, Text], ReturnType::Boolean, Given, like).least(2),
-    define("split", &[Text, Text, Int], ReturnType::Parts, Given, |call, args| by_pattern(call, args, split)).least(2),
+    define("rlike", &[Text, Text], ReturnType::Boolean, Given, |call, args| by_pattern(call, args, rlike))
+        .aliases(&["regexp", "regexp_like"])
+        .fails(Fails::ForBadPattern)
+        .collated(Collated::Matches),
+    define("like", &[Text, Text, Text], ReturnType::Boolean, Given, like)
+        .least(2)
+        .restriction(check_escape)
+        .fails(Fails::ForBadPattern)
+        .collated(Collated::Like),
+    define("ilike", &[Text, Text, Text], ReturnType::Boolean, Given, like)
+        .least(2)
+        .restriction(check_escape)
+        .fails(Fails::ForBadPattern)
+        .collated(Collated::Like),
+    define("split", &[Text, Text, Int], ReturnType::Parts, Given, |call, args| by_pattern(call, args, split))
+        .defaults(&[DefaultArg::Int(-1)])
+        .fails(Fails::ForBadPattern)
+        .collated(Collated::Matches),
     define("regexp_replace", &[Text, Text, Text, Int], ReturnType::Text, Given, |call, args| {
         by_pattern(call, args, regexp_replace)
     })
-    .least(3),
+    .defaults(&[DefaultArg::Int(1)])
+    .fails(Fails::ForBadPattern)
+    .collated(Collated::Matches)
+    .prints_collations(true),
     define("regexp_extract", &[Text, Text, Int], ReturnType::Text, Given, |call, args| {
         by_pattern(call, args, regexp_extract)
     })
-    .least(2),
+    .defaults(&[DefaultArg::Int(1)])
+    .collated(Collated::Matches),
     define("regexp_extract_all", &[Text, Text, Int], ReturnType::Texts, Given, |call, args| {
         by_pattern(call, args, regexp_extract_all)
     })
-    .least(2),
-    define("regexp_count", &[Text, Text], ReturnType::Int, Given, |call, args| by_pattern(call, args, regexp_count)),
+    .defaults(&[DefaultArg::Int(1)])
+    .collated(Collated::Matches),
+    define("regexp_count", &[Text, Text], ReturnType::Int, Given, |call, args| by_pattern(call, args, regexp_count))
+        .collated(Collated::Matches),
     define("regexp_instr", &[Text, Text, Int], ReturnType::Int, Given, |call, args| {
         by_pattern(call, args, regexp_instr)
     })
-    .least(2),
+    .defaults(&[DefaultArg::Int(0)])
+    .collated(Collated::Matches),
     define("regexp_substr", &[Text, Text], ReturnType::Text, Always, |call, args| {
         by_pattern(call, args, regexp_substr)
-    }),
+    })
+    .collated(Collated::Matches),
 ];
+
+fn check_escape(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [_, _, _] if call.text(2).is_some_and(|escape| escape.chars().count() != 1) => {
+            Err(SparkError::analysis("INVALID_ESC", "42604", "The escape string must contain only one character."))
+        }
+        _ => Ok(()),
+    }
+}
 
 /// The number of patterns that a call keeps compiled.
 const PATTERNS_MAX: usize = 128;

@@ -12,22 +12,43 @@ use arrow::compute::{self, kernels::zip::zip};
 use arrow::datatypes::Int32Type;
 use memchr::memmem::{self, Finder};
 
+use super::properties::{Collated, DefaultArg};
 use super::table::{
-    Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, append, bytes, define, each, each_boolean, each_part,
-    each_text, invalid_parameter, numbers, text,
+    Arg, ArrayResult, Call, Fails, FunctionDef, Nulls, ReturnType, append, bytes, define, each, each_boolean,
+    each_part, each_text, invalid_parameter, numbers, text,
 };
 use super::text::{char_count, char_offset, to_int};
 
 pub const TABLE: &[FunctionDef] = &[
-    define("substring_index", &[Text, Text, Int], ReturnType::Text, Given, substring_index),
-    define("instr", &[Text, Text, Int, Int], ReturnType::Int, Given, instr).least(2),
-    define("locate", &[Text, Text, Int], ReturnType::Int, Given, locate).least(2),
-    define("contains", &[TextOrBytes, TextOrBytes], ReturnType::Boolean, Given, contains),
-    define("startswith", &[TextOrBytes, TextOrBytes], ReturnType::Boolean, Given, has_affix),
-    define("endswith", &[TextOrBytes, TextOrBytes], ReturnType::Boolean, Given, has_affix),
-    define("replace", &[Text, Text, Text], ReturnType::Text, Given, replace).least(2),
-    define("translate", &[Text, Text, Text], ReturnType::Text, Given, translate),
-    define("split_part", &[Text, Text, Int], ReturnType::Text, Always, split_part),
+    define("substring_index", &[Text, Text, Int], ReturnType::Text, Given, substring_index)
+        .fails(Fails::Never)
+        .collated(Collated::Searches),
+    define("instr", &[Text, Text, Int, Int], ReturnType::Int, Given, instr)
+        .least(2)
+        .defaults_from(3, &[DefaultArg::Int(1)])
+        .fails(Fails::Never)
+        .collated(Collated::Searches),
+    define("locate", &[Text, Text, Int], ReturnType::Int, Given, locate)
+        .aliases(&["position"])
+        .defaults(&[DefaultArg::Int(1)])
+        .fails(Fails::Never)
+        .collated(Collated::Searches),
+    define("contains", &[TextOrBytes, TextOrBytes], ReturnType::Boolean, Given, contains)
+        .fails(Fails::Never)
+        .collated(Collated::Searches),
+    define("startswith", &[TextOrBytes, TextOrBytes], ReturnType::Boolean, Given, has_affix)
+        .fails(Fails::Never)
+        .collated(Collated::Searches),
+    define("endswith", &[TextOrBytes, TextOrBytes], ReturnType::Boolean, Given, has_affix)
+        .fails(Fails::Never)
+        .collated(Collated::Searches),
+    define("replace", &[Text, Text, Text], ReturnType::Text, Given, replace)
+        .defaults(&[DefaultArg::Text("")])
+        .collated(Collated::Searches),
+    define("translate", &[Text, Text, Text], ReturnType::Text, Given, translate)
+        .fails(Fails::Never)
+        .collated(Collated::Searches),
+    define("split_part", &[Text, Text, Int], ReturnType::Text, Always, split_part).collated(Collated::Searches),
 ];
 
 fn finder(part: &str) -> Result<Finder<'_>, SparkError> {

@@ -8,38 +8,88 @@ use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
 use arrow::datatypes::{DataType, Int32Type, Int64Type};
 
+use super::properties::{Collated, DefaultArg, IntervalFields};
 use super::table::{
-    Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, append, bytes, define, each, each_bytes, each_part,
+    Arg, ArrayResult, Call, Fails, FunctionDef, Nulls, ReturnType, append, bytes, define, each, each_bytes, each_part,
     each_text, list, numbers, range, text,
 };
 use crate::result_limit::check_result_size;
 
 pub const TABLE: &[FunctionDef] = &[
-    define("upper", &[Text], ReturnType::Text, Given, change_case),
-    define("lower", &[Text], ReturnType::Text, Given, change_case),
-    define("initcap", &[Text], ReturnType::Text, Given, initcap),
-    define("trim", &[Text, Text], ReturnType::Text, Given, trim).least(1),
-    define("ltrim", &[Text, Text], ReturnType::Text, Given, trim).least(1),
-    define("rtrim", &[Text, Text], ReturnType::Text, Given, trim).least(1),
-    define("btrim", &[Text, Text], ReturnType::Text, Given, trim).least(1),
-    define("lpad", &[TextOrBytes, Int, TextOrBytes], ReturnType::Same, Given, pad),
-    define("rpad", &[TextOrBytes, Int, TextOrBytes], ReturnType::Same, Given, pad),
-    define("left", &[TextOrBytes, Int], ReturnType::Same, Given, left),
-    define("right", &[Text, Int], ReturnType::Text, Always, right),
-    define("substring", &[TextOrBytes, Int, Int], ReturnType::Same, Given, substring).least(2),
-    define("length", &[TextOrBytes], ReturnType::Int, Given, length),
-    define("octet_length", &[TextOrBytes], ReturnType::Int, Given, octet_length),
-    define("bit_length", &[TextOrBytes], ReturnType::Int, Given, octet_length),
-    define("ascii", &[Text], ReturnType::Int, Given, ascii),
-    define("chr", &[Long], ReturnType::Text, Given, chr),
-    define("repeat", &[Text, Int], ReturnType::Text, Given, repeat),
+    define("upper", &[Text], ReturnType::Text, Given, change_case)
+        .aliases(&["ucase"])
+        .fails(Fails::Never)
+        .collated(Collated::Keeps),
+    define("lower", &[Text], ReturnType::Text, Given, change_case)
+        .aliases(&["lcase"])
+        .fails(Fails::Never)
+        .collated(Collated::Keeps),
+    define("initcap", &[Text], ReturnType::Text, Given, initcap).fails(Fails::Never).collated(Collated::Keeps),
+    define("trim", &[Text, Text], ReturnType::Text, Given, trim)
+        .least(1)
+        .fails(Fails::Never)
+        .collated(Collated::Searches),
+    define("ltrim", &[Text, Text], ReturnType::Text, Given, trim)
+        .least(1)
+        .fails(Fails::Never)
+        .collated(Collated::Searches),
+    define("rtrim", &[Text, Text], ReturnType::Text, Given, trim)
+        .least(1)
+        .fails(Fails::Never)
+        .collated(Collated::Searches),
+    define("btrim", &[Text, Text], ReturnType::Text, Given, trim)
+        .least(1)
+        .fails(Fails::Never)
+        .collated(Collated::Searches)
+        .prints_collations(false),
+    define("lpad", &[TextOrBytes, Int, TextOrBytes], ReturnType::Same, Given, pad)
+        .defaults_from(2, &[DefaultArg::Text(" ")])
+        .collated(Collated::Joins),
+    define("rpad", &[TextOrBytes, Int, TextOrBytes], ReturnType::Same, Given, pad)
+        .defaults_from(2, &[DefaultArg::Text(" ")])
+        .collated(Collated::Joins),
+    define("left", &[TextOrBytes, Int], ReturnType::Same, Given, left).fails(Fails::Never).collated(Collated::Keeps),
+    define("right", &[Text, Int], ReturnType::Text, Always, right).fails(Fails::Never).collated(Collated::Keeps),
+    define("substring", &[TextOrBytes, Int, Int], ReturnType::Same, Given, substring)
+        .aliases(&["substr"])
+        .defaults(&[DefaultArg::Int(i32::MAX)])
+        .fails(Fails::Never)
+        .collated(Collated::Keeps),
+    define("length", &[TextOrBytes], ReturnType::Int, Given, length)
+        .aliases(&["character_length", "char_length", "len"])
+        .fails(Fails::Never)
+        .collated(Collated::Reads),
+    define("octet_length", &[TextOrBytes], ReturnType::Int, Given, octet_length)
+        .fails(Fails::Never)
+        .collated(Collated::Reads),
+    define("bit_length", &[TextOrBytes], ReturnType::Int, Given, octet_length)
+        .fails(Fails::Never)
+        .collated(Collated::Reads),
+    define("ascii", &[Text], ReturnType::Int, Given, ascii).fails(Fails::Never).collated(Collated::Reads),
+    define("chr", &[Long], ReturnType::Text, Given, chr).aliases(&["char"]),
+    define("repeat", &[Text, Int], ReturnType::Text, Given, repeat).collated(Collated::Keeps),
     define("space", &[Int], ReturnType::Text, Given, space),
-    define("overlay", &[TextOrBytes, TextOrBytes, Int, Int], ReturnType::Same, Given, overlay).least(3),
-    define("concat_ws", &[Text], ReturnType::Text, First, concat_ws).more(Arg::TextOrTexts),
-    define("elt", &[Int, TextOrBytes], ReturnType::Last, Always, elt).more(TextOrBytes),
-    define("reverse", &[Text], ReturnType::Text, Given, reverse),
-    define("raise_error", &[Text], ReturnType::Null, Always, raise_error),
-    define("assert_true", &[Boolean, Text], ReturnType::Null, Always, assert_true),
+    define("overlay", &[TextOrBytes, TextOrBytes, Int, Int], ReturnType::Same, Given, overlay)
+        .defaults(&[DefaultArg::Int(-1)])
+        .collated(Collated::Joins),
+    define("concat_ws", &[Text], ReturnType::Text, First, concat_ws)
+        .more(Arg::TextOrTexts)
+        .fails(Fails::Never)
+        .collated(Collated::Joins),
+    define("elt", &[Int, TextOrBytes], ReturnType::Last, Always, elt)
+        .more(TextOrBytes)
+        .fails(Fails::ForBadInputIfAnsi)
+        .collated(Collated::Joins),
+    define("reverse", &[Text], ReturnType::Text, Given, reverse)
+        .fails(Fails::Never)
+        .collated(Collated::Keeps)
+        .interval_fields(IntervalFields::First),
+    define("raise_error", &[Text], ReturnType::Null, Always, raise_error)
+        .fails(Fails::OnPurpose)
+        .collated(Collated::Reads),
+    define("assert_true", &[Boolean, Text], ReturnType::Null, Always, assert_true)
+        .fails(Fails::OnPurpose)
+        .collated(Collated::Reads),
 ];
 
 #[inline]

@@ -11,9 +11,26 @@ use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
 use arrow::datatypes::{DataType, Decimal128Type};
 
-use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each_text, numbers, text};
+use super::properties::Collated;
+use super::restrictions::{Checked, WrittenCall};
+use super::table::{
+    Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each_text, invalid_parameter, numbers, text,
+};
 
-pub const TABLE: &[FunctionDef] = &[define("format_string", &[Text], ReturnType::Text, First, format_string).more(Any)];
+pub const TABLE: &[FunctionDef] = &[define("format_string", &[Text], ReturnType::Text, First, format_string)
+    .more(Any)
+    .aliases(&["printf"])
+    .restriction(check_indices)
+    .collated(Collated::Keeps)];
+
+fn check_indices(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [_, ..] if call.text(0).is_some_and(|format| format.contains("%0$")) => {
+            Err(invalid_parameter("ZERO_INDEX", call.name(), "strfmt", "expects %1$, %2$ and so on, but got %0$"))
+        }
+        _ => Ok(()),
+    }
+}
 
 /// Splits a decimal into its sign, integral digits and fractional digits.
 pub(super) fn decimal_parts(unscaled: i128, scale: i8) -> (bool, String, String) {

@@ -34,7 +34,7 @@ use super::kernels::KernelId;
 use super::lambda::LambdaCall;
 use super::lookups::shared;
 use super::string_types::StringKernel;
-use super::table::{Call, KernelFn, Nulls, Settings};
+use super::table::{Call, Fails, KernelFn, Nulls, Settings};
 
 /// The name of a call of `from_json` that may become a common subexpression.
 pub(super) const SHARED_FROM_JSON: &str = "shared_from_json";
@@ -70,6 +70,10 @@ impl ScalarKernel {
     /// Whether the rows of the first argument may be [`shared`].
     pub(super) fn is_lookup(&self, name: &str) -> bool {
         matches!(self, Self::Table(kernel) if kernel.id.is_lookup(name))
+    }
+
+    fn raises_error(&self, name: &str) -> bool {
+        matches!(self, Self::Table(kernel) if kernel.id.fails(name) == Fails::OnPurpose)
     }
 }
 
@@ -120,11 +124,6 @@ pub fn is_random(name: &str) -> bool {
     super::random::TABLE.iter().any(|definition| definition.name == name)
 }
 
-/// Whether a function exists to raise an error, which it must do only if there is a row.
-fn raises_error(name: &str) -> bool {
-    matches!(name, "raise_error" | "assert_true")
-}
-
 impl SparkFunction {
     pub fn new(name: Cow<'static, str>, kernel: ScalarKernel, returns: DataType, arity: usize) -> Self {
         let volatility = match &kernel {
@@ -136,7 +135,7 @@ impl SparkFunction {
             ScalarKernel::Lambda(call) if call.lambdas.iter().any(|lambda| lambda.body.is_volatile()) => {
                 Volatility::Volatile
             }
-            ScalarKernel::Table(_) if raises_error(&name) => Volatility::Stable,
+            ScalarKernel::Table(_) if kernel.raises_error(&name) => Volatility::Stable,
             _ => Volatility::Immutable,
         };
         let signature = if arity == 0 { Signature::nullary(volatility) } else { Signature::any(arity, volatility) };
@@ -248,7 +247,7 @@ impl ScalarUDFImpl for SparkFunction {
         }
 
         let per_row = is_random(&self.name)
-            || raises_error(&self.name)
+            || self.kernel.raises_error(&self.name)
             || matches!(self.kernel, ScalarKernel::Plugged(_))
             || (matches!(self.kernel, ScalarKernel::Lambda(_)) && self.signature.volatility == Volatility::Volatile)
             || matches!(&self.kernel, ScalarKernel::Bound(call) if call.kernel().is_per_row());

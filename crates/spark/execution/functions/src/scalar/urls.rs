@@ -4,14 +4,19 @@ use andiron_values::{Exception, SparkError};
 use arrow::array::ArrayRef;
 
 use super::arithmetic::Mode;
+use super::properties::Collated;
 use super::table::Arg::Text;
-use super::table::{ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each_text, text};
+use super::table::{ArrayResult, Call, Fails, FunctionDef, Nulls, ReturnType, define, each_text, text};
 
 pub const TABLE: &[FunctionDef] = &[
-    define("url_encode", &[Text], ReturnType::Text, Nulls::Always, url_encode),
-    define("url_decode", &[Text], ReturnType::Text, Nulls::Always, url_decode),
+    define("url_encode", &[Text], ReturnType::Text, Nulls::Always, url_encode).collated(Collated::Reads),
+    define("url_decode", &[Text], ReturnType::Text, Nulls::Always, url_decode)
+        .fails(Fails::ForBadInput)
+        .collated(Collated::Reads),
     define("try_url_decode", &[Text], ReturnType::Text, Nulls::Always, url_decode),
-    define("parse_url", &[Text, Text, Text], ReturnType::Text, Nulls::Always, parse_url).least(2),
+    define("parse_url", &[Text, Text, Text], ReturnType::Text, Nulls::Always, parse_url)
+        .least(2)
+        .fails(Fails::ForBadInputIfAnsi),
     define("try_parse_url", &[Text, Text, Text], ReturnType::Text, Nulls::Always, parse_url).least(2),
 ];
 

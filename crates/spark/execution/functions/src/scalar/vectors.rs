@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, Float32Array, ListArray};
-use arrow::datatypes::{Float32Type, Float64Type};
+use arrow::datatypes::{DataType, Float32Type, Float64Type};
 
+use super::properties::DefaultArg;
+use super::restrictions::{Checked, WrittenCall};
 use super::table::Arg::{Double, Vector};
 use super::table::{ArrayResult, Call, FunctionDef, ListOffsets, Nulls, ReturnType, define, each, list, range};
 
@@ -13,9 +15,20 @@ pub const TABLE: &[FunctionDef] = &[
     define("vector_cosine_similarity", &[Vector, Vector], ReturnType::Float, Nulls::Always, compare_vectors),
     define("vector_inner_product", &[Vector, Vector], ReturnType::Float, Nulls::Always, compare_vectors),
     define("vector_l2_distance", &[Vector, Vector], ReturnType::Float, Nulls::Always, compare_vectors),
-    define("vector_norm", &[Vector, Double], ReturnType::Float, Nulls::Always, vector_norm),
-    define("vector_normalize", &[Vector, Double], ReturnType::Extended, Nulls::Always, normalize),
+    define("vector_norm", &[Vector, Double], ReturnType::Float, Nulls::Always, vector_norm)
+        .defaults_from(1, &[DefaultArg::Float(2.0)])
+        .restriction(check_degree),
+    define("vector_normalize", &[Vector, Double], ReturnType::Extended, Nulls::Always, normalize)
+        .defaults_from(1, &[DefaultArg::Float(2.0)])
+        .restriction(check_degree),
 ];
+
+fn check_degree(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [_, degree] if !matches!(degree, DataType::Float32 | DataType::Null) => Err(call.wrong_type(1, "FLOAT")),
+        _ => Ok(()),
+    }
+}
 
 fn vector(lists: &ListArray, row: usize) -> Option<&[f32]> {
     let (values, elements) = (lists.values().as_primitive::<Float32Type>(), range(lists.value_offsets(), row));

@@ -2,29 +2,53 @@
 
 use std::sync::Arc;
 
+use andiron_values::SparkError;
 use arrow::array::{Array, ArrayRef, StringViewArray};
 use arrow::datatypes::Int32Type;
 
+use super::properties::{Collated, DefaultArg};
+use super::restrictions::{Checked, WrittenCall, check_first_is_string};
 use super::table::{
     Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, each_boolean, each_text, nulls_of, numbers,
     text,
 };
 use super::text::to_int;
 
-use Arg::{Int, Text};
+use Arg::{Character, Int, Text};
 use Nulls::{Always, Given};
 
+const MASK_ARGS: &[Arg] =
+    &[Text, Character("upperChar"), Character("lowerChar"), Character("digitChar"), Character("otherChar")];
+
 pub const TABLE: &[FunctionDef] = &[
-    define("levenshtein", &[Text, Text, Int], ReturnType::Int, Given, levenshtein).least(2),
+    define("levenshtein", &[Text, Text, Int], ReturnType::Int, Given, levenshtein).least(2).collated(Collated::Joins),
     define("jaro_winkler_similarity", &[Text, Text], ReturnType::Double, Always, jaro_winkler),
-    define("soundex", &[Text], ReturnType::Text, Given, soundex),
-    define("find_in_set", &[Text, Text], ReturnType::Int, Given, find_in_set),
-    define("mask", &[Text, Text, Text, Text, Text], ReturnType::Text, Always, mask).least(1),
-    define("luhn_check", &[Text], ReturnType::Boolean, Always, luhn_check),
-    define("quote", &[Text], ReturnType::Text, Always, quote),
+    define("soundex", &[Text], ReturnType::Text, Given, soundex)
+        .restriction(check_first_is_string)
+        .collated(Collated::Reads),
+    define("find_in_set", &[Text, Text], ReturnType::Int, Given, find_in_set).collated(Collated::Searches),
+    define("mask", MASK_ARGS, ReturnType::Text, Always, mask)
+        .parameters(&["str", "upperChar", "lowerChar", "digitChar", "otherChar"])
+        .defaults(&[DefaultArg::Text("X"), DefaultArg::Text("x"), DefaultArg::Text("n"), DefaultArg::Null])
+        .restriction(check_mask)
+        .collated(Collated::Joins),
+    define("luhn_check", &[Text], ReturnType::Boolean, Always, luhn_check).collated(Collated::Reads),
+    define("quote", &[Text], ReturnType::Text, Always, quote).collated(Collated::Reads),
     define("collation", &[Text], ReturnType::Text, Nulls::Never, collation),
-    define("sentences", &[Text, Text, Text], ReturnType::Sentences, Always, sentences).least(1),
+    define("sentences", &[Text, Text, Text], ReturnType::Sentences, Always, sentences)
+        .defaults(&[DefaultArg::Text(""), DefaultArg::Text("")])
+        .collated(Collated::Keeps),
 ];
+
+fn check_mask(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [] => {
+            let message = "The function `mask` requires the parameter `str`.";
+            Err(SparkError::analysis("REQUIRED_PARAMETER_NOT_FOUND", "4274K", message))
+        }
+        _ => check_first_is_string(call),
+    }
+}
 
 fn levenshtein(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (a, b) = (text(&args[0])?, text(&args[1])?);

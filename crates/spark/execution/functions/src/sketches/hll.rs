@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use andiron_function_def::properties::DefaultArg;
 use andiron_function_def::summary::{Summary, SummaryCall, SummaryDef, SummaryResult, aggregate};
 use andiron_function_def::table::{
-    Arg, ArrayResult, Call, DefaultArg, FunctionDef, Nulls, ReturnType, bytes, define, each, each_bytes,
+    Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, bytes, define, each, each_bytes,
 };
 use andiron_values::{Exception, SparkError};
 use arrow::array::{ArrayRef, AsArray};

@@ -2,8 +2,9 @@
 
 use std::ops::RangeInclusive;
 
+use andiron_function_def::properties::DefaultArg;
 use andiron_function_def::summary::SummaryDef;
-use andiron_function_def::table::{Arg, DefaultArg, FunctionDef, bytes, numbers};
+use andiron_function_def::table::{Arg, FunctionDef, bytes, numbers};
 use andiron_values::{Exception, SparkError};
 use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Float64Type, Int64Type};

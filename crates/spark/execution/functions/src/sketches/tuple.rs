@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use andiron_function_def::properties::DefaultArg;
 use andiron_function_def::summary::{Summary, SummaryCall, SummaryResult, aggregate};
 use andiron_function_def::table::{
-    Arg, ArrayResult, Call, DefaultArg, FunctionDef, KernelFn, Nulls, ReturnType, bytes, define, each, each_bytes,
-    numbers, text,
+    Arg, ArrayResult, Call, FunctionDef, KernelFn, Nulls, ReturnType, bytes, define, each, each_bytes, numbers, text,
 };
 use andiron_values::SparkError;
 use arrow::array::{Array, ArrayRef, AsArray};

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use andiron_codecs::json::VariantParser;
 use andiron_codecs::parse_mode::malformed;
+use andiron_function_def::properties::{Collated, DefaultArg};
 use andiron_function_def::result_limit::check_result_size;
 use andiron_function_def::summary::{SummaryDef, aggregate};
 use andiron_function_def::table::{
-    Arg, ArrayResult, Call, DefaultArg, FunctionDef, ListOffsets, Nulls, ReturnType, define, each_boolean, each_text,
+    Arg, ArrayResult, Call, Fails, FunctionDef, ListOffsets, Nulls, ReturnType, define, each_boolean, each_text,
     element_of, text,
 };
 use andiron_values::SparkError;
@@ -29,17 +30,22 @@ const STRIP: &[Arg] = &[Arg::Variant, Arg::Constant(&FLAG, "include_arrays")];
 
 pub const TABLE: &[FunctionDef] = &[
     // The resolver appends the setting `spark.sql.variant.allowDuplicateKeys`.
-    define("parse_json", &[TEXT, FLAG], ReturnType::Variant, Nulls::Given, parse_json),
-    define("try_parse_json", &[TEXT, FLAG], ReturnType::Variant, Nulls::Always, parse_json),
+    define("parse_json", &[TEXT, FLAG], ReturnType::Variant, Nulls::Given, parse_json)
+        .fails(Fails::ForBadInput)
+        .expensive()
+        .collated(Collated::Reads),
+    define("try_parse_json", &[TEXT, FLAG], ReturnType::Variant, Nulls::Always, parse_json)
+        .expensive()
+        .collated(Collated::Reads),
     define("to_variant_object", &[Arg::Any], ReturnType::Variant, Nulls::Given, |_, args| to_variant(&args[0])),
     define("is_variant_null", &[Arg::Variant], ReturnType::Boolean, Nulls::Never, is_null),
     define("is_valid_variant", &[Arg::Variant], ReturnType::Boolean, Nulls::Given, is_valid),
     define("schema_of_variant", &[Arg::Variant], ReturnType::Text, Nulls::Given, schema_of),
-    define("variant_insert", PUT, ReturnType::Variant, Nulls::Given, put),
+    define("variant_insert", PUT, ReturnType::Variant, Nulls::Given, put).fails(Fails::ForBadInput),
     define("try_variant_insert", PUT, ReturnType::Variant, Nulls::Always, put),
-    define("variant_set", SET, ReturnType::Variant, Nulls::Given, put).defaults(TRUE),
+    define("variant_set", SET, ReturnType::Variant, Nulls::Given, put).defaults(TRUE).fails(Fails::ForBadInput),
     define("try_variant_set", SET, ReturnType::Variant, Nulls::Always, put).defaults(TRUE),
-    define("variant_array_append", PUT, ReturnType::Variant, Nulls::Given, put),
+    define("variant_array_append", PUT, ReturnType::Variant, Nulls::Given, put).fails(Fails::ForBadInput),
     define("try_variant_array_append", PUT, ReturnType::Variant, Nulls::Always, put),
     define("variant_delete", &[Arg::Variant, TEXT], ReturnType::Variant, Nulls::First, delete).more(TEXT),
     define("variant_strip_nulls", STRIP, ReturnType::Variant, Nulls::Given, strip_nulls).defaults(TRUE),

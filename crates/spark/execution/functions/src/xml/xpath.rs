@@ -6,7 +6,8 @@ mod syntax;
 use std::sync::Arc;
 
 use andiron_function_def::table::{
-    Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, each_boolean, each_text, each_texts, text,
+    Arg, ArrayResult, Call, Fails, FunctionDef, Nulls, ReturnType, define, each, each_boolean, each_text, each_texts,
+    text,
 };
 use andiron_values::{Exception, SparkError};
 use arrow::array::{ArrayRef, new_null_array};
@@ -28,7 +29,7 @@ pub const TABLE: &[FunctionDef] = &[
 
 const fn function(name: &'static str, returns: ReturnType) -> FunctionDef {
     const TEXT: Arg = Arg::Only(&Arg::Text);
-    define(name, &[TEXT, Arg::Constant(&TEXT, "path")], returns, Nulls::Always, run)
+    define(name, &[TEXT, Arg::Constant(&TEXT, "path")], returns, Nulls::Always, run).fails(Fails::ForBadInput)
 }
 
 fn run(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {

@@ -32,7 +32,9 @@ pub fn implicit_type(kind: Arg, from: &DataType, ansi: bool) -> Result<DataType,
         // A cast of these two types would make the result nullable.
         Arg::AsVariant => (true, kept_or(is_text(from) || from == &T::Date32, variant_type()), ""),
         Arg::TextOrTexts if is_list => return implicit_type(Arg::Texts, from, ansi),
-        Arg::Text | Arg::TextOrTexts => (!is_complex(from), kept_or(is_text(from), T::Utf8View), "STRING"),
+        Arg::Text | Arg::Character(_) | Arg::TextOrTexts => {
+            (!is_complex(from), kept_or(is_text(from), T::Utf8View), "STRING")
+        }
         Arg::TextOrBytes => (!is_complex(from), kept_or(is_text(from) || is_bytes(from), T::Utf8View), "STRING"),
         Arg::Bytes => (untyped || is_bytes(from), kept_or(is_bytes(from), T::BinaryView), "BINARY"),
         Arg::Boolean => (matches!(from, T::Boolean | T::Null) || (ansi && untyped), T::Boolean, "BOOLEAN"),
@@ -58,30 +60,6 @@ pub fn implicit_type(kind: Arg, from: &DataType, ansi: bool) -> Result<DataType,
         }
     };
     if allowed { Ok(to) } else { Err(name) }
-}
-
-/// The position of an argument that Spark does not cast, and the type that it must have.
-pub fn wrong_type(name: &str, types: &[&T]) -> Option<(usize, &'static str)> {
-    let is_string = |data_type: &T| is_text(data_type) || data_type.is_null();
-    let is_int = |data_type: &T| matches!(data_type, T::Int8 | T::Int16 | T::Int32);
-    Some(match (name, types) {
-        ("array_sort", [T::Null])
-        | ("array_append" | "array_prepend" | "element_at" | "try_element_at" | "get", [T::Null, _]) => (0, "ARRAY"),
-        // Spark rejects this too; programs written for Andiron may rely on it.
-        ("element_at", [T::List(_), T::Int64]) => return None,
-        ("element_at" | "try_element_at", [T::List(_), index]) if !is_int(index) => (1, "INT"),
-        ("array_repeat", [_, count]) if !is_int(count) && !count.is_null() => (1, "INT"),
-        ("soundex" | "mask" | "json_array_length" | "json_object_keys", [value, ..]) if !is_string(value) => {
-            (0, "STRING")
-        }
-        ("unix_timestamp" | "to_unix_timestamp", [value, ..]) if value.is_numeric() => (0, "STRING"),
-        ("map_from_entries", [entries]) if is_variant(&element_of(entries)) => (0, "ARRAY<STRUCT>"),
-        ("format_number", [value, _]) if is_text(value) => (0, "NUMERIC"),
-        ("vector_norm" | "vector_normalize", [_, degree]) if !matches!(degree, T::Float32 | T::Null) => (1, "FLOAT"),
-        ("isunknown" | "isnotunknown", [value]) if !matches!(value, T::Boolean | T::Null) => (0, "BOOLEAN"),
-        ("+", [T::Date32, days]) if is_text(days) => (1, "INT"),
-        _ => return None,
-    })
 }
 
 /// The result type of a function for arguments of these types.

@@ -1,5 +1,5 @@
-//! Aggregate functions. Each has an entry in [`TABLE`] with its names, its argument types, and a function that builds
-//! its result from accumulators. The same entry serves grouped and windowed calls.
+//! Aggregate functions. Each has an entry in [`TABLE`] with its argument types, its properties, and a function that
+//! builds its result from accumulators. The same entry serves grouped and windowed calls.
 
 mod collected;
 mod reduced;
@@ -9,6 +9,7 @@ use std::sync::Arc;
 use andiron_functions::aggregates::registers::RegisterKind;
 use andiron_functions::aggregates::summarized;
 use andiron_functions::scalar::effects::Effects;
+use andiron_functions::scalar::properties::{Collated, DefaultArg, IntervalFields, Properties, Spelling};
 use andiron_plan::spec::{self, Function, SortOrder};
 use andiron_values::conf::SparkVersion;
 use andiron_values::{SparkError, settings};
@@ -19,6 +20,7 @@ use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment};
 use datafusion::logical_expr::{AggregateUDF, Expr, when};
 
 use self::Input::{Any, Binary, Boolean, Double, Integral, Number, Quantity, Sortable, Summand};
+use super::built_ins::{Row, canonical, properties};
 use super::coerce::sql_name;
 use super::names::{defaults, positional, pretty};
 use super::scope::{Scope, Typed, column, is_bytes};
@@ -45,91 +47,148 @@ enum Input {
 }
 
 struct AggregateDef {
-    names: &'static [&'static str],
+    name: &'static str,
     min_args: usize,
     /// Empty for any number of any type.
     inputs: &'static [Input],
     build: fn(Aggregation<'_>) -> Built,
+    takes_within_group: bool,
+    takes_ignore_nulls: bool,
+    /// The defaults among them show only in the name of a column. `build` gets the arguments as they were written.
+    properties: Properties,
+}
+
+impl AggregateDef {
+    andiron_functions::scalar::property_setters!();
+
+    const fn takes_within_group(mut self) -> Self {
+        self.takes_within_group = true;
+        self
+    }
+
+    const fn takes_ignore_nulls(mut self) -> Self {
+        self.takes_ignore_nulls = true;
+        self
+    }
 }
 
 const fn define(
-    names: &'static [&'static str],
+    name: &'static str,
     min_args: usize,
     inputs: &'static [Input],
     build: fn(Aggregation<'_>) -> Built,
 ) -> AggregateDef {
-    AggregateDef { names, min_args, inputs, build }
+    AggregateDef {
+        name,
+        min_args,
+        inputs,
+        build,
+        takes_within_group: false,
+        takes_ignore_nulls: false,
+        properties: Properties::NONE,
+    }
 }
 
 const PAIR: &[Input] = &[Double, Double];
 
 const TABLE: &[AggregateDef] = &[
-    define(&["count"], 1, &[], reduced::count),
-    define(&["count_if"], 1, &[Boolean], reduced::count_if),
-    define(&["approx_count_distinct"], 1, &[Any, Double], reduced::approx_count_distinct),
-    define(&["sum"], 1, &[Summand], reduced::sum),
-    define(&["try_sum"], 1, &[Summand], reduced::sum),
-    define(&["avg", "mean"], 1, &[Summand], reduced::average),
-    define(&["try_avg"], 1, &[Summand], reduced::average),
-    define(&["product"], 1, &[Double], reduced::statistic),
-    define(&["min"], 1, &[Sortable], reduced::extreme),
-    define(&["max"], 1, &[Sortable], reduced::extreme),
-    define(&["min_by"], 2, &[Any, Sortable, Integral], reduced::extreme_by),
-    define(&["max_by"], 2, &[Any, Sortable, Integral], reduced::extreme_by),
-    define(&["first", "first_value", "any_value"], 1, &[Any, Boolean], reduced::first_or_last),
-    define(&["last", "last_value"], 1, &[Any, Boolean], reduced::first_or_last),
-    define(&["bool_and", "every"], 1, &[Boolean], |a| a.idempotent(booleans::bool_and_udaf())),
-    define(&["bool_or", "any", "some"], 1, &[Boolean], |a| a.idempotent(booleans::bool_or_udaf())),
-    define(&["bit_and"], 1, &[Integral], |a| a.idempotent(bits::bit_and_udaf())),
-    define(&["bit_or"], 1, &[Integral], |a| a.idempotent(bits::bit_or_udaf())),
-    define(&["bit_xor"], 1, &[Integral], |a| a.accumulate(bits::bit_xor_udaf(), a.args.clone())),
-    define(&["bitmap_construct_agg"], 1, &[Double], |a| reduced::bitmap(a, RegisterKind::Bitmap)),
-    define(&["bitmap_or_agg"], 1, &[Binary], |a| reduced::bitmap(a, RegisterKind::BitmapOr)),
-    define(&["bitmap_and_agg"], 1, &[Binary], |a| reduced::bitmap(a, RegisterKind::BitmapAnd)),
-    define(&["var_pop"], 1, &[Double], reduced::statistic),
-    define(&["var_samp", "variance"], 1, &[Double], reduced::statistic),
-    define(&["stddev_pop"], 1, &[Double], reduced::statistic),
-    define(&["stddev", "stddev_samp", "std"], 1, &[Double], reduced::statistic),
-    define(&["skewness"], 1, &[Double], reduced::statistic),
-    define(&["kurtosis"], 1, &[Double], reduced::statistic),
-    define(&["covar_pop"], 2, PAIR, reduced::statistic),
-    define(&["covar_samp"], 2, PAIR, reduced::statistic),
-    define(&["corr"], 2, PAIR, reduced::statistic),
-    define(&["regr_count"], 2, PAIR, reduced::count),
-    define(&["regr_avgy"], 2, &[Number, Number], |a| reduced::average(a.of_pairs(0))),
-    define(&["regr_avgx"], 2, &[Number, Number], |a| reduced::average(a.of_pairs(1))),
-    define(&["regr_syy"], 2, PAIR, |a| reduced::statistic(a.of_pairs(0))),
-    define(&["regr_sxx"], 2, PAIR, |a| reduced::statistic(a.of_pairs(1))),
-    define(&["regr_sxy"], 2, PAIR, reduced::statistic),
-    define(&["regr_r2"], 2, PAIR, reduced::statistic),
-    define(&["regr_slope"], 2, PAIR, reduced::regression),
-    define(&["regr_intercept"], 2, PAIR, reduced::regression),
-    define(&["grouping"], 1, &[Any], reduced::grouping),
-    define(&["grouping_id"], 0, &[], reduced::grouping),
-    define(&["collect_list", "array_agg"], 1, &[Any], collected::list),
-    define(&["collect_set"], 1, &[Any], collected::set),
-    define(&["collect_union"], 1, &[Any], collected::union),
-    define(&["listagg", "string_agg"], 1, &[Any, Any], collected::listagg),
-    define(&["mode"], 0, &[Any, Boolean], collected::mode),
-    define(&["median"], 1, &[Number], collected::median),
-    define(&["percentile"], 2, &[Number, Any, Integral], collected::percentile),
-    define(&["percentile_cont"], 1, &[Any], collected::percentile_within_group),
-    define(&["percentile_disc"], 1, &[Any], collected::percentile_within_group),
-    define(&["percentile_approx", "approx_percentile"], 2, &[Quantity, Any, Integral], reduced::percentile_approx),
-    define(&["histogram_numeric"], 2, &[Quantity, Integral], reduced::histogram),
-    define(&["vector_sum"], 1, &[Any], collected::vectors),
-    define(&["vector_avg"], 1, &[Any], collected::vectors),
-    define(&["pandas skewness"], 1, &[Double], reduced::statistic),
-    define(&["pandas kurtosis"], 1, &[Double], reduced::statistic),
-    define(&["pandas decayed_sum"], 2, PAIR, reduced::statistic),
-    define(&["pandas product"], 1, &[Number], reduced::pandas_product),
+    define("count", 1, &[], reduced::count).collated(Collated::Generic),
+    define("count_if", 1, &[Boolean], reduced::count_if),
+    define("approx_count_distinct", 1, &[Any, Double], reduced::approx_count_distinct).collated(Collated::Generic),
+    define("sum", 1, &[Summand], reduced::sum).interval_fields(IntervalFields::First),
+    define("try_sum", 1, &[Summand], reduced::sum).interval_fields(IntervalFields::First),
+    define("avg", 1, &[Summand], reduced::average).aliases(&["mean"]),
+    define("try_avg", 1, &[Summand], reduced::average),
+    define("product", 1, &[Double], reduced::statistic),
+    define("min", 1, &[Sortable], reduced::extreme).collated(Collated::Generic).interval_fields(IntervalFields::First),
+    define("max", 1, &[Sortable], reduced::extreme).collated(Collated::Generic).interval_fields(IntervalFields::First),
+    define("min_by", 2, &[Any, Sortable, Integral], reduced::extreme_by)
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::FirstOfTwo),
+    define("max_by", 2, &[Any, Sortable, Integral], reduced::extreme_by)
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::FirstOfTwo),
+    define("first", 1, &[Any, Boolean], reduced::first_or_last)
+        .aliases(&["first_value", "any_value"])
+        .takes_ignore_nulls()
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::First),
+    define("last", 1, &[Any, Boolean], reduced::first_or_last)
+        .aliases(&["last_value"])
+        .takes_ignore_nulls()
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::First),
+    define("bool_and", 1, &[Boolean], |a| a.idempotent(booleans::bool_and_udaf())).aliases(&["every"]),
+    define("bool_or", 1, &[Boolean], |a| a.idempotent(booleans::bool_or_udaf())).aliases(&["any", "some"]),
+    define("bit_and", 1, &[Integral], |a| a.idempotent(bits::bit_and_udaf())),
+    define("bit_or", 1, &[Integral], |a| a.idempotent(bits::bit_or_udaf())),
+    define("bit_xor", 1, &[Integral], |a| a.accumulate(bits::bit_xor_udaf(), a.args.clone())),
+    define("bitmap_construct_agg", 1, &[Double], |a| reduced::bitmap(a, RegisterKind::Bitmap)),
+    define("bitmap_or_agg", 1, &[Binary], |a| reduced::bitmap(a, RegisterKind::BitmapOr)),
+    define("bitmap_and_agg", 1, &[Binary], |a| reduced::bitmap(a, RegisterKind::BitmapAnd)),
+    define("var_pop", 1, &[Double], reduced::statistic),
+    define("var_samp", 1, &[Double], reduced::statistic).aliases(&["variance"]),
+    define("stddev_pop", 1, &[Double], reduced::statistic),
+    define("stddev", 1, &[Double], reduced::statistic).aliases(&["stddev_samp", "std"]),
+    define("skewness", 1, &[Double], reduced::statistic),
+    define("kurtosis", 1, &[Double], reduced::statistic),
+    define("covar_pop", 2, PAIR, reduced::statistic),
+    define("covar_samp", 2, PAIR, reduced::statistic),
+    define("corr", 2, PAIR, reduced::statistic),
+    define("regr_count", 2, PAIR, reduced::count),
+    define("regr_avgy", 2, &[Number, Number], |a| reduced::average(a.of_pairs(0))),
+    define("regr_avgx", 2, &[Number, Number], |a| reduced::average(a.of_pairs(1))),
+    define("regr_syy", 2, PAIR, |a| reduced::statistic(a.of_pairs(0))),
+    define("regr_sxx", 2, PAIR, |a| reduced::statistic(a.of_pairs(1))),
+    define("regr_sxy", 2, PAIR, reduced::statistic),
+    define("regr_r2", 2, PAIR, reduced::statistic),
+    define("regr_slope", 2, PAIR, reduced::regression),
+    define("regr_intercept", 2, PAIR, reduced::regression),
+    define("grouping", 1, &[Any], reduced::grouping).collated(Collated::Generic),
+    define("grouping_id", 0, &[], reduced::grouping).collated(Collated::Generic),
+    define("collect_list", 1, &[Any], collected::list)
+        .aliases(&["array_agg"])
+        .spelling(Spelling::Always("collect_list"))
+        .takes_ignore_nulls()
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::ListOfFirst),
+    define("collect_set", 1, &[Any], collected::set).takes_ignore_nulls().interval_fields(IntervalFields::ListOfFirst),
+    define("collect_union", 1, &[Any], collected::union),
+    define("listagg", 1, &[Any, Any], collected::listagg)
+        .aliases(&["string_agg"])
+        .takes_within_group()
+        .collated(Collated::Generic),
+    define("mode", 0, &[Any, Boolean], collected::mode)
+        .takes_within_group()
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::First),
+    define("median", 1, &[Number], collected::median),
+    define("percentile", 2, &[Number, Any, Integral], collected::percentile).defaults_from(2, &[DefaultArg::Int(1)]),
+    define("percentile_cont", 1, &[Any], collected::percentile_within_group).takes_within_group(),
+    define("percentile_disc", 1, &[Any], collected::percentile_within_group).takes_within_group(),
+    define("percentile_approx", 2, &[Quantity, Any, Integral], reduced::percentile_approx)
+        .aliases(&["approx_percentile"])
+        .defaults_from(2, &[DefaultArg::Int(10_000)]),
+    define("histogram_numeric", 2, &[Quantity, Integral], reduced::histogram),
+    define("vector_sum", 1, &[Any], collected::vectors),
+    define("vector_avg", 1, &[Any], collected::vectors),
+    define("pandas skewness", 1, &[Double], reduced::statistic),
+    define("pandas kurtosis", 1, &[Double], reduced::statistic),
+    define("pandas decayed_sum", 2, PAIR, reduced::statistic),
+    define("pandas product", 1, &[Number], reduced::pandas_product),
 ];
 
 /// The entry of all functions that `summarized` defines.
-const SUMMARIZED: AggregateDef = define(&[], 0, &[], reduced::summary);
+const SUMMARIZED: AggregateDef = define("", 0, &[], reduced::summary);
+
+pub(super) fn rows() -> impl Iterator<Item = Row> {
+    TABLE.iter().map(|row| Row { name: row.name, properties: &row.properties })
+}
 
 fn find(name: &str) -> Option<&'static AggregateDef> {
-    TABLE.iter().find(|definition| definition.names.iter().any(|alias| alias.eq_ignore_ascii_case(name)))
+    let written = name.to_ascii_lowercase();
+    let name = canonical(&written);
+    TABLE.iter().find(|row| row.name == name)
 }
 
 pub fn is_aggregate(name: &str) -> bool {
@@ -271,8 +330,11 @@ impl Scope<'_> {
         window: Option<&spec::Window>,
     ) -> Built {
         let (summary, sql) = (summarized::definition(&call.name), pretty(call_expr));
-        let found = find(&call.name).map(|found| (found, found.names[0])).or(summary.map(|of| (&SUMMARIZED, of.name)));
-        let (definition, name) = found.ok_or_else(|| SparkError::unresolved_routine(&call.name))?;
+        let definition = match summary {
+            Some(_) => &SUMMARIZED,
+            None => find(&call.name).ok_or_else(|| SparkError::unresolved_routine(&call.name))?,
+        };
+        let name = summary.map_or(definition.name, |summary| summary.name);
         self.session.conf().check(&format!("{name}()"))?;
         let filter = call.filter.as_ref().map(|filter| self.aggregate_filter(filter, window.is_some())).transpose()?;
         if window.is_none() {
@@ -295,7 +357,7 @@ impl Scope<'_> {
             args.push(literal(None::<i64>));
         }
         let all = args.iter().chain(order.iter().map(|(key, _)| key));
-        crate::strings::calls::check_aggregate(name, all.map(|value| &value.data_type))?;
+        crate::strings::calls::check_aggregate(name, properties(name).collated, all.map(|value| &value.data_type))?;
         check_arity(
             name,
             definition.min_args,
@@ -309,10 +371,10 @@ impl Scope<'_> {
             }
             args = self.coerced(args, summary.args, call_expr)?;
         }
-        if !order.is_empty() && !matches!(name, "listagg" | "mode" | "percentile_cont" | "percentile_disc") {
+        if !order.is_empty() && !definition.takes_within_group {
             return Err(unsupported_syntax(name, "WITHIN GROUP (ORDER BY ...)"));
         }
-        if call.ignore_nulls && !matches!(name, "first" | "last" | "collect_list" | "collect_set") {
+        if call.ignore_nulls && !definition.takes_ignore_nulls {
             return Err(unsupported_syntax(name, "IGNORE NULLS"));
         }
 

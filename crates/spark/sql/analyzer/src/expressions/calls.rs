@@ -24,6 +24,7 @@ use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
 use andiron_functions::scalar::kernels::{self, KernelId};
+use andiron_functions::scalar::properties::Properties;
 use andiron_functions::scalar::table::{Nulls, Settings};
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction, TableKernel};
 use andiron_plan::spec::{self, Function};
@@ -32,15 +33,22 @@ use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 
 use super::aggregates::is_aggregate;
-use super::names::{canonical, column_name, defaults, for_errors, is_unsupported, pretty};
+use super::built_ins::{Row, canonical};
+use super::names::{column_name, defaults, for_errors, is_unsupported, pretty};
 use super::scope::{Scope, Typed};
 use arguments::Args;
 
-/// A function whose types a `FunctionDef` cannot express. It takes precedence over a `FunctionDef` of the same name.
+/// A function whose types a `FunctionDef` cannot express. It takes precedence over a `FunctionDef` of the same name,
+/// but the properties are then those of the `FunctionDef`. A rule with aliases has one name.
 struct Rule {
     names: &'static [&'static str],
     arity: RangeInclusive<usize>,
     resolve: Resolve,
+    properties: Properties,
+}
+
+impl Rule {
+    andiron_functions::scalar::property_setters!();
 }
 
 type Resolve = fn(&Scope<'_>, &mut Args<'_>) -> Resolution;
@@ -50,7 +58,7 @@ type Resolution = Result<Typed, SparkError>;
 const MANY: usize = usize::MAX;
 
 const fn rule(names: &'static [&'static str], arity: RangeInclusive<usize>, resolve: Resolve) -> Rule {
-    Rule { names, arity, resolve }
+    Rule { names, arity, resolve, properties: Properties::NONE }
 }
 
 static RULES: LazyLock<HashMap<&'static str, &'static Rule>> = LazyLock::new(|| {
@@ -69,6 +77,10 @@ static RULES: LazyLock<HashMap<&'static str, &'static Rule>> = LazyLock::new(|| 
     tables.into_iter().flatten().flat_map(|rule| rule.names.iter().map(move |name| (*name, rule))).collect()
 });
 
+pub(super) fn rows() -> impl Iterator<Item = Row> {
+    RULES.iter().map(|(name, rule)| Row { name, properties: &rule.properties }).chain(lambdas::rows())
+}
+
 /// Whether a name in lower case is that of an operator or a built-in function, which no function in SQL hides.
 pub fn is_built_in(name: &str) -> bool {
     let (name, format) = (canonical(name), ["from_", "to_", "schema_of_"].iter().find_map(|it| name.strip_prefix(it)));
@@ -78,7 +90,7 @@ pub fn is_built_in(name: &str) -> bool {
         || is_aggregate(name)
         || super::windows::is_window_function(name)
         || super::generator_calls::is_generator(name)
-        || lambdas::FUNCTIONS.iter().any(|(known, ..)| *known == name)
+        || lambdas::rows().any(|row| row.name == name)
         || matches!(name, "struct" | "when" | "window" | "session_window" | "distributed_sequence_id")
         || matches!(format, Some("json" | "csv" | "avro" | "protobuf"))
         || super::names::cast_by_name(name).is_some()

@@ -3,6 +3,7 @@
 //! its Arrow type.
 
 use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::properties::IntervalFields;
 use andiron_functions::scalar::table::Nulls;
 use andiron_plan::spec::{DataType as SparkType, Expr, Function, Literal, StructField};
 use andiron_values::intervals::{has_ansi_interval, widest};
@@ -12,6 +13,7 @@ use andiron_values::{SparkError, linalg, types};
 use arrow::array::new_empty_array;
 use arrow::datatypes::DataType;
 
+use super::built_ins::properties;
 use super::scope::{Scope, Typed};
 
 impl Scope<'_> {
@@ -100,46 +102,44 @@ impl Scope<'_> {
     }
 
     fn derived_from_call(&self, call: &Function, expr: &Expr) -> Option<SparkType> {
-        let (name, all) = (call.name.to_lowercase(), call.arguments.iter());
+        let all = call.arguments.iter();
+        let source = match call.name.to_lowercase().as_str() {
+            "when" => return self.widest_of(call.arguments.chunks(2).filter_map(<[Expr]>::last)),
+            "struct" => return self.struct_of(expr, all.collect()),
+            "from_json" | "from_csv" => return self.constant_schema(&self.expr(call.arguments.get(1)?).ok()?).ok(),
+            name => properties(name).interval_fields?,
+        };
+
         let first = || self.with_fields(call.arguments.first()?);
         let list = |element: SparkType| SparkType::array(element, true);
-        match name.as_str() {
-            // The difference of two times is an interval too.
-            "+" | "-" | "try_add" | "try_subtract" => {
-                self.widest_of(all).filter(|it| types::interval_fields(it).is_some())
+        match source {
+            IntervalFields::FirstOfTwo if all.len() != 2 => None,
+            IntervalFields::First | IntervalFields::FirstOfTwo => first(),
+            IntervalFields::FirstAndThird => self.widest_of(all.step_by(2)),
+            IntervalFields::All => self.widest_of(all),
+            IntervalFields::AllButFirst => self.widest_of(all.skip(1)),
+            IntervalFields::Sum => self.widest_of(all).filter(|it| types::interval_fields(it).is_some()),
+            IntervalFields::ListOfFirst => first().map(list),
+            IntervalFields::ListOfAll => self.widest_of(all).map(list),
+            IntervalFields::Extended => Some(widest(&first()?, &list(self.with_fields(all.last()?)?))),
+            IntervalFields::Element => self.part_of(first()?, None),
+            IntervalFields::Values => self.part_of(first()?, None).map(list),
+            IntervalFields::Map => {
+                let keys = self.widest_of(all.clone().step_by(2))?;
+                let values = self.widest_of(all.skip(1).step_by(2))?;
+                Some(SparkType::map(keys, values, true))
             }
-            "abs" | "negative" | "positive" | "coalesce" | "nvl" | "ifnull" | "greatest" | "least" | "concat"
-            | "map_concat" | "array_union" | "array_intersect" | "array_except" => self.widest_of(all),
-            "min" | "max" | "sum" | "try_sum" | "first" | "first_value" | "last" | "last_value" | "any_value"
-            | "nth_value" | "mode" | "nullif" | "slice" | "reverse" | "shuffle" | "sort_array" | "array_sort"
-            | "array_distinct" | "array_compact" | "filter" | "map_filter" => first(),
-            "min_by" | "max_by" if all.len() == 2 => first(),
-            "lag" | "lead" => self.widest_of(all.step_by(2)),
-            "if" | "nvl2" => self.widest_of(all.skip(1)),
-            "when" => self.widest_of(call.arguments.chunks(2).filter_map(<[Expr]>::last)),
-            "array" => self.widest_of(all).map(list),
-            "array_repeat" | "collect_list" | "collect_set" | "array_agg" => first().map(list),
-            "array_append" | "array_prepend" | "array_insert" => {
-                Some(widest(&first()?, &list(self.with_fields(all.last()?)?)))
-            }
-            "element_at" | "try_element_at" | "get" | "array_min" | "array_max" | "flatten" => {
-                self.part_of(first()?, None)
-            }
-            "map_values" => self.part_of(first()?, None).map(list),
-            "map" | "create_map" => Some(SparkType::map(
-                self.widest_of(all.clone().step_by(2))?,
-                self.widest_of(all.skip(1).step_by(2))?,
-                true,
-            )),
-            "struct" | "named_struct" => {
-                let (step, built) = (if name == "struct" { 1 } else { 2 }, self.type_or_null(expr));
-                let members = types::struct_fields(&built)?.iter().zip(all.skip(step - 1).step_by(step));
-                let members =
-                    members.map(|(field, value)| Some(StructField::new(field.name(), self.with_fields(value)?, true)));
-                Some(SparkType::structure(members.collect::<Option<Vec<_>>>()?))
-            }
-            "from_json" | "from_csv" => self.constant_schema(&self.expr(call.arguments.get(1)?).ok()?).ok(),
-            _ => None,
+            IntervalFields::NamedStruct => self.struct_of(expr, all.skip(1).step_by(2).collect()),
         }
+    }
+
+    /// Derives the type of the struct that `call` builds from these values.
+    fn struct_of(&self, call: &Expr, values: Vec<&Expr>) -> Option<SparkType> {
+        let built = self.type_or_null(call);
+        let mut members = Vec::new();
+        for (field, value) in types::struct_fields(&built)?.iter().zip(values) {
+            members.push(StructField::new(field.name(), self.with_fields(value)?, true));
+        }
+        Some(SparkType::structure(members))
     }
 }

@@ -4,15 +4,15 @@ mod functions;
 
 use std::borrow::Cow;
 
-use andiron_functions::aggregates::summarized;
-use andiron_functions::scalar::kernels;
-use andiron_functions::scalar::table::DefaultArg;
+use andiron_functions::scalar::properties::{DefaultArg, Spelling};
 use andiron_plan::spec::{DataType, Expr, FrameBound, Function, Literal, SortOrder, SubqueryKind, Window};
 use andiron_plan::types::sql_string;
 use andiron_values::SparkError;
 use andiron_values::print::interval_text;
 
-pub use functions::{canonical, cast_by_name, is_unsupported};
+use super::built_ins::{canonical, properties};
+
+pub use functions::{cast_by_name, is_unsupported};
 
 /// The qualifier of hidden columns, which the resolver adds and a star does not expand to.
 pub const HIDDEN: &str = "\u{1}";
@@ -32,69 +32,22 @@ pub fn column_name(expr: &Expr) -> String {
 
 /// The default arguments that Spark appends to a call with `count` arguments. They are part of the column name.
 pub fn defaults(name: &str, count: usize) -> Vec<Expr> {
-    let text = |value: &str| Expr::Literal(Literal::String(value.to_owned()));
-    let int = |value: i32| Expr::Literal(Literal::Integer(value));
-    let all = match name {
-        "lpad" | "rpad" => vec![text(" ")],
-        "substring" | "substr" => vec![int(i32::MAX)],
-        "locate" | "position" | "regexp_replace" | "regexp_extract" | "regexp_extract_all" => vec![int(1)],
-        "split" | "overlay" => vec![int(-1)],
-        "regexp_instr" | "round" | "bround" => vec![int(0)],
-        "months_between" | "sort_array" => vec![Expr::Literal(Literal::Boolean(true))],
-        "replace" => vec![text("")],
-        "instr" if count == 3 => return vec![int(1)],
-        "hmac" => vec![text("SHA-256")],
-        "vector_norm" | "vector_normalize" if count == 1 => return vec![Expr::Literal(Literal::Float(2.0))],
-        "make_ym_interval" => return (count..2).map(|_| int(0)).collect(),
-        "make_interval" | "try_make_interval" | "make_dt_interval" => {
-            let seconds = Expr::Literal(Literal::Decimal { unscaled: 0, precision: 18, scale: 6 });
-            let fields = if name == "make_dt_interval" { 3 } else { 6 };
-            return std::iter::repeat_n(int(0), fields).chain([seconds]).skip(count).collect();
-        }
-        "str_to_map" => vec![text(","), text(":")],
-        "sentences" => vec![text(""), text("")],
-        "mask" => vec![text("X"), text("x"), text("n"), Expr::Literal(Literal::Null(DataType::Null))],
-        "from_unixtime" | "unix_timestamp" | "to_unix_timestamp" => vec![text("yyyy-MM-dd HH:mm:ss")],
-        "percentile" => vec![int(1)],
-        "percentile_approx" | "approx_percentile" => vec![int(10_000)],
-        "lag" | "lead" => vec![int(1), Expr::Literal(Literal::Null(DataType::Null))],
-        _ => {
-            let omitted = kernels::definition(name).map(|it| it.omitted(count));
-            let omitted = omitted.or_else(|| summarized::definition(name).map(|it| it.omitted(count)));
-            let literal = |default: &DefaultArg| match *default {
-                DefaultArg::Boolean(value) => Expr::Literal(Literal::Boolean(value)),
-                DefaultArg::Int(value) => int(value),
-                DefaultArg::Text(value) => text(value),
-            };
-            return omitted.unwrap_or_default().iter().map(literal).collect();
-        }
+    let literal = |default: &DefaultArg| match *default {
+        DefaultArg::Null => Literal::Null(DataType::Null),
+        DefaultArg::Boolean(value) => Literal::Boolean(value),
+        DefaultArg::Int(value) => Literal::Integer(value),
+        DefaultArg::Float(value) => Literal::Float(value),
+        DefaultArg::ZeroSeconds => Literal::Decimal { unscaled: 0, precision: 18, scale: 6 },
+        DefaultArg::Text(value) => Literal::String(value.to_owned()),
     };
-
-    // The number of arguments when none is omitted.
-    let full_count = match name {
-        "round" | "bround" | "sort_array" | "from_unixtime" | "unix_timestamp" | "to_unix_timestamp" => 2,
-        "regexp_replace" | "overlay" => 4,
-        "mask" => 5,
-        _ => 3,
-    };
-    let missing = if count + all.len() < full_count {
-        0
-    } else {
-        usize::min(full_count - usize::min(full_count, count), all.len())
-    };
-    all[all.len() - missing..].to_vec()
+    properties(name).omitted(count).iter().map(literal).map(Expr::Literal).collect()
 }
-
-/// The names of the parameters of `mask`.
-pub const MASK_PARAMETERS: [&str; 5] = ["str", "upperChar", "lowerChar", "digitChar", "otherChar"];
 
 /// Moves named arguments to their positions.
 pub fn positional<'a>(function: &str, arguments: &'a [Expr]) -> Result<Cow<'a, [Expr]>, SparkError> {
-    let (parameters, required) = match (kernels::definition(function), summarized::definition(function)) {
-        _ if function == "mask" => (&MASK_PARAMETERS[..], 1),
-        (Some(scalar), _) => (scalar.parameters, scalar.least),
-        (_, summary) => summary.map(|it| (it.parameters, it.least)).unwrap_or_default(),
-    };
+    let properties = properties(function);
+    let parameters = properties.parameters;
+    let required = properties.required_parameters();
     let is_named = |argument: &Expr| matches!(argument, Expr::NamedArgument { .. });
     let first_named = arguments.iter().position(is_named).unwrap_or(arguments.len());
     let fits = first_named < arguments.len() || arguments.len() >= required.max(1);
@@ -137,19 +90,10 @@ pub fn positional<'a>(function: &str, arguments: &'a [Expr]) -> Result<Cow<'a, [
 
 /// The spelling of a function in column names, where it differs from the call.
 fn display_name(name: &str) -> String {
-    match name {
-        "acos" | "acosh" | "asin" | "asinh" | "atan" | "atan2" | "atanh" | "cbrt" | "ceil" | "cos" | "cosh" | "cot"
-        | "csc" | "degrees" | "dense_rank" | "e" | "exp" | "expm1" | "floor" | "hypot" | "log" | "log10" | "log1p"
-        | "log2" | "percent_rank" | "pi" | "power" | "radians" | "rank" | "sec" | "signum" | "sin" | "sinh"
-        | "spark_partition_id" | "sqrt" | "tan" | "tanh" => name.to_uppercase(),
-        "array_agg" => "collect_list".to_owned(),
-        "create_map" => "map".to_owned(),
-        "curdate" => "current_date".to_owned(),
-        "current_database" => "current_schema".to_owned(),
-        "dateadd" => "date_add".to_owned(),
-        "random" => "rand".to_owned(),
-        "to_varchar" => "to_char".to_owned(),
-        other => other.to_owned(),
+    match properties(name).spelling {
+        Spelling::UpperCase if canonical(name) == name => name.to_uppercase(),
+        Spelling::UpperCase | Spelling::LowerCase => name.to_owned(),
+        Spelling::Always(spelling) => spelling.to_owned(),
     }
 }
 

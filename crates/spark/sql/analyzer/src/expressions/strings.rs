@@ -5,7 +5,8 @@ use andiron_values::{SparkError, collation};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 
-use super::names::for_errors;
+use super::built_ins::{canonical, properties};
+use super::names::{defaults, for_errors};
 use super::scope::{Scope, Typed};
 use crate::strings::{Strength, Value, calls, names, padding, precedence};
 
@@ -29,6 +30,14 @@ pub(super) fn has_collation(values: &[Typed]) -> bool {
     values.iter().any(|value| collation::occurs_in(&value.data_type))
 }
 
+/// Returns the default arguments of a call, if Spark gives its literals their collation before it names the column. A
+/// call by an alias is named without them.
+fn omitted_if_collated(call: &spec::Function) -> Option<Vec<spec::Expr>> {
+    let name = call.name.to_lowercase();
+    let prints_collations = name == "when" || (canonical(&name) == name && properties(&name).prints_collations());
+    prints_collations.then(|| defaults(&name, call.arguments.len()))
+}
+
 impl Typed {
     /// The value with plain strings.
     pub fn plain(self) -> Self {
@@ -48,15 +57,21 @@ impl Scope<'_> {
 
     pub(super) fn collated_call(&self, name: &str, values: Vec<Typed>, call: &spec::Expr) -> Result<Typed, SparkError> {
         let by_rule = |name: &str, values| self.call_by_rule(name, converted(values), call).map(Value::from);
-        let call =
-            calls::Call { name, sql: &for_errors(call), type_of: &|expr| self.found_type(expr), by_rule: &by_rule };
+        let call = calls::Call {
+            name,
+            collated: properties(name).collated,
+            sql: &for_errors(call),
+            type_of: &|expr| self.found_type(expr),
+            by_rule: &by_rule,
+        };
         call.resolve(converted(values)).map(Typed::from)
     }
 
     /// Gives a literal, or the new string that a function returns, the default collation of a view.
     pub(super) fn in_default_collation(&self, value: Typed, function: &str) -> Typed {
         let Some(default) = self.default_collation else { return value };
-        calls::with_default(value.into(), function, default, &|expr| self.found_type(expr)).into()
+        let collated = properties(&function.to_lowercase()).collated;
+        calls::with_default(value.into(), collated, default, &|expr| self.found_type(expr)).into()
     }
 
     /// Gives values the same collations.
@@ -93,6 +108,6 @@ impl Scope<'_> {
         let has_column = self.schema.fields().iter().any(|field| collation::occurs_in(field.data_type()));
         let resolve = |part: &spec::Expr| self.expr(part).ok().map(Value::from);
         (has_column || self.default_collation.is_some() || names::names_collation(expr))
-            .then(|| names::with_collated_literals(expr, &resolve, &|expr| self.found_type(expr)))
+            .then(|| names::with_collated_literals(expr, omitted_if_collated, &resolve, &|expr| self.found_type(expr)))
     }
 }

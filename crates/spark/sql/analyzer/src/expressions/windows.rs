@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use andiron_functions::aggregates::sliding::Sliding;
 use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::properties::{DefaultArg, IntervalFields, Properties, Spelling};
 use andiron_functions::scalar::table::Nulls;
 use andiron_plan::spec::{self, FrameBound};
 use andiron_planner::column_ids::ColumnIds;
@@ -21,6 +22,7 @@ use datafusion::logical_expr::{
 };
 
 use super::aggregates::{is_aggregate, unsupported_syntax};
+use super::built_ins::{Row, canonical};
 use super::coerce::sql_name;
 use super::names::pretty;
 use super::operands::mismatch;
@@ -30,25 +32,61 @@ use crate::coercion::check_arity;
 
 type Built = Result<Typed, SparkError>;
 
-/// The name, the minimum and maximum number of arguments, and the function that builds the result.
-type FunctionDef = (&'static str, usize, usize, fn(&WindowCall<'_>) -> Built);
+struct WindowDef {
+    name: &'static str,
+    min_args: usize,
+    max_args: usize,
+    build: fn(&WindowCall<'_>) -> Built,
+    properties: Properties,
+}
+
+impl WindowDef {
+    andiron_functions::scalar::property_setters!();
+}
+
+const fn define(
+    name: &'static str,
+    min_args: usize,
+    max_args: usize,
+    build: fn(&WindowCall<'_>) -> Built,
+) -> WindowDef {
+    WindowDef { name, min_args, max_args, build, properties: Properties::NONE }
+}
 
 /// The functions that exist only over a window. Every aggregate function can be used there too.
-const TABLE: &[FunctionDef] = &[
-    ("row_number", 0, 0, |w| w.ranking(row_number::row_number_udwf(), Vec::new())),
-    ("rank", 0, usize::MAX, |w| w.ranking(rank::rank_udwf(), Vec::new())),
-    ("dense_rank", 0, usize::MAX, |w| w.ranking(rank::dense_rank_udwf(), Vec::new())),
-    ("percent_rank", 0, usize::MAX, |w| w.ranking(rank::percent_rank_udwf(), Vec::new())),
-    ("cume_dist", 0, 0, |w| w.ranking(cume_dist::cume_dist_udwf(), Vec::new())),
-    ("ntile", 0, 1, |w| w.ranking(ntile::ntile_udwf(), vec![lit(w.number(0, "buckets", 1)?)])),
-    ("lag", 1, 4, |w| w.shifted(-w.number(1, "offset", i32::MIN)?)),
-    ("lead", 1, 4, |w| w.shifted(w.number(1, "offset", i32::MIN)?)),
-    ("nth_value", 2, 3, |w| w.nth_value()),
-    ("counter_diff", 1, 2, |w| w.counter_diff()),
+const TABLE: &[WindowDef] = &[
+    define("row_number", 0, 0, |w| w.ranking(row_number::row_number_udwf(), Vec::new())),
+    define("rank", 0, usize::MAX, |w| w.ranking(rank::rank_udwf(), Vec::new())).spelling(Spelling::UpperCase),
+    define("dense_rank", 0, usize::MAX, |w| w.ranking(rank::dense_rank_udwf(), Vec::new()))
+        .spelling(Spelling::UpperCase),
+    define("percent_rank", 0, usize::MAX, |w| w.ranking(rank::percent_rank_udwf(), Vec::new()))
+        .spelling(Spelling::UpperCase),
+    define("cume_dist", 0, 0, |w| w.ranking(cume_dist::cume_dist_udwf(), Vec::new())),
+    define("ntile", 0, 1, |w| w.ranking(ntile::ntile_udwf(), vec![lit(w.number(0, "buckets", 1)?)])),
+    define("lag", 1, 4, |w| w.shifted(-w.number(1, "offset", i32::MIN)?))
+        .defaults_from(1, &[DefaultArg::Int(1), DefaultArg::Null])
+        .prints_collations(true)
+        .interval_fields(IntervalFields::FirstAndThird),
+    define("lead", 1, 4, |w| w.shifted(w.number(1, "offset", i32::MIN)?))
+        .defaults_from(1, &[DefaultArg::Int(1), DefaultArg::Null])
+        .prints_collations(true)
+        .interval_fields(IntervalFields::FirstAndThird),
+    define("nth_value", 2, 3, |w| w.nth_value()).interval_fields(IntervalFields::First),
+    define("counter_diff", 1, 2, |w| w.counter_diff()),
 ];
 
+pub(super) fn rows() -> impl Iterator<Item = Row> {
+    TABLE.iter().map(|row| Row { name: row.name, properties: &row.properties })
+}
+
+fn find(name: &str) -> Option<&'static WindowDef> {
+    let written = name.to_ascii_lowercase();
+    let name = canonical(&written);
+    TABLE.iter().find(|row| row.name == name)
+}
+
 pub(super) fn is_window_function(name: &str) -> bool {
-    TABLE.iter().any(|row| row.0.eq_ignore_ascii_case(name))
+    find(name).is_some()
 }
 
 pub(super) fn without_over(sql: &str) -> SparkError {
@@ -208,8 +246,7 @@ impl Scope<'_> {
         if is_aggregate(&call.name) {
             return self.aggregate_call(call, &window.function, Some(window));
         }
-        let Some((name, min_args, max_args, build)) = TABLE.iter().find(|row| row.0.eq_ignore_ascii_case(&call.name))
-        else {
+        let Some(WindowDef { name, min_args, max_args, build, .. }) = find(&call.name) else {
             self.expr(&window.function)?;
             return Err(unsupported());
         };

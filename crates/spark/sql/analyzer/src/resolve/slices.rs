@@ -13,7 +13,7 @@ use datafusion::logical_expr::LogicalPlan;
 
 use super::scope::column;
 use super::{Names, Resolver, hidden, partitions};
-use crate::names::canonical;
+use crate::expressions::built_ins::canonical;
 
 const PARTITION_ID: &str = "spark_partition_id";
 /// The functions that are resolved to a call of `rand`.

@@ -1,11 +1,9 @@
 //! The default names of columns, in which Spark prints a literal with the collation that it has got.
 
 use andiron_plan::spec::walk::{map_children, parts};
-use andiron_plan::spec::{CastMode, DataType, Expr, Literal};
+use andiron_plan::spec::{CastMode, DataType, Expr, Function, Literal};
 use andiron_values::collation::BINARY;
 
-use crate::names::defaults;
-use crate::strings::calls::{Kind, kind_of};
 use crate::strings::precedence::{TypeOf, common};
 use crate::strings::value::Value;
 
@@ -16,19 +14,18 @@ pub fn names_collation(expr: &Expr) -> bool {
         || parts(expr).into_iter().any(names_collation)
 }
 
-/// Whether Spark gives the literals among a function's arguments their collation before it names the column.
-fn coerces(function: &str) -> bool {
-    const OTHERS: &str = "= == != <> < <= > >= <=> coalesce if when greatest least array regexp_replace lag lead";
-    let is_searching = matches!(kind_of(function), Some(Kind::Alike | Kind::Joins | Kind::Searches));
-    (is_searching && function != "btrim") || OTHERS.split(' ').any(|name| name == function)
-}
-
-/// Replaces the literals that get another collation with typed literals.
-pub fn with_collated_literals(expr: &Expr, resolve: &dyn Fn(&Expr) -> Option<Value>, type_of: TypeOf<'_>) -> Expr {
-    let mut expr = map_children(expr, &|part| with_collated_literals(part, resolve, type_of));
+/// Replaces the literals that get another collation with typed literals. `omitted` returns the default arguments of a
+/// call whose literals are printed so, and `None` for any other call.
+pub fn with_collated_literals(
+    expr: &Expr,
+    omitted: fn(&Function) -> Option<Vec<Expr>>,
+    resolve: &dyn Fn(&Expr) -> Option<Value>,
+    type_of: TypeOf<'_>,
+) -> Expr {
+    let mut expr = map_children(expr, &|part| with_collated_literals(part, omitted, resolve, type_of));
     let operands: Vec<&mut Expr> = match &mut expr {
-        Expr::Function(call) if coerces(&call.name.to_lowercase()) => {
-            call.arguments.extend(defaults(&call.name.to_lowercase(), call.arguments.len()));
+        Expr::Function(call) if let Some(defaults) = omitted(call) => {
+            call.arguments.extend(defaults);
             call.arguments.iter_mut().collect()
         }
         Expr::Literal(Literal::String(_)) => vec![&mut expr],

@@ -106,7 +106,12 @@ impl Scope<'_> {
             check_ordered(&to, &args.sql())?;
         }
         let value = self.cast(value, &to)?;
-        if let Arg::Constant(_, name) = kind { self.foldable(&value, name, &args.sql()) } else { Ok(value) }
+        let (Arg::Constant(_, parameter) | Arg::Character(parameter)) = kind else { return Ok(value) };
+        let value = self.foldable(&value, parameter, &args.sql())?;
+        if matches!(kind, Arg::Character(_)) && value.as_text().is_some_and(|text| text.chars().count() != 1) {
+            return Err(args.mismatch("INPUT_SIZE_NOT_ONE", &format!("the length of `{parameter}` should be 1")));
+        }
+        Ok(value)
     }
 
     /// Casts the arguments of a call to these kinds.

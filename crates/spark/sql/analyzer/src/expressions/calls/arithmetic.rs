@@ -3,6 +3,8 @@
 use andiron_functions::scalar::arithmetic::{Mode, Operator as Arithmetic};
 use andiron_functions::scalar::intervals::{CALENDAR, DAY_TIME, WHOLE_DAYS, YEAR_MONTH, is_ansi_interval, is_interval};
 use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::properties::IntervalFields;
+use andiron_functions::scalar::restrictions::{Checked, WrittenCall};
 use andiron_functions::scalar::table::{Arg, Nulls, instant};
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_values::settings::{self, SparkVersion};
@@ -15,10 +17,20 @@ use super::{Args, Resolution, Rule, rule};
 use crate::coercion::{TIMESTAMP_NTZ, decimal_for, decimal_type, tightest};
 
 pub(super) const RULES: &[Rule] = &[
-    rule(&["+", "-"], 1..=2, arithmetic),
-    rule(&["*", "/", "%", "div", "pmod"], 2..=2, arithmetic),
-    rule(&["try_add", "try_subtract", "try_multiply", "try_divide", "try_mod"], 2..=2, arithmetic),
+    rule(&["+"], 1..=2, arithmetic).restriction(check_added_days).interval_fields(IntervalFields::Sum),
+    rule(&["-"], 1..=2, arithmetic).interval_fields(IntervalFields::Sum),
+    rule(&["*", "/", "div", "pmod"], 2..=2, arithmetic),
+    rule(&["%"], 2..=2, arithmetic).aliases(&["mod"]),
+    rule(&["try_add", "try_subtract"], 2..=2, arithmetic).interval_fields(IntervalFields::Sum),
+    rule(&["try_multiply", "try_divide", "try_mod"], 2..=2, arithmetic),
 ];
+
+fn check_added_days(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [DataType::Date32, days] if is_text(days) => Err(call.wrong_type(1, "INT")),
+        _ => Ok(()),
+    }
+}
 
 fn is_time(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Date32 | DataType::Timestamp(..))

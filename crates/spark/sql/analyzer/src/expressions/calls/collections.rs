@@ -2,10 +2,13 @@
 
 use andiron_functions::scalar::intervals::is_interval;
 use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::properties::{Collated, DefaultArg, IntervalFields, Spelling};
+use andiron_functions::scalar::restrictions::{Checked, WrittenCall, check_no_null_type};
 use andiron_functions::scalar::table::{
     Arg, Nulls, element_of, full_list_of, has_nullable_values, list_of, map_of, map_with, pair_of,
 };
 use andiron_plan::spec;
+use andiron_values::types::{has_variant, is_variant};
 use andiron_values::{SparkError, settings};
 use arrow::datatypes::{DataType, Field};
 
@@ -17,27 +20,66 @@ use super::{Args, MANY, Resolution, Rule, rule};
 use crate::coercion::{check_ordered, deeply_nullable};
 
 pub(super) const RULES: &[Rule] = &[
-    rule(&["named_struct"], 0..=MANY, named_struct),
-    rule(&["array"], 0..=MANY, array),
-    rule(&["array_repeat"], 2..=2, array_repeat),
+    rule(&["named_struct"], 0..=MANY, named_struct)
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::NamedStruct),
+    rule(&["array"], 0..=MANY, array)
+        .collated(Collated::Generic)
+        .prints_collations(true)
+        .interval_fields(IntervalFields::ListOfAll),
+    rule(&["array_repeat"], 2..=2, array_repeat)
+        .restriction(check_count)
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::ListOfFirst),
     rule(&["array_insert"], 3..=3, array_insert),
     rule(&["array_append", "array_prepend"], 2..=2, array_append),
     rule(&["array_remove", "array_except", "array_intersect"], 2..=2, array_subset),
     rule(&["array_compact"], 1..=1, array_compact),
-    rule(&["arrays_zip"], 0..=MANY, arrays_zip),
+    rule(&["arrays_zip"], 0..=MANY, arrays_zip).collated(Collated::Generic),
     rule(&["sequence"], 2..=3, sequence),
     rule(&["reverse"], 1..=1, reverse),
-    rule(&["size"], 1..=1, size),
+    rule(&["size"], 1..=1, size).aliases(&["cardinality"]).collated(Collated::Generic),
     rule(&["element_at", "try_element_at", "get"], 2..=2, element_at),
-    rule(&["map"], 0..=MANY, map),
-    rule(&["map_keys", "map_values", "map_entries"], 1..=1, map_parts),
-    rule(&["map_concat"], 0..=MANY, map_concat),
-    rule(&["map_from_arrays"], 2..=2, map_from_arrays),
-    rule(&["map_from_entries"], 1..=1, map_from_entries),
-    rule(&["map_contains_key"], 2..=2, map_lookup),
-    rule(&["str_to_map"], 1..=3, str_to_map),
+    rule(&["map"], 0..=MANY, map)
+        .aliases(&["create_map"])
+        .spelling(Spelling::Always("map"))
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::Map),
+    rule(&["map_keys", "map_entries"], 1..=1, map_parts).collated(Collated::Generic),
+    rule(&["map_values"], 1..=1, map_parts).collated(Collated::Generic).interval_fields(IntervalFields::Values),
+    rule(&["map_concat"], 0..=MANY, map_concat).collated(Collated::Generic).interval_fields(IntervalFields::All),
+    rule(&["map_from_arrays"], 2..=2, map_from_arrays).restriction(check_key_list).collated(Collated::Generic),
+    rule(&["map_from_entries"], 1..=1, map_from_entries).restriction(check_entries).collated(Collated::Generic),
+    rule(&["map_contains_key"], 2..=2, map_lookup)
+        .aliases(&["contains_key"])
+        .restriction(check_no_null_type)
+        .collated(Collated::Generic),
+    rule(&["str_to_map"], 1..=3, str_to_map).defaults_from(1, &[DefaultArg::Text(","), DefaultArg::Text(":")]),
     rule(&["hash", "xxhash64"], 1..=MANY, hash),
 ];
+
+fn check_count(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [_, count] if !matches!(count, DataType::Int8 | DataType::Int16 | DataType::Int32 | DataType::Null) => {
+            Err(call.wrong_type(1, "INT"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_entries(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [entries] if is_variant(&element_of(entries)) => Err(call.wrong_type(0, "ARRAY<STRUCT>")),
+        _ => Ok(()),
+    }
+}
+
+fn check_key_list(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [keys, _] if has_variant(keys) => Err(call.incompatible_types("INVALID_MAP_KEY_TYPE")),
+        _ => Ok(()),
+    }
+}
 
 /// Splits the arguments into those at even and those at odd positions.
 fn pairs(args: &mut Args<'_>) -> Result<(Vec<Typed>, Vec<Typed>), SparkError> {

@@ -2,7 +2,10 @@
 
 use andiron_functions::scalar::conditional;
 use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::properties::{Collated, IntervalFields};
+use andiron_functions::scalar::restrictions::{Checked, WrittenCall};
 use andiron_functions::scalar::table::Nulls;
+use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
 
@@ -13,19 +16,61 @@ use super::{Args, MANY, Resolution, Rule, rule};
 use crate::coercion::check_ordered;
 
 pub(super) const RULES: &[Rule] = &[
-    rule(&["isnull", "isunknown"], 1..=1, |_, args| Ok(boolean_value(args.next()?.expr.is_null()))),
-    rule(&["isnotnull", "isnotunknown"], 1..=1, |_, args| Ok(boolean_value(args.next()?.expr.is_not_null()))),
-    rule(&["coalesce"], 1..=MANY, coalesce),
-    rule(&["nvl"], 2..=2, coalesce),
-    rule(&["nvl2"], 3..=3, |scope, args| scope.case(vec![args.next()?.expr.is_not_null()], args.rest(), &args.sql())),
+    rule(&["isnull"], 1..=1, |_, args| Ok(boolean_value(args.next()?.expr.is_null()))).collated(Collated::Generic),
+    rule(&["isunknown"], 1..=1, |_, args| Ok(boolean_value(args.next()?.expr.is_null()))).restriction(check_boolean),
+    rule(&["isnotnull"], 1..=1, |_, args| Ok(boolean_value(args.next()?.expr.is_not_null())))
+        .collated(Collated::Generic),
+    rule(&["isnotunknown"], 1..=1, |_, args| Ok(boolean_value(args.next()?.expr.is_not_null())))
+        .restriction(check_boolean),
+    rule(&["coalesce"], 1..=MANY, coalesce)
+        .restriction(|call| check_field_names(call, 0))
+        .collated(Collated::Generic)
+        .prints_collations(true)
+        .interval_fields(IntervalFields::All),
+    rule(&["nvl"], 2..=2, coalesce)
+        .aliases(&["ifnull"])
+        .restriction(|call| check_field_names(call, 0))
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::All),
+    rule(&["nvl2"], 3..=3, |scope, args| scope.case(vec![args.next()?.expr.is_not_null()], args.rest(), &args.sql()))
+        .restriction(|call| check_field_names(call, 1))
+        .collated(Collated::Generic)
+        .interval_fields(IntervalFields::AllButFirst),
     rule(&["if"], 3..=3, |scope, args| {
         scope.case(vec![scope.boolean(args.next()?, &args.sql())?], args.rest(), &args.sql())
-    }),
-    rule(&["nullif"], 2..=2, nullif),
+    })
+    .restriction(|call| check_field_names(call, 1))
+    .collated(Collated::Generic)
+    .prints_collations(true)
+    .interval_fields(IntervalFields::AllButFirst),
+    rule(&["nullif"], 2..=2, nullif).collated(Collated::Generic).interval_fields(IntervalFields::First),
     rule(&["nullifzero", "zeroifnull"], 1..=1, with_zero),
-    rule(&["decode"], 2..=MANY, decode),
-    rule(&["greatest", "least"], 2..=MANY, greatest),
+    rule(&["decode"], 2..=MANY, decode).collated(Collated::Generic),
+    rule(&["greatest", "least"], 2..=MANY, greatest)
+        .restriction(|call| check_field_names(call, 0))
+        .collated(Collated::Generic)
+        .prints_collations(true)
+        .interval_fields(IntervalFields::All),
 ];
+
+fn check_boolean(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [value] if !matches!(value, DataType::Boolean | DataType::Null) => Err(call.wrong_type(0, "BOOLEAN")),
+        _ => Ok(()),
+    }
+}
+
+/// Refuses structs whose fields have different names, among the arguments from the index `first` on.
+fn check_field_names(call: &dyn WrittenCall, first: usize) -> Checked {
+    for pair in call.types().windows(2).skip(first) {
+        if let [DataType::Struct(a), DataType::Struct(b)] = pair
+            && a.iter().zip(b).any(|(a, b)| !call.same_name(a.name(), b.name()))
+        {
+            return Err(call.incompatible_types("DATA_DIFF_TYPES"));
+        }
+    }
+    Ok(())
+}
 
 fn coalesce(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let values = scope.unify(args.rest(), &args.sql())?;

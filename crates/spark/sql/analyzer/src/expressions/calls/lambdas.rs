@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use andiron_functions::scalar::lambda::{Kind, Lambda, LambdaCall};
+use andiron_functions::scalar::properties::{IntervalFields, Properties};
 use andiron_functions::scalar::table::{
     Arg, element_of, full_list_of, has_nullable_values, list_of, map_of, map_with, pair_of,
 };
@@ -17,6 +18,7 @@ use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
 
+use super::super::built_ins::Row;
 use super::super::coerce::sql_name;
 use super::super::names::pretty;
 use super::super::scope::{Scope, Typed, Variable};
@@ -24,20 +26,39 @@ use super::Args;
 use crate::coercion::{deeply_nullable, same_shape};
 use crate::rewrites::decorrelate::subquery_of;
 
-/// Each entry has the name, the kernel, and the kinds of the arguments before the lambdas.
-pub(super) const FUNCTIONS: &[(&str, Kind, &[Arg])] = &[
-    ("transform", Kind::Transform, &[Arg::List]),
-    ("filter", Kind::Filter, &[Arg::List]),
-    ("exists", Kind::Exists, &[Arg::List]),
-    ("forall", Kind::ForAll, &[Arg::List]),
-    ("aggregate", Kind::Aggregate, &[Arg::List, Arg::Any]),
-    ("zip_with", Kind::ZipWith, &[Arg::List, Arg::List]),
-    ("array_sort", Kind::ArraySort, &[Arg::List]),
-    ("map_filter", Kind::MapFilter, &[Arg::Map]),
-    ("transform_keys", Kind::TransformKeys, &[Arg::Map]),
-    ("transform_values", Kind::TransformValues, &[Arg::Map]),
-    ("map_zip_with", Kind::MapZipWith, &[Arg::Map, Arg::Map]),
+struct LambdaDef {
+    name: &'static str,
+    kind: Kind,
+    /// These arguments come before the lambdas.
+    args: &'static [Arg],
+    properties: Properties,
+}
+
+impl LambdaDef {
+    andiron_functions::scalar::property_setters!();
+}
+
+const fn define(name: &'static str, kind: Kind, args: &'static [Arg]) -> LambdaDef {
+    LambdaDef { name, kind, args, properties: Properties::NONE }
+}
+
+const TABLE: &[LambdaDef] = &[
+    define("transform", Kind::Transform, &[Arg::List]),
+    define("filter", Kind::Filter, &[Arg::List]).interval_fields(IntervalFields::First),
+    define("exists", Kind::Exists, &[Arg::List]),
+    define("forall", Kind::ForAll, &[Arg::List]),
+    define("aggregate", Kind::Aggregate, &[Arg::List, Arg::Any]).aliases(&["reduce"]),
+    define("zip_with", Kind::ZipWith, &[Arg::List, Arg::List]),
+    define("array_sort", Kind::ArraySort, &[Arg::List]),
+    define("map_filter", Kind::MapFilter, &[Arg::Map]).interval_fields(IntervalFields::First),
+    define("transform_keys", Kind::TransformKeys, &[Arg::Map]),
+    define("transform_values", Kind::TransformValues, &[Arg::Map]),
+    define("map_zip_with", Kind::MapZipWith, &[Arg::Map, Arg::Map]),
 ];
+
+pub(super) fn rows() -> impl Iterator<Item = Row> {
+    TABLE.iter().map(|row| Row { name: row.name, properties: &row.properties })
+}
 
 /// A resolved lambda with the type of its body.
 struct Body {
@@ -56,8 +77,11 @@ impl Scope<'_> {
         arguments: &[spec::Expr],
         call_expr: &spec::Expr,
     ) -> Result<Option<Typed>, SparkError> {
-        let found = FUNCTIONS.iter().find(|(known, ..)| *known == name && (name, arguments.len()) != ("array_sort", 1));
-        let Some(&(name, kind, kinds)) = found else { return Ok(None) };
+        if name == "array_sort" && arguments.len() == 1 {
+            return Ok(None);
+        }
+        let found = TABLE.iter().find(|row| row.name == name);
+        let Some(&LambdaDef { name, kind, args: kinds, .. }) = found else { return Ok(None) };
         let (values, functions) = arguments.split_at(kinds.len().min(arguments.len()));
         if !(1..=1 + usize::from(kind == Kind::Aggregate)).contains(&functions.len()) {
             return Err(SparkError::wrong_num_args(name, &(kinds.len() + 1).to_string(), arguments.len()));

@@ -3,6 +3,8 @@
 use andiron_functions::scalar::cast::CastRules;
 use andiron_functions::scalar::intervals::{is_ansi_interval, is_interval};
 use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::properties::{DefaultArg, IntervalFields, Spelling};
+use andiron_functions::scalar::restrictions::{Checked, WrittenCall, not_constant};
 use andiron_functions::scalar::table::{Arg, Nulls};
 use andiron_values::conf::SparkVersion;
 use arrow::datatypes::DataType;
@@ -13,22 +15,42 @@ use super::{Args, Resolution, Rule, rule};
 use crate::coercion::{decimal_for, rounded_type, tightest};
 
 pub(super) const RULES: &[Rule] = &[
-    rule(&["e"], 0..=0, |_, _| Ok(Typed::literal(std::f64::consts::E.into()))),
-    rule(&["pi"], 0..=0, |_, _| Ok(Typed::literal(std::f64::consts::PI.into()))),
+    rule(&["e"], 0..=0, |_, _| Ok(Typed::literal(std::f64::consts::E.into()))).spelling(Spelling::UpperCase),
+    rule(&["pi"], 0..=0, |_, _| Ok(Typed::literal(std::f64::consts::PI.into()))).spelling(Spelling::UpperCase),
     rule(&["log"], 1..=2, log),
-    rule(&["round", "bround"], 1..=2, round),
-    rule(&["ceil", "floor"], 1..=2, ceil),
-    rule(&["abs", "negative", "positive"], 1..=1, sign),
+    rule(&["round", "bround"], 1..=2, round).defaults_from(1, &[DefaultArg::Int(0)]),
+    rule(&["ceil"], 1..=2, ceil).aliases(&["ceiling"]).spelling(Spelling::UpperCase).restriction(check_scale),
+    rule(&["floor"], 1..=2, ceil).spelling(Spelling::UpperCase).restriction(check_scale),
+    rule(&["abs", "negative", "positive"], 1..=1, sign).interval_fields(IntervalFields::All),
     rule(&["signum", "width_bucket"], 1..=4, numeric_or_interval),
     rule(&["nanvl"], 2..=2, nanvl),
     rule(&["hex"], 1..=1, hex),
     rule(&["bit_count"], 1..=1, bit_count),
-    rule(&["bit_get"], 2..=2, bit_get),
-    rule(&["shiftleft", "shiftright", "shiftrightunsigned"], 2..=2, shift),
+    rule(&["bit_get"], 2..=2, bit_get).aliases(&["getbit"]),
+    rule(&["shiftleft"], 2..=2, shift).aliases(&["<<"]),
+    rule(&["shiftright"], 2..=2, shift).aliases(&[">>"]),
+    rule(&["shiftrightunsigned"], 2..=2, shift).aliases(&[">>>"]),
     rule(&["rand", "randn", "uuid"], 0..=1, seeded),
     rule(&["randstr", "shuffle"], 1..=2, seeded),
-    rule(&["uniform"], 2..=3, uniform),
+    rule(&["uniform"], 2..=3, uniform).restriction(check_bounds),
 ];
+
+fn check_bounds(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [_, _, ..] if call.is_malformed(0, &DataType::Float64) => Err(call.wrong_type(0, "NUMERIC")),
+        [_, _, ..] if call.is_malformed(1, &DataType::Float64) => Err(call.wrong_type(1, "NUMERIC")),
+        _ => Ok(()),
+    }
+}
+
+fn check_scale(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [_, _] if call.is_malformed(1, &DataType::Int32) || !call.is_constant(1)? || call.is_constant_null(1)? => {
+            Err(not_constant(call, "NON_FOLDABLE_ARGUMENT", "scale"))
+        }
+        _ => Ok(()),
+    }
+}
 
 fn log(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     if args.count == 1 { scope.call("ln", args.rest(), args.call_expr) } else { scope.call_definition(args) }

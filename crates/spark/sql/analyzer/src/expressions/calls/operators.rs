@@ -2,6 +2,8 @@
 
 use andiron_functions::scalar::effects::Effects;
 use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::properties::Collated;
+use andiron_functions::scalar::restrictions::{Checked, WrittenCall};
 use andiron_functions::scalar::table::{Arg, Nulls};
 use andiron_values::SparkError;
 use arrow::datatypes::DataType;
@@ -12,16 +14,30 @@ use super::{Args, MANY, Resolution, Rule, rule};
 use crate::coercion::operand_mismatch;
 
 pub(super) const RULES: &[Rule] = &[
-    rule(&["=", "==", "!=", "<>", "<", "<=", ">", ">=", "<=>", "equal_null"], 2..=2, comparison),
+    rule(&["=", "==", "<", "<=", ">", ">=", "<=>"], 2..=2, comparison)
+        .restriction(check_nested_operands)
+        .collated(Collated::Generic)
+        .prints_collations(true),
+    rule(&["!=", "<>"], 2..=2, comparison).collated(Collated::Generic).prints_collations(true),
+    rule(&["equal_null"], 2..=2, comparison).collated(Collated::Generic),
     rule(&["and", "or"], 2..=2, logical),
     rule(&["not", "!"], 1..=1, |scope, args| {
         Ok(boolean_value(Expr::Not(Box::new(scope.take(args, Arg::Boolean)?.expr))))
     }),
-    rule(&["between"], 3..=3, between),
-    rule(&["likeany", "likeall", "notlikeany", "notlikeall"], 2..=MANY, like_any_or_all),
-    rule(&["in"], 1..=MANY, is_in),
+    rule(&["between"], 3..=3, between).collated(Collated::Generic),
+    rule(&["likeany", "likeall", "notlikeany", "notlikeall"], 2..=MANY, like_any_or_all).collated(Collated::Generic),
+    rule(&["in"], 1..=MANY, is_in).collated(Collated::Alike),
     rule(&["&", "|", "^"], 2..=2, bitwise),
 ];
+
+fn check_nested_operands(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [a, b] if a.is_nested() && !call.has_exact_common_type(a, b) => {
+            Err(call.incompatible_types("BINARY_OP_DIFF_TYPES"))
+        }
+        _ => Ok(()),
+    }
+}
 
 pub(super) fn boolean_value(expr: Expr) -> Typed {
     Typed { expr, data_type: DataType::Boolean }

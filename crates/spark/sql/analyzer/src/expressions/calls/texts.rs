@@ -4,6 +4,8 @@ use andiron_catalog::plugins;
 use andiron_connector_api::connector::FileProperty;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::number_format::NumberFormat;
+use andiron_functions::scalar::properties::{Collated, IntervalFields, Spelling};
+use andiron_functions::scalar::restrictions::{Checked, WrittenCall};
 use andiron_functions::scalar::table::{Arg, Nulls};
 use andiron_values::{settings, types};
 use arrow::datatypes::DataType;
@@ -15,16 +17,18 @@ use super::{Args, MANY, Resolution, Rule, rule};
 use crate::coercion::decimal_for;
 
 pub(super) const RULES: &[Rule] = &[
-    rule(&["concat"], 0..=MANY, concat),
+    rule(&["concat"], 0..=MANY, concat)
+        .restriction(check_concat)
+        .collated(Collated::Joins)
+        .interval_fields(IntervalFields::All),
     rule(&["elt"], 2..=MANY, elt),
-    rule(&["encode"], 2..=2, recode),
-    rule(&["mask"], 1..=5, mask),
+    rule(&["encode"], 2..=2, recode).collated(Collated::Reads),
     rule(&["regexp_replace"], 3..=4, regexp_replace),
     rule(&["is_valid_utf8", "validate_utf8", "try_validate_utf8"], 1..=1, utf8),
-    rule(&["format_number"], 2..=2, format_number),
-    rule(&["to_char"], 2..=2, to_char),
-    rule(&["to_number", "try_to_number"], 2..=2, to_number),
-    rule(&["typeof"], 1..=1, type_name),
+    rule(&["format_number"], 2..=2, format_number).restriction(check_format_number).collated(Collated::Reads),
+    rule(&["to_char"], 2..=2, to_char).aliases(&["to_varchar"]).spelling(Spelling::Always("to_char")),
+    rule(&["to_number", "try_to_number"], 2..=2, to_number).collated(Collated::Reads),
+    rule(&["typeof"], 1..=1, type_name).collated(Collated::Generic),
     // A user-defined type is stored as its SQL type already.
     rule(&["unwrap_udt"], 1..=1, |_, args| args.next()),
     rule(&[FileProperty::Name.function()], 0..=0, |scope, _| Ok(scope.file_property(FileProperty::Name))),
@@ -36,12 +40,29 @@ pub(super) const RULES: &[Rule] = &[
         Ok(Typed::text(&format!("{}.{}.0 andiron", version.major, version.minor)))
     }),
     rule(&["user", "current_user", "session_user"], 0..=0, |scope, _| Ok(Typed::text(scope.user))),
-    rule(&["current_database"], 0..=0, |scope, _| Ok(Typed::text(&plugins::current_database(scope.session)))),
+    rule(&["current_database"], 0..=0, |scope, _| Ok(Typed::text(&plugins::current_database(scope.session))))
+        .aliases(&["current_schema"])
+        .spelling(Spelling::Always("current_schema")),
     rule(&["current_path"], 0..=0, |scope, _| {
         Ok(Typed::text(&format!("system.builtin,system.session,{}", plugins::current(scope.session).join("."))))
     }),
     rule(&["current_catalog"], 0..=0, |scope, _| Ok(Typed::text(&plugins::current_catalog(scope.session)))),
 ];
+
+fn check_concat(call: &dyn WrittenCall) -> Checked {
+    let has_list = call.types().iter().any(|data_type| matches!(data_type, DataType::List(_)));
+    if has_list && call.types().contains(&&DataType::Null) {
+        return Err(call.incompatible_types("DATA_DIFF_TYPES"));
+    }
+    Ok(())
+}
+
+fn check_format_number(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [value, _] if is_text(value) => Err(call.wrong_type(0, "NUMERIC")),
+        _ => Ok(()),
+    }
+}
 
 fn type_name(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let declared = scope.with_interval_fields([args.written(0)], &args.peek());
@@ -97,18 +118,6 @@ pub(super) fn recode(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         values.push(Typed::literal((!scope.settings().spark_4 || scope.session.conf().value(setting)).into()));
     }
     scope.apply(args.name, kernel, Nulls::Spark4, returns, values)
-}
-
-fn mask(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    let mut values = vec![args.next()?];
-    for parameter in &super::super::names::MASK_PARAMETERS[1..] {
-        let value = scope.take_constant(args, Arg::Text, parameter)?;
-        if value.as_text().is_some_and(|text| text.chars().count() != 1) {
-            return Err(args.mismatch("INPUT_SIZE_NOT_ONE", &format!("the length of `{parameter}` should be 1")));
-        }
-        values.push(value);
-    }
-    scope.call_definition(&mut args.with(values))
 }
 
 fn regexp_replace(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {

@@ -2,6 +2,8 @@
 
 use andiron_functions::scalar::intervals::{CALENDAR, DAY_TIME, YEAR_MONTH, is_ansi_interval, is_interval};
 use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::properties::{Collated, DefaultArg, Spelling};
+use andiron_functions::scalar::restrictions::{Checked, WrittenCall, not_constant};
 use andiron_functions::scalar::table::Arg::{self, Int, Seconds, Text};
 use andiron_functions::scalar::table::{Nulls, instant};
 use andiron_planner::streaming::WINDOW_TIME;
@@ -15,27 +17,53 @@ use super::super::scope::{Scope, Typed};
 use super::{Args, Resolution, Rule, rule};
 use crate::coercion::TIMESTAMP_NTZ;
 
+const ZERO: DefaultArg = DefaultArg::Int(0);
+
 pub(super) const RULES: &[Rule] = &[
-    rule(&["current_timestamp"], 0..=0, |_, _| Ok(now())),
+    rule(&["current_timestamp"], 0..=0, |_, _| Ok(now())).aliases(&["now"]),
     rule(&["localtimestamp"], 0..=0, |scope, _| scope.cast(now(), &TIMESTAMP_NTZ)),
-    rule(&["current_date"], 0..=0, |scope, _| scope.cast(now(), &DataType::Date32)),
+    rule(&["current_date"], 0..=0, |scope, _| scope.cast(now(), &DataType::Date32))
+        .aliases(&["curdate"])
+        .spelling(Spelling::Always("current_date")),
     rule(&["current_timezone"], 0..=0, |scope, _| Ok(Typed::text(&scope.session.conf().time_zone_name()))),
-    rule(&["unix_timestamp"], 0..=2, unix_timestamp),
-    rule(&["to_unix_timestamp"], 1..=2, unix_timestamp),
-    rule(&["to_timestamp", "to_timestamp_ltz", "to_timestamp_ntz", "try_to_timestamp"], 1..=2, to_timestamp),
-    rule(&["to_date", "try_to_date"], 1..=2, to_timestamp),
+    rule(&["unix_timestamp"], 0..=2, unix_timestamp)
+        .defaults_from(1, &[DefaultArg::Text("yyyy-MM-dd HH:mm:ss")])
+        .restriction(check_unix_timestamp)
+        .collated(Collated::Reads),
+    rule(&["to_unix_timestamp"], 1..=2, unix_timestamp)
+        .defaults_from(1, &[DefaultArg::Text("yyyy-MM-dd HH:mm:ss")])
+        .restriction(check_unix_timestamp),
+    rule(&["to_timestamp", "try_to_timestamp"], 1..=2, to_timestamp).collated(Collated::Reads),
+    rule(&["to_timestamp_ltz", "to_timestamp_ntz"], 1..=2, to_timestamp),
+    rule(&["to_date"], 1..=2, to_timestamp).collated(Collated::Reads),
+    rule(&["try_to_date"], 1..=2, to_timestamp),
     rule(&["timestamp_seconds"], 1..=1, timestamp_seconds),
-    rule(&["date_part"], 2..=2, date_part),
+    rule(&["date_part"], 2..=2, date_part).aliases(&["datepart", "extract"]).restriction(check_date_part),
     rule(&["make_timestamp", "try_make_timestamp"], 1..=7, make_timestamp),
     rule(&["make_timestamp_ltz", "try_make_timestamp_ltz"], 6..=7, make_timestamp),
     rule(&["make_timestamp_ntz", "try_make_timestamp_ntz"], 6..=6, make_timestamp),
-    rule(&["make_interval", "try_make_interval"], 0..=7, make_interval),
-    rule(&["make_dt_interval"], 0..=4, make_interval),
-    rule(&["make_ym_interval"], 0..=2, make_interval),
+    rule(&["make_interval", "try_make_interval"], 0..=7, make_interval)
+        .defaults_from(0, &[ZERO, ZERO, ZERO, ZERO, ZERO, ZERO, DefaultArg::ZeroSeconds]),
+    rule(&["make_dt_interval"], 0..=4, make_interval).defaults_from(0, &[ZERO, ZERO, ZERO, DefaultArg::ZeroSeconds]),
+    rule(&["make_ym_interval"], 0..=2, make_interval).defaults_from(0, &[ZERO, ZERO]),
     rule(&["convert_timezone"], 2..=3, convert_timezone),
     rule(&["time_bucket"], 2..=3, time_bucket),
     rule(&["window_time"], 1..=1, window_time),
 ];
+
+fn check_unix_timestamp(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [value, ..] if value.is_numeric() => Err(call.wrong_type(0, "STRING")),
+        _ => Ok(()),
+    }
+}
+
+fn check_date_part(call: &dyn WrittenCall) -> Checked {
+    match call.types() {
+        [_, _] if !call.is_constant(0)? => Err(not_constant(call, "NON_FOLDABLE_ARGUMENT", "field")),
+        _ => Ok(()),
+    }
+}
 
 /// The time at which the query began, the same for all rows.
 fn now() -> Typed {

@@ -1,45 +1,4 @@
-//! The names of built-in functions: aliases, casts, and those that are not implemented.
-
-/// Maps Spark's aliases of functions to one name.
-pub fn canonical(name: &str) -> &str {
-    match name {
-        "ucase" => "upper",
-        "lcase" => "lower",
-        "ifnull" => "nvl",
-        "ceiling" => "ceil",
-        "pow" => "power",
-        "char" => "chr",
-        "sign" => "signum",
-        "character_length" | "char_length" | "len" => "length",
-        "substr" => "substring",
-        "position" => "locate",
-        "cardinality" => "size",
-        "sha" => "sha1",
-        "day" => "dayofmonth",
-        "now" => "current_timestamp",
-        "curdate" => "current_date",
-        "to_varchar" => "to_char",
-        "dateadd" => "date_add",
-        "date_diff" => "datediff",
-        "datepart" | "extract" => "date_part",
-        "getbit" => "bit_get",
-        "mod" => "%",
-        "printf" => "format_string",
-        "regexp" | "regexp_like" => "rlike",
-        "random" => "rand",
-        "reduce" => "aggregate",
-        "~" => "bitwise_not",
-        "<<" => "shiftleft",
-        ">>" => "shiftright",
-        ">>>" => "shiftrightunsigned",
-        "current_schema" => "current_database",
-        "create_map" => "map",
-        "contains_key" => "map_contains_key",
-        "timestamp_add" => "timestampadd",
-        "timestamp_diff" => "timestampdiff",
-        other => other,
-    }
-}
+//! The names of built-in functions that have no row: casts, and those that are not implemented.
 
 /// The target type of a function that is a cast, such as `int(x)`.
 pub fn cast_by_name(name: &str) -> Option<andiron_plan::spec::DataType> {
