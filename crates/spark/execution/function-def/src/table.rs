@@ -359,7 +359,8 @@ pub fn micros(array: &ArrayRef) -> Result<PrimitiveArray<arrow::datatypes::Int64
 
 /// The offsets of a slice from zero and its range in the child array, unless it has the whole child array.
 fn trimmed(offsets: &OffsetBuffer<i32>, child_length: usize) -> Option<(OffsetBuffer<i32>, usize, usize)> {
-    let (start, end) = (offsets[0] as usize, offsets[offsets.len() - 1] as usize);
+    let start = offsets[0] as usize;
+    let end = offsets[offsets.len() - 1] as usize;
     (end - start < child_length).then(|| (OffsetBuffer::from_lengths(offsets.lengths()), start, end - start))
 }
 
@@ -433,7 +434,8 @@ pub fn each_text(
     let nulls = nulls_of(args);
     let rows = args.first().map_or(0, |a| a.len());
     let mut out = StringViewBuilder::with_capacity(rows);
-    let (mut text, mut size) = (String::new(), 0);
+    let mut text = String::new();
+    let mut size = 0;
     for row in 0..rows {
         text.clear();
         if !is_null(nulls.as_ref(), row) && write(row, &mut text)? {
@@ -454,7 +456,8 @@ pub fn each_part<'a>(
 ) -> ArrayResult {
     let nulls = nulls_of(args);
     let rows = args.first().map_or(0, |a| a.len());
-    let (mut out, mut size) = (StringViewBuilder::with_capacity(rows), 0);
+    let mut out = StringViewBuilder::with_capacity(rows);
+    let mut size = 0;
     for row in 0..rows {
         let part = if is_null(nulls.as_ref(), row) { None } else { find(row)? };
         size += part.map_or(0, str::len);
@@ -479,7 +482,8 @@ pub fn each_bytes(
 ) -> ArrayResult {
     let nulls = nulls_of(args);
     let rows = args.first().map_or(0, |a| a.len());
-    let (mut out, mut size) = (BinaryViewBuilder::with_capacity(rows), 0);
+    let mut out = BinaryViewBuilder::with_capacity(rows);
+    let mut size = 0;
     for row in 0..rows {
         match if is_null(nulls.as_ref(), row) { None } else { make(row)? } {
             Some(value) => {
@@ -500,7 +504,8 @@ pub fn each<T: ArrowPrimitiveType>(
 ) -> Result<PrimitiveArray<T>, SparkError> {
     let nulls = nulls_of(args);
     let rows = args.first().map_or(0, |a| a.len());
-    let (mut values, mut missing) = (vec![T::Native::default(); rows], Vec::new());
+    let mut values = vec![T::Native::default(); rows];
+    let mut missing = Vec::new();
     for (row, value) in values.iter_mut().enumerate() {
         if !is_null(nulls.as_ref(), row) {
             match make(row)? {
@@ -516,7 +521,8 @@ pub fn each<T: ArrowPrimitiveType>(
 pub fn each_boolean(args: &[ArrayRef], mut make: impl FnMut(usize) -> Result<Option<bool>, SparkError>) -> ArrayResult {
     let nulls = nulls_of(args);
     let rows = args.first().map_or(0, |a| a.len());
-    let (mut bits, mut missing) = (vec![0u8; rows.div_ceil(8)], Vec::new());
+    let mut bits = vec![0u8; rows.div_ceil(8)];
+    let mut missing = Vec::new();
     for row in (0..rows).filter(|row| !is_null(nulls.as_ref(), *row)) {
         match make(row)? {
             Some(made) => bits[row / 8] |= u8::from(made) << (row % 8),

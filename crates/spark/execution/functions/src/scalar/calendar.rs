@@ -141,13 +141,15 @@ pub fn seconds_with_fraction(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult 
 }
 
 fn date_add(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (dates, days) = (args[0].as_primitive::<Date32Type>(), numbers::<Int32Type>(&args[1])?);
+    let dates = args[0].as_primitive::<Date32Type>();
+    let days = numbers::<Int32Type>(&args[1])?;
     let sign: i32 = if call.name == "date_sub" { -1 } else { 1 };
     Ok(Arc::new(binary::<_, _, _, Date32Type>(dates, &days, |date, days| date.wrapping_add(days.wrapping_mul(sign)))?))
 }
 
 fn datediff(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (end, start) = (args[0].as_primitive::<Date32Type>(), args[1].as_primitive::<Date32Type>());
+    let end = args[0].as_primitive::<Date32Type>();
+    let start = args[1].as_primitive::<Date32Type>();
     Ok(Arc::new(binary::<_, _, _, Int32Type>(end, start, i32::wrapping_sub)?))
 }
 
@@ -159,12 +161,14 @@ pub(super) fn days_in_month(year: i64, month: u32) -> i64 {
 pub(crate) fn plus_months(days: i64, months: i64) -> Option<i32> {
     let (year, month, day) = civil(days);
     let total = (year * 12 + i64::from(month) - 1).checked_add(months)?;
-    let (year, month) = (i32::try_from(total.div_euclid(12)).ok()?, total.rem_euclid(12) as u32 + 1);
+    let year = i32::try_from(total.div_euclid(12)).ok()?;
+    let month = total.rem_euclid(12) as u32 + 1;
     (1..=day).rev().find_map(|day| days_of(year, month, day))
 }
 
 fn add_months(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (dates, months) = (args[0].as_primitive::<Date32Type>(), numbers::<Int32Type>(&args[1])?);
+    let dates = args[0].as_primitive::<Date32Type>();
+    let months = numbers::<Int32Type>(&args[1])?;
     Ok(Arc::new(each::<Date32Type>(args, |row| {
         plus_months(dates.value(row).into(), months.value(row).into())
             .map(Some)
@@ -194,7 +198,8 @@ fn parse_weekday(name: &str) -> Option<i64> {
 }
 
 fn next_day(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (dates, names) = (args[0].as_primitive::<Date32Type>(), text(&args[1])?);
+    let dates = args[0].as_primitive::<Date32Type>();
+    let names = text(&args[1])?;
     let mut weekdays = Parsed::new(&names);
     Ok(Arc::new(each::<Date32Type>(args, |row| {
         let wanted = weekdays.get(row, |name| match parse_weekday(name) {
@@ -237,7 +242,8 @@ fn parse_unit(name: &str) -> Result<Unit, SparkError> {
 }
 
 fn trunc(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (dates, units) = (args[0].as_primitive::<Date32Type>(), text(&args[1])?);
+    let dates = args[0].as_primitive::<Date32Type>();
+    let units = text(&args[1])?;
     let mut units = Parsed::new(&units);
     Ok(Arc::new(each::<Date32Type>(args, |row| {
         let Unit::Days(first_day) = units.get(row, parse_unit)? else { return Ok(None) };
@@ -255,8 +261,10 @@ pub(crate) fn timestamps(call: &Call<'_>, values: PrimitiveArray<TimestampMicros
 }
 
 fn date_trunc(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (units, times) = (text(&args[0])?, micros(&args[1])?);
-    let (zone, mut units) = (call.rules.zone, Parsed::new(&units));
+    let units = text(&args[0])?;
+    let times = micros(&args[1])?;
+    let zone = call.rules.zone;
+    let mut units = Parsed::new(&units);
     let truncated = each::<TimestampMicrosecondType>(args, |row| {
         let local = zone.to_local(times.value(row));
         Ok(match *units.get(row, parse_unit)? {
@@ -271,12 +279,15 @@ fn date_trunc(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn months_between(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (end, start) = (micros(&args[0])?, micros(&args[1])?);
+    let end = micros(&args[0])?;
+    let start = micros(&args[1])?;
     let zone = call.rules.zone;
     Ok(Arc::new(each::<Float64Type>(args, |row| {
         let round = args.get(2).is_none_or(|round| round.as_boolean().value(row));
-        let (a, b) = (zone.to_local(end.value(row)), zone.to_local(start.value(row)));
-        let ((y1, m1, d1), (y2, m2, d2)) = (civil(a.div_euclid(DAY_US)), civil(b.div_euclid(DAY_US)));
+        let a = zone.to_local(end.value(row));
+        let b = zone.to_local(start.value(row));
+        let (y1, m1, d1) = civil(a.div_euclid(DAY_US));
+        let (y2, m2, d2) = civil(b.div_euclid(DAY_US));
         let months = (y1 - y2) * 12 + i64::from(m1) - i64::from(m2);
         let last = |year: i64, month: u32, day: u32| i64::from(day) == days_in_month(year, month);
         #[allow(clippy::cast_precision_loss, reason = "as Java does it")]
@@ -348,10 +359,13 @@ fn parse_zone(name: &str) -> Result<Zone, SparkError> {
 }
 
 fn shift_zone(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (times, zones) = (micros(&args[0])?, text(&args[1])?);
-    let (mut zones, is_from_utc) = (Parsed::new(&zones), call.name == "from_utc_timestamp");
+    let times = micros(&args[0])?;
+    let zones = text(&args[1])?;
+    let mut zones = Parsed::new(&zones);
+    let is_from_utc = call.name == "from_utc_timestamp";
     let shifted = each::<TimestampMicrosecondType>(args, |row| {
-        let (zone, us) = (zones.get(row, parse_zone)?, times.value(row));
+        let zone = zones.get(row, parse_zone)?;
+        let us = times.value(row);
         Ok(Some(if is_from_utc { zone.to_local(us) } else { zone.to_utc(us) }))
     })?;
     Ok(timestamps(call, shifted))
@@ -359,8 +373,11 @@ fn shift_zone(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 /// `convert_timezone(from, to, timestamp_ntz)`.
 pub fn convert_timezone(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (from, to, times) = (text(&args[0])?, text(&args[1])?, micros(&args[2])?);
-    let (mut from, mut to) = (Parsed::new(&from), Parsed::new(&to));
+    let from = text(&args[0])?;
+    let to = text(&args[1])?;
+    let times = micros(&args[2])?;
+    let mut from = Parsed::new(&from);
+    let mut to = Parsed::new(&to);
     let shifted = each::<TimestampMicrosecondType>(args, |row| {
         let instant = from.get(row, parse_zone)?.to_utc(times.value(row));
         Ok(Some(to.get(row, parse_zone)?.to_local(instant)))
@@ -381,7 +398,9 @@ fn field_out_of_bounds(what: &str) -> SparkError {
 
 fn make_date(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let [year, month, day] = [0, 1, 2].map(|i| numbers::<Int32Type>(&args[i]));
-    let (year, month, day) = (year?, month?, day?);
+    let year = year?;
+    let month = month?;
+    let day = day?;
     Ok(Arc::new(each::<Date32Type>(args, |row| {
         let part = |a: &arrow::array::Int32Array| u32::try_from(a.value(row)).ok();
         let days = part(&month).zip(part(&day)).and_then(|(month, day)| days_of(year.value(row), month, day));
@@ -403,11 +422,12 @@ pub fn make_timestamp(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         let local =
             part(1).zip(part(2)).and_then(|(month, day)| days_of(parts[0].value(row), month, day)).zip(us).and_then(
                 |(days, us)| {
-                    let (hour, minute) = (part(3)?, part(4)?);
+                    let hour = part(3)?;
+                    let minute = part(4)?;
                     // Second 60 is the first second of the next minute.
                     let fits = hour < 24 && minute < 60 && (0..=60 * SECOND_US).contains(&us);
                     let time = (i64::from(hour) * 60 + i64::from(minute)) * 60 * SECOND_US + us;
-                    i64::from(days).checked_mul(DAY_US)?.checked_add(time).filter(|_| fits)
+                    if fits { i64::from(days).checked_mul(DAY_US)?.checked_add(time) } else { None }
                 },
             );
 
@@ -443,7 +463,8 @@ fn purpose(call: &Call<'_>, is_parsing: bool) -> Purpose {
 
 /// `date_format` for timestamps, and `from_unixtime` for seconds.
 fn date_format(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (times, formats) = (micros(&args[0])?, text(&args[1])?);
+    let times = micros(&args[0])?;
+    let formats = text(&args[1])?;
     let unit = if call.name == "from_unixtime" { SECOND_US } else { 1 };
     let mut patterns = Parsed::new(&formats);
     each_text(args, |row, out| {
@@ -456,13 +477,14 @@ fn date_format(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 /// Parses strings with a datetime pattern.
 pub fn parse_time(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (values, formats) = (text(&args[0])?, text(&args[1])?);
+    let values = text(&args[0])?;
+    let formats = text(&args[1])?;
     let has_zone = !matches!(call.returns, DataType::Timestamp(_, None));
     let zone = call.rules.zone;
     let mut patterns = Parsed::new(&formats);
     let times: TimestampMicrosecondArray = each::<TimestampMicrosecondType>(args, |row| {
-        let (value, pattern) =
-            (values.value(row), patterns.get(row, |text| Ok(Pattern::new(text, purpose(call, true))))?);
+        let value = values.value(row);
+        let pattern = patterns.get(row, |text| Ok(Pattern::new(text, purpose(call, true))))?;
         match pattern.parse(value, zone)? {
             None if call.mode() == Mode::Ansi => Err(cannot_parse(value, pattern.text())),
             parsed => Ok(parsed.map(|parsed| if has_zone { parsed.instant(zone) } else { parsed.local_us })),
@@ -494,7 +516,8 @@ fn cannot_parse(value: &str, pattern: &str) -> SparkError {
 /// The start of the tumbling window of each timestamp. The size and the offset of the windows are constants.
 pub fn pane(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let constant = |index: usize| Ok::<_, SparkError>(micros(&args[index])?.values().first().copied().unwrap_or(1));
-    let (size, start) = (constant(1)?, constant(2)?);
+    let size = constant(1)?;
+    let start = constant(2)?;
     let first = |us: i64| us.wrapping_sub(us.wrapping_sub(start).rem_euclid(size));
     Ok(Arc::new(micros(&args[0])?.unary::<_, TimestampMicrosecondType>(first).with_timezone(types::UTC)))
 }
@@ -509,7 +532,8 @@ pub fn windows(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let capacity = (times.len() - times.null_count()).saturating_mul(count as usize);
     check_result_size(capacity.saturating_mul(2 * size_of::<i64>()))?;
 
-    let (mut starts, mut ends) = (Vec::with_capacity(capacity), Vec::with_capacity(capacity));
+    let mut starts = Vec::with_capacity(capacity);
+    let mut ends = Vec::with_capacity(capacity);
     let mut lists = super::table::ListOffsets::new();
     for row in 0..times.len() {
         let valid = times.is_valid(row);

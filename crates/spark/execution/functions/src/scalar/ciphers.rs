@@ -53,8 +53,12 @@ struct Request<'a> {
 }
 
 fn run(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (inputs, keys, modes, paddings) = (bytes(&args[0])?, bytes(&args[1])?, text(&args[2])?, text(&args[3])?);
-    let (ivs, aads) = ((args.len() == 6).then(|| bytes(&args[4])).transpose()?, bytes(&args[args.len() - 1])?);
+    let inputs = bytes(&args[0])?;
+    let keys = bytes(&args[1])?;
+    let modes = text(&args[2])?;
+    let paddings = text(&args[3])?;
+    let ivs = (args.len() == 6).then(|| bytes(&args[4])).transpose()?;
+    let aads = bytes(&args[args.len() - 1])?;
     each_bytes(args, |row| {
         let request = Request {
             function: call.name,
@@ -126,7 +130,8 @@ impl Request<'_> {
 
     fn encrypt(&self, cipher: impl Aes, mode: Mode, iv: &[u8]) -> Option<Vec<u8>> {
         // The last block is for the padding or the tag.
-        let (mut data, length) = ([self.input, &[0; BLOCK_BYTES]].concat(), self.input.len());
+        let mut data = [self.input, &[0; BLOCK_BYTES]].concat();
+        let length = self.input.len();
         let encrypted = match mode {
             Mode::Ecb => cipher.encrypt_padded::<Pkcs7>(&mut data, length).ok()?,
             Mode::Cbc => {

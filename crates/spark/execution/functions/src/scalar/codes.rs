@@ -88,9 +88,12 @@ fn bin(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 /// Converts a number between bases. Parsing stops at the first invalid digit. A negative target base makes the result
 /// signed.
 fn conv(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (values, from, to) = (text(&args[0])?, numbers::<Int32Type>(&args[1])?, numbers::<Int32Type>(&args[2])?);
+    let values = text(&args[0])?;
+    let from = numbers::<Int32Type>(&args[1])?;
+    let to = numbers::<Int32Type>(&args[2])?;
     each_text(args, |row, out| {
-        let (from, to) = (from.value(row), to.value(row));
+        let from = from.value(row);
+        let to = to.value(row);
         let value = values.value(row).trim();
         if !(2..=36).contains(&from) || !(2..=36).contains(&to.unsigned_abs()) || value.is_empty() {
             return Ok(false);
@@ -152,7 +155,8 @@ fn from_base64(text: &str) -> Option<Vec<u8>> {
 /// Whether text has only letters and white space, and then optionally the padding that completes its last group.
 fn is_base64(text: &str) -> bool {
     let letters = text.trim_end_matches('=');
-    let (padding, mut letters) = (text.len() - letters.len(), letters.bytes().filter(|b| !b.is_ascii_whitespace()));
+    let padding = text.len() - letters.len();
+    let mut letters = letters.bytes().filter(|b| !b.is_ascii_whitespace());
     let is_complete = padding == 0 || (padding <= 2 && (letters.clone().count() + padding).is_multiple_of(4));
     is_complete && letters.all(|b| b.is_ascii_alphanumeric() || b"+/".contains(&b))
 }
@@ -269,10 +273,13 @@ fn coding_flags(args: &[ArrayRef]) -> [bool; 2] {
 }
 
 pub fn encode(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (values, charset) = (text(&args[0])?, text(&args[1])?);
-    let ([allows_others, replaces], mut sets) = (coding_flags(args), Parsed::new(&charset));
+    let values = text(&args[0])?;
+    let charset = text(&args[1])?;
+    let [allows_others, replaces] = coding_flags(args);
+    let mut sets = Parsed::new(&charset);
     each_bytes(args, |row| {
-        let (set, value) = (sets.get(row, |name| Charset::of(call.name, name, allows_others))?, values.value(row));
+        let set = sets.get(row, |name| Charset::of(call.name, name, allows_others))?;
+        let value = values.value(row);
         let fits = match set {
             Charset::Ascii => value.is_ascii(),
             Charset::Latin1 => value.chars().all(|c| c <= '\u{ff}'),
@@ -287,10 +294,13 @@ pub fn encode(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 pub fn decode(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (values, charset) = (bytes(&args[0])?, text(&args[1])?);
-    let ([allows_others, replaces], mut sets) = (coding_flags(args), Parsed::new(&charset));
+    let values = bytes(&args[0])?;
+    let charset = text(&args[1])?;
+    let [allows_others, replaces] = coding_flags(args);
+    let mut sets = Parsed::new(&charset);
     each_text(args, |row, out| {
-        let (set, value) = (sets.get(row, |name| Charset::of(call.name, name, allows_others))?, values.value(row));
+        let set = sets.get(row, |name| Charset::of(call.name, name, allows_others))?;
+        let value = values.value(row);
         set.decode(value, out);
         if !replaces && out.contains(char::REPLACEMENT_CHARACTER) && !set.encode(out).ends_with(value) {
             return Err(malformed(call, charset.value(row)));
@@ -328,7 +338,8 @@ fn to_binary(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 /// `to_char` for binary values.
 pub fn bytes_to_char(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (values, format) = (bytes(&args[0])?, text(&args[1])?);
+    let values = bytes(&args[0])?;
+    let format = text(&args[1])?;
     each_text(args, |row, out| {
         let value = values.value(row);
         match format.value(row).to_lowercase().as_str() {
@@ -383,7 +394,9 @@ fn to_base32(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 fn from_base32(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = text(&args[0])?;
     each_bytes(args, |row| {
-        let (mut out, mut bits, mut count) = (Vec::new(), 0usize, 0);
+        let mut out = Vec::new();
+        let mut bits = 0usize;
+        let mut count = 0;
         let letters = values.value(row).bytes().take_while(|b| *b != b'=');
         for digit in letters.filter_map(|b| BASE32.iter().position(|known| known.eq_ignore_ascii_case(&b))) {
             (bits, count) = (bits << 5 | digit, count + 5);

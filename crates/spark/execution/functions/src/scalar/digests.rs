@@ -50,7 +50,8 @@ fn crc32(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn hex_digest(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (values, bits) = (bytes(&args[0])?, args.get(1).map(numbers::<Int32Type>).transpose()?);
+    let values = bytes(&args[0])?;
+    let bits = args.get(1).map(numbers::<Int32Type>).transpose()?;
     each_text(args, |row, out| {
         let name = match bits.as_ref().map(|bits| bits.value(row)) {
             Some(224) => "sha224",
@@ -68,9 +69,12 @@ fn hex_digest(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 /// RFC 2104.
 fn hmac(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (keys, messages, names) = (bytes(&args[0])?, bytes(&args[1])?, text(&args[2])?);
+    let keys = bytes(&args[0])?;
+    let messages = bytes(&args[1])?;
+    let names = text(&args[2])?;
     each_bytes(args, |row| {
-        let (key, name) = (keys.value(row), names.value(row));
+        let key = keys.value(row);
+        let name = names.value(row);
         let Some((digest, block)) = algorithm(&name.to_lowercase().replace("sha-", "sha")) else {
             let reason = format!("expects SHA-1, SHA-224, SHA-256, SHA-384, SHA-512 or MD5, but got '{name}'");
             return Err(invalid_parameter("HMAC_ALGORITHM", call.name, "algorithm", &reason));

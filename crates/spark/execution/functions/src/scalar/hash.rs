@@ -47,7 +47,8 @@ impl Hasher for Murmur {
 
     fn long(self, value: i64) -> Self {
         #[allow(clippy::cast_possible_truncation, reason = "both halves are taken")]
-        let (low, high) = (value.cast_unsigned() as u32, (value.cast_unsigned() >> 32) as u32);
+        let low = value.cast_unsigned() as u32;
+        let high = (value.cast_unsigned() >> 32) as u32;
         self.mix(low).mix(high).finalize(8)
     }
 
@@ -153,9 +154,12 @@ fn elements_updater<H: Hasher>(
     columns: Vec<Update<H>>,
     valid: Box<dyn Fn(usize) -> bool>,
 ) -> Update<H> {
-    Box::new(move |row, hash| match valid(row) {
-        true => range(&offsets, row).fold(hash, |hash, element| update_all(&columns, element, hash)),
-        false => hash,
+    Box::new(move |row, hash| {
+        if valid(row) {
+            range(&offsets, row).fold(hash, |hash, element| update_all(&columns, element, hash))
+        } else {
+            hash
+        }
     })
 }
 

@@ -43,13 +43,15 @@ pub fn time_between(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         return calendar_between(args);
     }
     if call.returns == &DataType::Duration(TimeUnit::Second) {
-        let (end, start) = (args[0].as_primitive::<Date32Type>(), args[1].as_primitive::<Date32Type>());
+        let end = args[0].as_primitive::<Date32Type>();
+        let start = args[1].as_primitive::<Date32Type>();
         return Ok(Arc::new(each::<arrow::datatypes::DurationSecondType>(args, |row| {
             Ok(Some((i64::from(end.value(row)) - i64::from(start.value(row))) * (DAY_US / SECOND_US)))
         })?));
     }
 
-    let (end, start) = (micros(&args[0])?, micros(&args[1])?);
+    let end = micros(&args[0])?;
+    let start = micros(&args[1])?;
     let zone = call.zone_of(&args[0]);
     Ok(Arc::new(each::<arrow::datatypes::DurationMicrosecondType>(args, |row| {
         zone.to_local(end.value(row))
@@ -63,13 +65,16 @@ pub fn time_between(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 fn calendar_between(args: &[ArrayRef]) -> ArrayResult {
     let Some((end, start)) = args[0].as_primitive_opt::<Date32Type>().zip(args[1].as_primitive_opt::<Date32Type>())
     else {
-        let (end, start) = (micros(&args[0])?, micros(&args[1])?);
+        let end = micros(&args[0])?;
+        let start = micros(&args[1])?;
         let elapsed = |row: usize| i128::from(end.value(row)) - i128::from(start.value(row));
         return build_calendar_intervals(args, Mode::Ansi, |row| Ok(Some([0, 0, elapsed(row)])));
     };
     build_calendar_intervals(args, Mode::Ansi, |row| {
-        let (end, start) = (i64::from(end.value(row)), i64::from(start.value(row)));
-        let ((end_year, end_month, end_day), (year, month, day)) = (civil(end), civil(start));
+        let end = i64::from(end.value(row));
+        let start = i64::from(start.value(row));
+        let (end_year, end_month, end_day) = civil(end);
+        let (year, month, day) = civil(start);
         let months = (end_year - year) * 12 + i64::from(end_month) - i64::from(month);
         // As in Java's `Period`, months and days have the same sign.
         let (months, days) = match i64::from(end_day) - i64::from(day) {
@@ -109,17 +114,22 @@ fn unit_parts(function: &str, unit: &str) -> Result<Parts, SparkError> {
 }
 
 fn timestampdiff(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (units, start, end) = (text(&args[0])?, micros(&args[1])?, micros(&args[2])?);
-    let (zone, mut units) = (call.rules.zone, Parsed::new(&units));
+    let units = text(&args[0])?;
+    let start = micros(&args[1])?;
+    let end = micros(&args[2])?;
+    let zone = call.rules.zone;
+    let mut units = Parsed::new(&units);
     Ok(Arc::new(each::<Int64Type>(args, |row| {
         let (months, days, time) = *units.get(row, |unit| unit_parts(call.name, unit))?;
-        let (start, end) = (zone.to_local(start.value(row)), zone.to_local(end.value(row)));
+        let start = zone.to_local(start.value(row));
+        let end = zone.to_local(end.value(row));
         if months == 0 {
             return Ok(Some(end.checked_sub(start).ok_or_else(datetime_overflow)? / (days * DAY_US + time)));
         }
 
         // Count complete months: one less if the day of the month and the time have not been reached.
-        let (from, to) = (start.div_euclid(DAY_US), start.div_euclid(DAY_US) + end.saturating_sub(start) / DAY_US);
+        let from = start.div_euclid(DAY_US);
+        let to = start.div_euclid(DAY_US) + end.saturating_sub(start) / DAY_US;
         let ordinal = |(year, month, day): (i64, u32, u32)| (year * 12 + i64::from(month)) * 32 + i64::from(day);
         let elapsed_months = (ordinal(civil(to)) - ordinal(civil(from))) / 32;
         Ok(Some(elapsed_months / months))
@@ -239,13 +249,15 @@ fn sign(call: &Call<'_>) -> i64 {
 pub fn interval_sum(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let sum = |a: i64, b: i64| i128::from(a) + i128::from(b) * i128::from(sign(call));
     if call.returns == &CALENDAR {
-        let (a, b) = (intervals(&args[0])?, intervals(&args[1])?);
+        let a = intervals(&args[0])?;
+        let b = intervals(&args[1])?;
         return build_calendar_intervals(args, Mode::Ansi, |i| {
             Ok(Some([sum(a[i].0, b[i].0), sum(a[i].1, b[i].1), sum(a[i].2, b[i].2)]))
         });
     }
 
-    let (a, b) = (amounts(&args[0])?, amounts(&args[1])?);
+    let a = amounts(&args[0])?;
+    let b = amounts(&args[1])?;
     build_ansi_intervals(args, call.returns, call.mode(), |row| Ok(Some(sum(a.value(row), b.value(row)))))
 }
 
@@ -260,7 +272,8 @@ fn divided_by_zero<T>(is_null: bool) -> Result<Option<T>, SparkError> {
 
 /// An interval multiplied or divided by a number.
 pub fn interval_scaled(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (factor, divides) = (numbers::<Float64Type>(&args[1])?, matches!(call.name, "/" | "try_divide"));
+    let factor = numbers::<Float64Type>(&args[1])?;
+    let divides = matches!(call.name, "/" | "try_divide");
     let scaled = |value: i64, factor: f64| if divides { value as f64 / factor } else { value as f64 * factor };
     if call.returns == &CALENDAR {
         let parts = intervals(&args[0])?;
@@ -296,12 +309,15 @@ fn exactly_scaled(values: &Int64Array, divides: bool, factors: &ArrayRef) -> Res
 pub fn plus_interval(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let sign = sign(call);
     // At a fixed offset, every day has 24 hours.
-    if let (DataType::Timestamp(..), DataType::Duration(_), Zone::Fixed(..)) =
-        (args[0].data_type(), args[1].data_type(), call.zone_of(&args[0]))
+    if matches!(args[0].data_type(), DataType::Timestamp(..))
+        && matches!(args[1].data_type(), DataType::Duration(_))
+        && matches!(call.zone_of(&args[0]), Zone::Fixed(..))
     {
-        let (times, amounts) = (micros(&args[0])?, amounts(&args[1])?);
+        let times = micros(&args[0])?;
+        let amounts = amounts(&args[1])?;
         let sums = each(args, |row| {
-            let (us, amount) = (times.value(row), amounts.value(row));
+            let us = times.value(row);
+            let amount = amounts.value(row);
             match if sign < 0 { us.checked_sub(amount) } else { us.checked_add(amount) } {
                 None => call.or_null(Err(datetime_overflow())),
                 sum => Ok(sum),
@@ -329,7 +345,8 @@ pub fn plus_interval(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         })?));
     }
 
-    let (times, zone) = (micros(&args[0])?, call.zone_of(&args[0]));
+    let times = micros(&args[0])?;
+    let zone = call.zone_of(&args[0]);
     Ok(timestamps(call, each(args, |row| add(times.value(row), zone, row))?))
 }
 
@@ -376,10 +393,14 @@ pub fn interval_field(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn timestampadd(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (units, counts, times) = (text(&args[0])?, numbers::<Int64Type>(&args[1])?, micros(&args[2])?);
-    let (zone, mut units) = (call.zone_of(&args[2]), Parsed::new(&units));
+    let units = text(&args[0])?;
+    let counts = numbers::<Int64Type>(&args[1])?;
+    let times = micros(&args[2])?;
+    let zone = call.zone_of(&args[2]);
+    let mut units = Parsed::new(&units);
     let sums = each::<TimestampMicrosecondType>(args, |row| {
-        let (unit, count) = (*units.get(row, |unit| unit_parts(call.name, unit))?, counts.value(row));
+        let unit = *units.get(row, |unit| unit_parts(call.name, unit))?;
+        let count = counts.value(row);
         // In Spark 3 every 24 hours count as a calendar day.
         let time = unit.2.checked_mul(count).ok_or_else(datetime_overflow)?;
         let (parts, count) =
@@ -392,9 +413,13 @@ fn timestampadd(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 /// `time_bucket(size, timestamp, origin)`: the last origin plus a multiple of the size that is not after the timestamp.
 pub fn time_bucket(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     const AVERAGE_MONTH_US: i128 = 2_629_746_000_000;
-    let (sizes, times, origins) = (intervals(&args[0])?, micros(&args[1])?, micros(&args[2])?);
+    let sizes = intervals(&args[0])?;
+    let times = micros(&args[1])?;
+    let origins = micros(&args[2])?;
     let starts = each::<TimestampMicrosecondType>(args, |row| {
-        let ((months, days, time), instant, origin) = (sizes[row], times.value(row), origins.value(row));
+        let (months, days, time) = sizes[row];
+        let instant = times.value(row);
+        let origin = origins.value(row);
         let length = i128::from(months) * AVERAGE_MONTH_US + i128::from(days * DAY_US + time);
         let start = |count: i64| match (days * DAY_US + time).checked_mul(count) {
             Some(us) if days > 0 => add_interval(origin, call.zone_of(&args[1]), (0, us / DAY_US, us % DAY_US), 1),

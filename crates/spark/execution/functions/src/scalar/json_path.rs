@@ -69,7 +69,8 @@ fn json_field(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn extracted(args: &[ArrayRef], steps_of: fn(&str) -> Option<Vec<Step>>) -> ArrayResult {
-    let (values, paths) = (text(&args[0])?, text(&args[1])?);
+    let values = text(&args[0])?;
+    let paths = text(&args[1])?;
     // Nearly all calls have the same path in every row.
     let mut last: Option<(&str, Paths)> = None;
     each_text(args, |row, out| {

@@ -168,7 +168,8 @@ pub(super) fn select_elements(
     mut choose: impl FnMut(usize, std::ops::Range<usize>, &mut Vec<u32>) -> Result<bool, SparkError>,
 ) -> ArrayResult {
     let nulls = nulls_of(args);
-    let (mut indices, mut lists) = (Vec::with_capacity(from.values().len()), ListOffsets::new());
+    let mut indices = Vec::with_capacity(from.values().len());
+    let mut lists = ListOffsets::new();
     for row in 0..from.len() {
         let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
         let valid = valid && choose(row, range(from.value_offsets(), row), &mut indices)?;
@@ -184,7 +185,8 @@ fn binary_search(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (keys, wanted) = Keys::of_both(lists.values(), &args[1])?;
     Ok(Arc::new(each::<Int32Type>(args, |row| {
         let elements = range(lists.value_offsets(), row);
-        let (mut low, mut high) = (0, elements.len());
+        let mut low = 0;
+        let mut high = elements.len();
         while low < high {
             let middle = (low + high - 1) / 2;
             match keys.get(elements.start + middle).cmp(&wanted.get(row)) {
@@ -199,7 +201,8 @@ fn binary_search(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 fn array_distinct(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
-    let (keys, mut seen) = (Keys::new(lists.values())?, KeyMap::default());
+    let keys = Keys::new(lists.values())?;
+    let mut seen = KeyMap::default();
     select_elements(call, args, &lists, |_, elements, indices| {
         seen.clear();
         indices.extend(elements.filter(|i| seen.insert(keys.get(*i), *i).is_none()).map(take_index));
@@ -227,15 +230,19 @@ fn array_remove(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 /// Except, intersect and union. The result has distinct elements, in the order of their first occurrence.
 fn array_set(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (a, b) = (list(&args[0])?, list(&args[1])?);
+    let a = list(&args[0])?;
+    let b = list(&args[1])?;
     let (a_keys, b_keys) = Keys::of_both(a.values(), b.values())?;
-    let (nulls, mut seen, mut other) = (nulls_of(args), KeyMap::default(), KeyMap::default());
+    let nulls = nulls_of(args);
+    let mut seen = KeyMap::default();
+    let mut other = KeyMap::default();
     let mut picks = ListInterleaver::new(&[a.values(), b.values()], &element_of(call.returns))?;
 
     for row in 0..a.len() {
         let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
         if valid {
-            let (left, right) = (range(a.value_offsets(), row), range(b.value_offsets(), row));
+            let left = range(a.value_offsets(), row);
+            let right = range(b.value_offsets(), row);
             seen.clear();
             let distinct = left.filter(|i| seen.insert(a_keys.get(*i), *i).is_none());
             if call.name == "array_union" {
@@ -254,10 +261,13 @@ fn array_set(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn arrays_overlap(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (a, b) = (list(&args[0])?, list(&args[1])?);
-    let ((a_keys, b_keys), mut known) = (Keys::of_both(a.values(), b.values())?, KeyMap::default());
+    let a = list(&args[0])?;
+    let b = list(&args[1])?;
+    let (a_keys, b_keys) = Keys::of_both(a.values(), b.values())?;
+    let mut known = KeyMap::default();
     each_boolean(args, |row| {
-        let (mut left, mut right) = (range(a.value_offsets(), row), range(b.value_offsets(), row));
+        let mut left = range(a.value_offsets(), row);
+        let mut right = range(b.value_offsets(), row);
         known.fill(&a_keys, left.clone());
         if right.clone().any(|i| !b_keys.is_null(i) && known.get(b_keys.get(i)).is_some()) {
             return Ok(Some(true));
@@ -269,7 +279,8 @@ fn arrays_overlap(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn array_join(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (lists, delimiter) = (list(&args[0])?, text(&args[1])?);
+    let lists = list(&args[0])?;
+    let delimiter = text(&args[1])?;
     let values = text(lists.values())?;
     let null_replacement = args.get(2).map(text).transpose()?;
     each_text(args, |row, out| {
@@ -291,7 +302,8 @@ fn array_join(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn array_max(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (lists, is_max) = (list(&args[0])?, call.name == "array_max");
+    let lists = list(&args[0])?;
+    let is_max = call.name == "array_max";
     let keys = Keys::new(lists.values())?;
     let indices =
         each::<UInt32Type>(args, |row| Ok(keys.extreme(range(lists.value_offsets(), row), is_max).map(take_index)))?;
@@ -316,7 +328,8 @@ fn array_append(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn array_insert(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (lists, positions) = (list(&args[0])?, numbers::<Int32Type>(&args[1])?);
+    let lists = list(&args[0])?;
+    let positions = numbers::<Int32Type>(&args[1])?;
     let mut picks = ListInterleaver::new(&[lists.values(), &args[2]], &element_of(call.returns))?;
 
     for row in 0..lists.len() {
@@ -364,8 +377,10 @@ pub(super) fn invalid_zero() -> SparkError {
 /// `sort_array` puts nulls first in ascending order. `array_sort` puts null elements last, but not the nulls inside
 /// elements.
 fn sort_array(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (lists, ascending) = (list(&args[0])?, args.get(1).map(AsArray::as_boolean));
-    let (keys, mut order) = (Keys::new(lists.values())?, Vec::new());
+    let lists = list(&args[0])?;
+    let ascending = args.get(1).map(AsArray::as_boolean);
+    let keys = Keys::new(lists.values())?;
+    let mut order = Vec::new();
     select_elements(call, args, &lists, |row, elements, indices| {
         // Equal elements keep their order, also when the result is reversed.
         let descends = ascending.is_some_and(|ascending| !ascending.value(row));
@@ -387,7 +402,9 @@ fn sort_array(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn slice(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (lists, starts, lengths) = (list(&args[0])?, numbers::<Int32Type>(&args[1])?, numbers::<Int32Type>(&args[2])?);
+    let lists = list(&args[0])?;
+    let starts = numbers::<Int32Type>(&args[1])?;
+    let lengths = numbers::<Int32Type>(&args[2])?;
     let invalid = |name: &str, reason: String| {
         SparkError::new(
             Exception::Runtime,
@@ -398,7 +415,8 @@ fn slice(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     };
 
     select_elements(call, args, &lists, |row, elements, indices| {
-        let (start, length) = (starts.value(row), lengths.value(row));
+        let start = starts.value(row);
+        let length = lengths.value(row);
         if start == 0 {
             return Err(invalid("START", "Expects a positive or a negative value for `start`, but got 0".to_owned()));
         }

@@ -151,7 +151,8 @@ pub fn size(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 fn array_contains(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = Collections::new(&args[0])?;
-    let (found, nulls) = (lists.find(args)?, lists.keys.logical_nulls().filter(|nulls| nulls.null_count() > 0));
+    let found = lists.find(args)?;
+    let nulls = lists.keys.logical_nulls().filter(|nulls| nulls.null_count() > 0);
     each_boolean(args, |row| {
         // A null element might be equal to the value.
         let has_null = || nulls.as_ref().is_some_and(|nulls| lists.range(row).any(|index| nulls.is_null(index)));
@@ -181,11 +182,13 @@ pub fn map_contains_key(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 /// Element access. `get` and `array[i]` count from 0; `element_at` counts from 1, or from the end. In ANSI mode an
 /// index out of bounds is an error for `array[i]` and `element_at`.
 pub fn get(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (lists, index) = (Collections::new(&args[0])?, numbers::<Int32Type>(&args[1])?);
+    let lists = Collections::new(&args[0])?;
+    let index = numbers::<Int32Type>(&args[1])?;
     let from_one = call.name.ends_with("element_at");
     let strict = call.rules.ansi && matches!(call.name, "element_at" | "array_item");
     let indices = each::<UInt32Type>(args, |row| {
-        let (elements, wanted) = (lists.range(row), index.value(row));
+        let elements = lists.range(row);
+        let wanted = index.value(row);
         let position = match wanted {
             0 if from_one => return Err(invalid_zero()),
             _ if !from_one => usize::try_from(wanted).ok(),

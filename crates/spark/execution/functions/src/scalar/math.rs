@@ -41,7 +41,8 @@ macro_rules! real2 {
     ($name:literal, $f:expr) => {
         define($name, &[Double, Double], ReturnType::Double, Given, |_, args| {
             let f: fn(f64, f64) -> f64 = $f;
-            let (a, b) = (numbers::<Float64Type>(&args[0])?, numbers::<Float64Type>(&args[1])?);
+            let a = numbers::<Float64Type>(&args[0])?;
+            let b = numbers::<Float64Type>(&args[1])?;
             Ok(Arc::new(arrow::compute::binary::<_, _, _, Float64Type>(&a, &b, f)?))
         })
     };
@@ -109,9 +110,11 @@ fn inverse_hyperbolic(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn log(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (base, x) = (numbers::<Float64Type>(&args[0])?, numbers::<Float64Type>(&args[1])?);
+    let base = numbers::<Float64Type>(&args[0])?;
+    let x = numbers::<Float64Type>(&args[1])?;
     Ok(Arc::new(each::<Float64Type>(args, |row| {
-        let (base, x) = (base.value(row), x.value(row));
+        let base = base.value(row);
+        let x = x.value(row);
         Ok(if base <= 0.0 || x <= 0.0 { None } else { Some(libm::log(x) / libm::log(base)) })
     })?))
 }
@@ -172,10 +175,8 @@ fn rounding_mode(name: &str) -> Half {
 /// Drops decimal places in 64 bits, or returns `None` unless all rows allow that and their results fit. `carry` gets the
 /// quotient, the remainder and the divisor, and returns what to add to the quotient.
 fn round_short(call: &Call<'_>, args: &[ArrayRef], carry: impl Fn(i64, i64, i64) -> i64) -> Option<ArrayRef> {
-    let (DataType::Decimal128(_, from), DataType::Decimal128(precision, to)) = (args[0].data_type(), call.returns)
-    else {
-        return None;
-    };
+    let DataType::Decimal128(_, from) = args[0].data_type() else { return None };
+    let DataType::Decimal128(precision, to) = call.returns else { return None };
     if let Some(places) = args.get(1) {
         let is_scale = |places: &&Int32Array| {
             places.null_count() == 0 && places.values().iter().all(|places| *places == i32::from(*to))
@@ -188,7 +189,8 @@ fn round_short(call: &Call<'_>, args: &[ArrayRef], carry: impl Fn(i64, i64, i64)
     let values = args[0].as_primitive::<Decimal128Type>();
     values.values().iter().all(|value| value.unsigned_abs() < bound).then(|| {
         let rounded = values.unary::<_, Decimal128Type>(|value| {
-            let (quotient, rest) = (value as i64 / unit, value as i64 % unit);
+            let quotient = value as i64 / unit;
+            let rest = value as i64 % unit;
             (quotient + carry(quotient, rest, unit)).into()
         });
         Arc::new(rounded.with_data_type(call.returns.clone())) as ArrayRef
@@ -253,8 +255,8 @@ pub fn ceil(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     match (args[0].data_type(), call.returns) {
         (DataType::Decimal128(_, from), DataType::Decimal128(precision, to)) => {
             let values = args[0].as_primitive::<Decimal128Type>();
-            let (places, limit) =
-                (args.get(1).map(numbers::<Int32Type>).transpose()?, 10i128.pow(u32::from(*precision)));
+            let places = args.get(1).map(numbers::<Int32Type>).transpose()?;
+            let limit = 10i128.pow(u32::from(*precision));
             let rounded = each::<Decimal128Type>(args, |row| {
                 let places = places.as_ref().map_or(0, |p| p.value(row)).min(i32::from(*from));
                 let Some(unit) = power_of_ten(i32::from(*from) - places) else { return Ok(None) };
@@ -306,7 +308,8 @@ pub fn shift(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     if args[0].data_type() == &DataType::Int64 {
         let values = numbers::<Int64Type>(&args[0])?;
         let shifted: Int64Array = each::<Int64Type>(args, |row| {
-            let (value, distance) = (values.value(row), distance.value(row).cast_unsigned());
+            let value = values.value(row);
+            let distance = distance.value(row).cast_unsigned();
             Ok(Some(match call.name {
                 "shiftleft" => value.wrapping_shl(distance),
                 "shiftright" => value.wrapping_shr(distance),
@@ -318,7 +321,8 @@ pub fn shift(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
     let values = numbers::<Int32Type>(&args[0])?;
     let shifted: Int32Array = each::<Int32Type>(args, |row| {
-        let (value, distance) = (values.value(row), distance.value(row).cast_unsigned());
+        let value = values.value(row);
+        let distance = distance.value(row).cast_unsigned();
         Ok(Some(match call.name {
             "shiftleft" => value.wrapping_shl(distance),
             "shiftright" => value.wrapping_shr(distance),
@@ -330,9 +334,15 @@ pub fn shift(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 fn width_bucket(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let [value, low, high] = [0, 1, 2].map(|i| numbers::<Float64Type>(&args[i]));
-    let (value, low, high, buckets) = (value?, low?, high?, numbers::<Int64Type>(&args[3])?);
+    let value = value?;
+    let low = low?;
+    let high = high?;
+    let buckets = numbers::<Int64Type>(&args[3])?;
     Ok(Arc::new(each::<Int64Type>(args, |row| {
-        let (value, low, high, buckets) = (value.value(row), low.value(row), high.value(row), buckets.value(row));
+        let value = value.value(row);
+        let low = low.value(row);
+        let high = high.value(row);
+        let buckets = buckets.value(row);
         #[allow(clippy::float_cmp, reason = "only exactly equal bounds are invalid")]
         let is_invalid = buckets <= 0
             || buckets == i64::MAX
@@ -365,7 +375,8 @@ pub(crate) fn isnan(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 pub fn bit_get(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (values, positions) = (numbers::<Int64Type>(&args[0])?, numbers::<Int32Type>(&args[1])?);
+    let values = numbers::<Int64Type>(&args[0])?;
+    let positions = numbers::<Int32Type>(&args[1])?;
     let bits = 8 * args[0].data_type().primitive_width().unwrap_or(8) as i32;
     Ok(Arc::new(each::<Int8Type>(args, |row| match positions.value(row) {
         position if (0..bits).contains(&position) => Ok(Some((values.value(row) >> position & 1) as i8)),

@@ -68,7 +68,8 @@ fn rand(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         second.take().unwrap_or_else(|| {
             // Marsaglia's polar method, as in Java's `nextGaussian`.
             loop {
-                let (x, y) = (2.0 * random.double() - 1.0, 2.0 * random.double() - 1.0);
+                let x = 2.0 * random.double() - 1.0;
+                let y = 2.0 * random.double() - 1.0;
                 let square_sum = x * x + y * y;
                 if square_sum < 1.0 && square_sum != 0.0 {
                     let factor = (-2.0 * libm::log(square_sum) / square_sum).sqrt();
@@ -85,7 +86,8 @@ fn rand(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 fn randstr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     const LETTERS: &[u8; 62] = b"0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
-    let (lengths, mut state) = (numbers::<Int32Type>(&args[0])?, call.state.lock());
+    let lengths = numbers::<Int32Type>(&args[0])?;
+    let mut state = call.state.lock();
     each_text(&all_rows(call), |row, out| {
         let length = if lengths.is_valid(row) { lengths.value(row) } else { 0 };
         if length < 0 {
@@ -111,7 +113,8 @@ fn uuid(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 fn shuffle(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let mut state = call.state.lock();
     select_elements(call, &args[..1], &list(&args[0])?, |_, elements, indices| {
-        let (first, twister) = (indices.len(), state.twister(args));
+        let first = indices.len();
+        let twister = state.twister(args);
         for (i, element) in elements.enumerate() {
             indices.push(take_index(element));
             indices.swap(first + i, first + twister.next_below(i + 1));

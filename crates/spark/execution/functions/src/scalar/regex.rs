@@ -116,7 +116,8 @@ impl Patterns {
 /// Runs a kernel whose second argument is a pattern. If a batch has more patterns than are kept, its rows are sorted by
 /// them, so that each is compiled once.
 fn by_pattern(call: &Call<'_>, args: &[ArrayRef], kernel: KernelFn) -> ArrayResult {
-    let (patterns, mut distinct) = (text(&args[1])?, HashSet::<&str>::new());
+    let patterns = text(&args[1])?;
+    let mut distinct = HashSet::<&str>::new();
     let is_constant = patterns.views().windows(2).all(|pair| pair[0] == pair[1]);
     if is_constant || !patterns.iter().flatten().any(|it| distinct.insert(it) && distinct.len() > PATTERNS_MAX) {
         return kernel(call, args);
@@ -128,7 +129,8 @@ fn by_pattern(call: &Call<'_>, args: &[ArrayRef], kernel: KernelFn) -> ArrayResu
 }
 
 fn rlike(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
+    let strings = text(&args[0])?;
+    let pattern = text(&args[1])?;
     let mut patterns = call.prepared.lease::<Patterns>();
     each_boolean(args, |row| {
         let regex = patterns.get(call.name, pattern.value(row))?;
@@ -149,11 +151,13 @@ fn split_characters(text: &str, limit: i32, out: &mut StringViewBuilder) {
 }
 
 fn split(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
+    let strings = text(&args[0])?;
+    let pattern = text(&args[1])?;
     let limit = args.get(2).map(numbers::<Int32Type>).transpose()?;
     let mut patterns = call.prepared.lease::<Patterns>();
     each_texts(args, call.returns, |row, out| {
-        let (value, pattern) = (strings.value(row), pattern.value(row));
+        let value = strings.value(row);
+        let pattern = pattern.value(row);
         let limit = limit.as_ref().map_or(-1, |limit| limit.value(row));
         if pattern.is_empty() && !value.is_empty() {
             split_characters(value, limit, out);
@@ -206,7 +210,9 @@ fn expand(replacement: &str, found: &Match<'_>, out: &mut String) -> Result<(), 
 }
 
 fn regexp_replace(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, pattern, replacement) = (text(&args[0])?, text(&args[1])?, text(&args[2])?);
+    let strings = text(&args[0])?;
+    let pattern = text(&args[1])?;
+    let replacement = text(&args[2])?;
     let from = args.get(3).map(numbers::<Int32Type>).transpose()?;
     let mut plain_replacements = Parsed::new(&replacement);
     let mut patterns = call.prepared.lease::<Patterns>();
@@ -221,7 +227,8 @@ fn regexp_replace(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
         let regex = patterns.get(call.name, pattern.value(row))?;
         let is_plain = *plain_replacements.get(row, |text| Ok(!text.contains(['$', '\\'])))?;
-        let (mut last, replacement) = (0, replacement.value(row));
+        let mut last = 0;
+        let replacement = replacement.value(row);
         regex.each_match(rest, !is_plain, |found| {
             out.push_str(&rest[last..found.range().start]);
             last = found.range().end;
@@ -258,7 +265,8 @@ fn check_group_index(name: &str, index: i32, groups: usize) -> Result<usize, Spa
 }
 
 fn regexp_extract(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
+    let strings = text(&args[0])?;
+    let pattern = text(&args[1])?;
     let index = args.get(2).map(numbers::<Int32Type>).transpose()?;
     let mut patterns = call.prepared.lease::<Patterns>();
     each_text(args, |row, out| {
@@ -272,7 +280,8 @@ fn regexp_extract(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn regexp_extract_all(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
+    let strings = text(&args[0])?;
+    let pattern = text(&args[1])?;
     let index = args.get(2).map(numbers::<Int32Type>).transpose()?;
     let mut patterns = call.prepared.lease::<Patterns>();
     each_texts(args, call.returns, |row, out| {
@@ -286,7 +295,8 @@ fn regexp_extract_all(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn regexp_count(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
+    let strings = text(&args[0])?;
+    let pattern = text(&args[1])?;
     let mut patterns = call.prepared.lease::<Patterns>();
     Ok(Arc::new(each::<Int32Type>(args, |row| {
         let mut count = 0;
@@ -299,10 +309,12 @@ fn regexp_count(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn regexp_instr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
+    let strings = text(&args[0])?;
+    let pattern = text(&args[1])?;
     let mut patterns = call.prepared.lease::<Patterns>();
     Ok(Arc::new(each::<Int32Type>(args, |row| {
-        let (value, mut position) = (strings.value(row), 0);
+        let value = strings.value(row);
+        let mut position = 0;
         patterns.get(call.name, pattern.value(row))?.each_match(value, false, |found| {
             position = char_count(&value[..found.range().start]) + 1;
             Ok(false)
@@ -312,7 +324,8 @@ fn regexp_instr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn regexp_substr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
+    let strings = text(&args[0])?;
+    let pattern = text(&args[1])?;
     let mut patterns = call.prepared.lease::<Patterns>();
     each_text(args, |row, out| {
         patterns.get(call.name, pattern.value(row))?.each_match(strings.value(row), false, |found| {

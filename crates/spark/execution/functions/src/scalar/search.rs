@@ -79,11 +79,16 @@ fn parts<'t>(text: &'t str, delimiter: &Finder<'_>) -> impl Iterator<Item = &'t 
 
 /// Counts occurrences that overlap too.
 fn substring_index(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, delimiters, count) = (text(&args[0])?, text(&args[1])?, numbers::<Int32Type>(&args[2])?);
+    let strings = text(&args[0])?;
+    let delimiters = text(&args[1])?;
+    let count = numbers::<Int32Type>(&args[2])?;
     let mut delimiters = Parsed::new(&delimiters);
     each_part(args, |row| {
-        let (value, delimiter, count) = (strings.value(row), delimiters.get(row, finder)?, count.value(row));
-        let (bytes, length) = (value.as_bytes(), delimiter.needle().len());
+        let value = strings.value(row);
+        let delimiter = delimiters.get(row, finder)?;
+        let count = count.value(row);
+        let bytes = value.as_bytes();
+        let length = delimiter.needle().len();
         if length == 0 || count == 0 {
             return Ok(Some(""));
         }
@@ -110,11 +115,15 @@ fn find(haystack: &str, part: &Finder<'_>, from: i32) -> i32 {
 
 /// `instr(text, part[, start[, occurrence]])`; a negative start searches backwards.
 fn instr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, part) = (text(&args[0])?, text(&args[1])?);
+    let strings = text(&args[0])?;
+    let part = text(&args[1])?;
     let mut finders = Parsed::new(&part);
     let number = |i: usize, row: usize| args.get(i).map_or(1, |a| a.as_primitive::<Int32Type>().value(row));
     Ok(Arc::new(each::<Int32Type>(args, |row| {
-        let (value, part, start, nth) = (strings.value(row), part.value(row), number(2, row), number(3, row));
+        let value = strings.value(row);
+        let part = part.value(row);
+        let start = number(2, row);
+        let nth = number(3, row);
         if nth <= 0 {
             return Err(invalid_parameter("OCCURRENCE", call.name, "occurrence", "it must be positive"));
         }
@@ -125,11 +134,13 @@ fn instr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             return Ok(Some(find(value, finders.get(row, finder)?, start)));
         }
 
-        let (skipped, nth) = (start.unsigned_abs() as usize - 1, nth as usize - 1);
+        let skipped = start.unsigned_abs() as usize - 1;
+        let nth = nth as usize - 1;
         let is_match = |(offset, _): &(usize, char)| value[*offset..].starts_with(part);
-        let found = match start > 0 {
-            true => value.char_indices().skip(skipped).filter(is_match).nth(nth),
-            false => value.char_indices().rev().skip(skipped).filter(is_match).nth(nth),
+        let found = if start > 0 {
+            value.char_indices().skip(skipped).filter(is_match).nth(nth)
+        } else {
+            value.char_indices().rev().skip(skipped).filter(is_match).nth(nth)
         };
         Ok(Some(found.map_or(0, |(offset, _)| to_int(char_count(&value[..offset]) + 1))))
     })?))
@@ -137,8 +148,10 @@ fn instr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 /// A null start gives 0, even if another argument is null.
 fn locate(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (part, strings) = (text(&args[0])?, text(&args[1])?);
-    let (from, mut finders) = (args.get(2).map(numbers::<Int32Type>).transpose()?, Parsed::new(&part));
+    let part = text(&args[0])?;
+    let strings = text(&args[1])?;
+    let from = args.get(2).map(numbers::<Int32Type>).transpose()?;
+    let mut finders = Parsed::new(&part);
     let found = each::<Int32Type>(args, |row| {
         Ok(Some(find(strings.value(row), finders.get(row, finder)?, from.as_ref().map_or(1, |from| from.value(row)))))
     })?;
@@ -161,18 +174,24 @@ fn contains(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 /// `startswith` and `endswith`.
 fn has_affix(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, parts, is_prefix) = (bytes(&args[0])?, bytes(&args[1])?, call.name == "startswith");
+    let strings = bytes(&args[0])?;
+    let parts = bytes(&args[1])?;
+    let is_prefix = call.name == "startswith";
     each_boolean(args, |row| {
-        let (value, part) = (strings.value(row), parts.value(row));
+        let value = strings.value(row);
+        let part = parts.value(row);
         Ok(Some(if is_prefix { value.starts_with(part) } else { value.ends_with(part) }))
     })
 }
 
 fn replace(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, old) = (text(&args[0])?, text(&args[1])?);
-    let (new, mut finders) = (args.get(2).map(text).transpose()?, Parsed::new(&old));
+    let strings = text(&args[0])?;
+    let old = text(&args[1])?;
+    let new = args.get(2).map(text).transpose()?;
+    let mut finders = Parsed::new(&old);
     each_text(args, |row, out| {
-        let (mut rest, old) = (strings.value(row), finders.get(row, finder)?);
+        let mut rest = strings.value(row);
+        let old = finders.get(row, finder)?;
         while let Some((before, after)) = split_once(rest, old) {
             out.push_str(before);
             append(out, new.as_ref().map_or("", |new| new.value(row)))?;
@@ -184,8 +203,11 @@ fn replace(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn translate(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, from, to) = (text(&args[0])?, text(&args[1])?, text(&args[2])?);
-    let (mut from, mut to) = (Parsed::new(&from), Parsed::new(&to));
+    let strings = text(&args[0])?;
+    let from = text(&args[1])?;
+    let to = text(&args[2])?;
+    let mut from = Parsed::new(&from);
+    let mut to = Parsed::new(&to);
     each_text(args, |row, out| {
         // The characters to replace, and a bit for those of them that are ASCII.
         let (from, ascii) = from.get(row, |from| {
@@ -205,10 +227,14 @@ fn translate(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn split_part(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, delimiters, position) = (text(&args[0])?, text(&args[1])?, numbers::<Int32Type>(&args[2])?);
-    let (mut delimiters, mut all) = (Parsed::new(&delimiters), Vec::new());
+    let strings = text(&args[0])?;
+    let delimiters = text(&args[1])?;
+    let position = numbers::<Int32Type>(&args[2])?;
+    let mut delimiters = Parsed::new(&delimiters);
+    let mut all = Vec::new();
     each_part(args, |row| {
-        let (parts, position) = (parts(strings.value(row), delimiters.get(row, finder)?), position.value(row));
+        let parts = parts(strings.value(row), delimiters.get(row, finder)?);
+        let position = position.value(row);
         all.clear();
         all.extend(parts.take(usize::try_from(position).unwrap_or(usize::MAX)));
         nth_part(&all, position).map(Some)

@@ -111,7 +111,8 @@ fn head(text: &str, count: i32) -> &str {
 
 /// `upper` and `lower`.
 fn change_case(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, is_upper) = (text(&args[0])?, call.name == "upper");
+    let strings = text(&args[0])?;
+    let is_upper = call.name == "upper";
     each_text(args, |row, out| {
         change_case_into(out, strings.value(row), is_upper);
         Ok(true)
@@ -147,7 +148,8 @@ pub(super) fn capitalize(out: &mut String, word: &str, keeps_capital: bool) {
         return out[start..start + word.len().min(1)].make_ascii_uppercase();
     }
     let lower = word.to_lowercase();
-    let (Some(written), Some(c)) = (word.chars().next(), lower.chars().next()) else { return };
+    let Some(written) = word.chars().next() else { return };
+    let Some(c) = lower.chars().next() else { return };
     let mut rest = c.len_utf8();
     match c {
         // The title case of these digraphs is the code point before their lower case.
@@ -180,7 +182,8 @@ fn strip<'a>(name: &str, value: &'a str, set: Option<&str>) -> &'a str {
 /// With two arguments, the characters to trim come first: `trim('xy', text)`. Only `btrim` takes the string first.
 fn trim(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let strings_index = if call.name == "btrim" { 0 } else { args.len() - 1 };
-    let (strings, set) = (text(&args[strings_index])?, args.get(1 - strings_index).map(text).transpose()?);
+    let strings = text(&args[strings_index])?;
+    let set = args.get(1 - strings_index).map(text).transpose()?;
     each_part(args, |row| Ok(Some(strip(call.name, strings.value(row), set.as_ref().map(|set| set.value(row))))))
 }
 
@@ -190,10 +193,12 @@ fn pad(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let at_left = call.name == "lpad";
 
     if matches!(call.returns, DataType::BinaryView) {
-        let (strings, padding) = (bytes(&args[0])?, bytes(&args[2])?);
+        let strings = bytes(&args[0])?;
+        let padding = bytes(&args[2])?;
         return each_bytes(args, |row| {
             let wanted = usize::try_from(length.value(row)).unwrap_or(0);
-            let (value, padding) = (strings.value(row), padding.value(row));
+            let value = strings.value(row);
+            let padding = padding.value(row);
             let mut kept = value[..value.len().min(wanted)].to_vec();
             let fill: Vec<u8> = padding.iter().copied().cycle().take(wanted - kept.len()).collect();
             if at_left {
@@ -205,9 +210,11 @@ fn pad(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         });
     }
 
-    let (strings, padding) = (text(&args[0])?, text(&args[2])?);
+    let strings = text(&args[0])?;
+    let padding = text(&args[2])?;
     each_text(args, |row, out| {
-        let (value, padding) = (strings.value(row), padding.value(row));
+        let value = strings.value(row);
+        let padding = padding.value(row);
         let missing = length.value(row).saturating_sub(to_int(char_count(value)));
         if missing <= 0 || padding.is_empty() {
             out.push_str(head(value, length.value(row)));
@@ -239,9 +246,11 @@ fn left(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn right(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, count) = (text(&args[0])?, numbers::<Int32Type>(&args[1])?);
+    let strings = text(&args[0])?;
+    let count = numbers::<Int32Type>(&args[1])?;
     each_part(args, |row| {
-        let (value, kept) = (strings.value(row), usize::try_from(count.value(row)).unwrap_or(0));
+        let value = strings.value(row);
+        let kept = usize::try_from(count.value(row)).unwrap_or(0);
         Ok(Some(&value[char_offset(value, char_count(value).saturating_sub(kept))..]))
     })
 }
@@ -277,7 +286,8 @@ fn substring(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
     let strings = text(&args[0])?;
     each_part(args, |row| {
-        let (value, position) = (strings.value(row), position.value(row));
+        let value = strings.value(row);
+        let position = position.value(row);
         // Only a position from the end depends on the exact number of characters.
         let characters = if position < 0 { char_count(value) } else { value.len() };
         let (from, to) = substring_bounds(characters, position, length(row));
@@ -331,7 +341,8 @@ pub(super) fn check_repetition(text: &str, times: i32) -> Result<usize, SparkErr
 }
 
 fn repeat(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, times) = (text(&args[0])?, numbers::<Int32Type>(&args[1])?);
+    let strings = text(&args[0])?;
+    let times = numbers::<Int32Type>(&args[1])?;
     each_text(args, |row, out| {
         for _ in 0..check_repetition(strings.value(row), times.value(row))? {
             out.push_str(strings.value(row));
@@ -360,17 +371,21 @@ fn overlay(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     };
 
     if matches!(call.returns, DataType::BinaryView) {
-        let (strings, new) = (bytes(&args[0])?, bytes(&args[1])?);
+        let strings = bytes(&args[0])?;
+        let new = bytes(&args[1])?;
         return each_bytes(args, |row| {
-            let (value, new) = (strings.value(row), new.value(row));
+            let value = strings.value(row);
+            let new = new.value(row);
             let (head, tail) = cut(row, value.len(), new.len());
             Ok(Some([&value[..head], new, &value[tail..]].concat()))
         });
     }
 
-    let (strings, new) = (text(&args[0])?, text(&args[1])?);
+    let strings = text(&args[0])?;
+    let new = text(&args[1])?;
     each_text(args, |row, out| {
-        let (value, new) = (strings.value(row), new.value(row));
+        let value = strings.value(row);
+        let new = new.value(row);
         let (head, tail) = cut(row, char_count(value), char_count(new));
         out.extend([&value[..char_offset(value, head)], new, &value[char_offset(value, tail)..]]);
         Ok(true)
@@ -450,7 +465,8 @@ pub(crate) fn invalid_index(index: i32, size: usize) -> SparkError {
 }
 
 fn assert_true(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (condition, message) = (args[0].as_boolean(), text(&args[1])?);
+    let condition = args[0].as_boolean();
+    let message = text(&args[1])?;
     if let Some(row) = (0..condition.len()).find(|row| condition.is_null(*row) || !condition.value(*row)) {
         let message = if message.is_valid(row) { message.value(row) } else { "null" };
         return Err(SparkError::new(Exception::Runtime, "USER_RAISED_EXCEPTION", "P0001", message.to_owned()));

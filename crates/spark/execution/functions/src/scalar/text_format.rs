@@ -163,13 +163,19 @@ impl Spec {
     fn write_number(&self, negative: bool, integral: &str, rest: &str, out: &mut String) {
         let groups = self.has(',').then(|| grouped(integral));
         let integral = groups.as_deref().unwrap_or(integral);
-        let (before, after) = match negative {
-            true if self.has('(') => ("(", ")"),
-            true => ("-", ""),
-            false if self.has('+') => ("+", ""),
-            false if self.has(' ') => (" ", ""),
-            false => ("", ""),
+        let in_parentheses = negative && self.has('(');
+        let before = if in_parentheses {
+            "("
+        } else if negative {
+            "-"
+        } else if self.has('+') {
+            "+"
+        } else if self.has(' ') {
+            " "
+        } else {
+            ""
         };
+        let after = if in_parentheses { ")" } else { "" };
         let length = before.len() + integral.len() + rest.len() + after.len();
         let missing = self.width.saturating_sub(length);
         let (zeros, spaces) = if self.has('0') { (missing, 0) } else { (0, missing) };
@@ -304,7 +310,8 @@ fn format_string(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     each_text(&args[..1], |row, out| {
         let format = formats.value(row);
         let mut chars = format.chars().peekable();
-        let (mut next, mut last) = (0, 0);
+        let mut next = 0;
+        let mut last = 0;
         while let Some(c) = chars.next() {
             if c != '%' {
                 out.push(c);
@@ -315,7 +322,7 @@ fn format_string(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             })?;
 
             // A precision can only shorten a string, so it counts for numbers only.
-            let digits = spec.precision.filter(|_| "feEgG".contains(spec.conversion)).unwrap_or(0);
+            let digits = if "feEgG".contains(spec.conversion) { spec.precision.unwrap_or(0) } else { 0 };
             crate::result_limit::check_result_size(out.len() + spec.width.max(digits))?;
             match spec.conversion {
                 '%' => spec.write_padded("%", out),

@@ -58,7 +58,8 @@ fn percent_decode(text: &str) -> Option<String> {
             b'+' => out.push(b' '),
             b'%' => {
                 let mut digit = || char::from(bytes.next()?).to_digit(16);
-                let (high, low) = (digit()?, digit()?);
+                let high = digit()?;
+                let low = digit()?;
                 out.push(u8::try_from(high * 16 + low).ok()?);
             }
             byte => out.push(byte),
@@ -118,9 +119,12 @@ fn url_part<'a>(url: &'a str, part: &str) -> Option<Option<&'a str>> {
 }
 
 fn parse_url(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (urls, parts, keys) = (text(&args[0])?, text(&args[1])?, args.get(2).map(text).transpose()?);
+    let urls = text(&args[0])?;
+    let parts = text(&args[1])?;
+    let keys = args.get(2).map(text).transpose()?;
     each_text(args, |row, out| {
-        let (url, part) = (urls.value(row), parts.value(row));
+        let url = urls.value(row);
+        let part = parts.value(row);
         let found = match (url_part(url, part), &keys) {
             (_, Some(_)) if part != "QUERY" => None,
             (None, _) if call.mode() == Mode::Ansi => {

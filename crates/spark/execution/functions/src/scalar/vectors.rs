@@ -31,7 +31,8 @@ fn check_degree(call: &dyn WrittenCall) -> Checked {
 }
 
 fn vector(lists: &ListArray, row: usize) -> Option<&[f32]> {
-    let (values, elements) = (lists.values().as_primitive::<Float32Type>(), range(lists.value_offsets(), row));
+    let values = lists.values().as_primitive::<Float32Type>();
+    let elements = range(lists.value_offsets(), row);
     (lists.is_valid(row) && elements.clone().all(|i| values.is_valid(i))).then(|| &values.values()[elements])
 }
 
@@ -44,9 +45,11 @@ fn dot(a: &[f32], b: &[f32]) -> f64 {
 }
 
 fn compare_vectors(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (left, right) = (list(&args[0])?, list(&args[1])?);
+    let left = list(&args[0])?;
+    let right = list(&args[1])?;
     Ok(Arc::new(each::<Float32Type>(args, |row| {
-        let (m, n) = (left.value_length(row), right.value_length(row));
+        let m = left.value_length(row);
+        let n = right.value_length(row);
         if m != n {
             let message =
                 format!("Vectors passed to `{}` must have the same dimension, but got {m} and {n}.", call.name);
@@ -64,7 +67,8 @@ fn compare_vectors(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn norms(call: &Call<'_>, args: &[ArrayRef]) -> Result<arrow::array::Float64Array, SparkError> {
-    let (lists, degrees) = (list(&args[0])?, args[1].as_primitive::<Float64Type>());
+    let lists = list(&args[0])?;
+    let degrees = args[1].as_primitive::<Float64Type>();
     each(args, |row| match degrees.value(row) {
         1.0 => Ok(vector(&lists, row).map(|v| sum(v, v, |x, _| x.abs()))),
         2.0 => Ok(vector(&lists, row).map(|v| dot(v, v).sqrt())),
@@ -81,7 +85,9 @@ fn vector_norm(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn normalize(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (lists, mut values, mut out) = (list(&args[0])?, Vec::new(), ListOffsets::new());
+    let lists = list(&args[0])?;
+    let mut values = Vec::new();
+    let mut out = ListOffsets::new();
     for (row, norm) in norms(call, args)?.iter().enumerate() {
         let operands = vector(&lists, row).zip(norm).filter(|(vector, norm)| vector.is_empty() || *norm != 0.0);
         if let Some((vector, norm)) = operands {

@@ -51,7 +51,8 @@ fn check_mask(call: &dyn WrittenCall) -> Checked {
 }
 
 fn levenshtein(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (a, b) = (text(&args[0])?, text(&args[1])?);
+    let a = text(&args[0])?;
+    let b = text(&args[1])?;
     let limit = args.get(2).map(numbers::<Int32Type>).transpose()?;
     Ok(Arc::new(each::<Int32Type>(args, |row| {
         let edits = to_int(distance(a.value(row), b.value(row)));
@@ -163,14 +164,16 @@ fn sentences(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let nulls = nulls_of(&args[..1]);
     let words_type = super::table::element_of(call.returns);
     let mut words = arrow::array::StringViewBuilder::new();
-    let (mut inner, mut outer) = (super::table::ListOffsets::new(), super::table::ListOffsets::new());
+    let mut inner = super::table::ListOffsets::new();
+    let mut outer = super::table::ListOffsets::new();
     let mut count = 0;
 
     for row in 0..strings.len() {
         let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
         if valid {
             let mut chars = strings.value(row).chars().peekable();
-            let (mut word, mut has_words) = (String::new(), false);
+            let mut word = String::new();
+            let mut has_words = false;
             while let Some(c) = chars.next() {
                 let between = |test: fn(char) -> bool| word.ends_with(test) && chars.clone().next().is_some_and(test);
                 let joins = (between(char::is_alphabetic) && "'.-_".contains(c))
@@ -203,7 +206,8 @@ fn sentences(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn find_in_set(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, set) = (text(&args[0])?, text(&args[1])?);
+    let strings = text(&args[0])?;
+    let set = text(&args[1])?;
     Ok(Arc::new(each::<Int32Type>(args, |row| {
         let value = strings.value(row);
         let index =
@@ -229,7 +233,8 @@ pub fn distance(a: &str, b: &str) -> usize {
 }
 
 fn jaro_winkler(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (a, b) = (text(&args[0])?, text(&args[1])?);
+    let a = text(&args[0])?;
+    let b = text(&args[1])?;
     Ok(Arc::new(each::<arrow::datatypes::Float64Type>(args, |row| {
         let [a, b] = [&a, &b].map(|values| values.value(row).chars().collect::<Vec<_>>());
         let jaro = if a == b { 1.0 } else { jaro(&a, &b) };
@@ -240,7 +245,8 @@ fn jaro_winkler(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 fn jaro(a: &[char], b: &[char]) -> f64 {
     let window = (a.len().max(b.len()) / 2).saturating_sub(1);
-    let (mut taken, mut matched) = (vec![false; b.len()], Vec::new());
+    let mut taken = vec![false; b.len()];
+    let mut matched = Vec::new();
     for (i, c) in a.iter().enumerate() {
         if let Some(j) = (i.saturating_sub(window)..b.len().min(i + window + 1)).find(|j| !taken[*j] && b[*j] == *c) {
             taken[j] = true;

@@ -62,9 +62,11 @@ fn estimate(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn union(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (left, right) = (bytes(&args[0])?, bytes(&args[1])?);
+    let left = bytes(&args[0])?;
+    let right = bytes(&args[1])?;
     each_bytes(args, |row| {
-        let (left, right) = (read(left.value(row), call.name)?, read(right.value(row), call.name)?);
+        let left = read(left.value(row), call.name)?;
+        let right = read(right.value(row), call.name)?;
         if !args[2].as_boolean().value(row) {
             check_same_size(left.lg_config_k(), right.lg_config_k(), call.name)?;
         }

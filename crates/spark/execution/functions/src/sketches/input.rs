@@ -91,9 +91,12 @@ pub(crate) fn check_family(sketch: &[u8], id: u8, kind: &str, function: &str) ->
 
 /// Checks the size of a sketch. The error is the reason.
 pub(crate) fn size_in<T: TryFrom<i32>>(range: RangeInclusive<i32>, name: &str, value: i32) -> Result<T, String> {
-    T::try_from(value).ok().filter(|_| range.contains(&value)).ok_or_else(|| {
-        format!("the `{name}` value must be between {} and {}, inclusive: {value}", range.start(), range.end())
-    })
+    match T::try_from(value) {
+        Ok(size) if range.contains(&value) => Ok(size),
+        _ => {
+            Err(format!("the `{name}` value must be between {} and {}, inclusive: {value}", range.start(), range.end()))
+        }
+    }
 }
 
 /// The error of a constant that Spark checks during analysis.

@@ -197,7 +197,8 @@ fn read_operand<const INT: bool>(sketch: &[u8], mode: Mode<INT>, function: &str)
     if !function.contains("_theta_") {
         return read(sketch, function);
     }
-    let (keys, mut out) = (theta::read(sketch, function)?, SketchBytes::with_capacity(sketch.len()));
+    let keys = theta::read(sketch, function)?;
+    let mut out = SketchBytes::with_capacity(sketch.len());
     // The words of the preamble, the version, the family, the type "compact", an unused byte and the flags.
     out.write(&[3, 3, FAMILY, 1, 0, if keys.is_empty() { EMPTY_FLAG } else { 0 }]);
     out.write_u16_le(keys.seed_hash());
@@ -211,13 +212,15 @@ fn read_operand<const INT: bool>(sketch: &[u8], mode: Mode<INT>, function: &str)
 }
 
 fn property<const INT: bool>(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (sketches, of) = (bytes(&args[0])?, if call.name.contains("theta") { Sketch::theta } else { Sketch::estimate });
+    let sketches = bytes(&args[0])?;
+    let of = if call.name.contains("theta") { Sketch::theta } else { Sketch::estimate };
     Ok(Arc::new(each::<Float64Type>(args, |row| Ok(Some(of(&read::<INT>(sketches.value(row), call.name)?))))?))
 }
 
 /// Combines the numbers of all retained keys.
 fn total<const INT: bool>(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (sketches, modes) = (bytes(&args[0])?, text(&args[1])?);
+    let sketches = bytes(&args[0])?;
+    let modes = text(&args[1])?;
     let totals = each::<Float64Type>(args, |row| {
         let sketch = read::<INT>(sketches.value(row), call.name)?;
         let values = sketch.iter().map(|entry| entry.summary().0);
@@ -232,7 +235,9 @@ fn total<const INT: bool>(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn combine<const INT: bool>(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (left, right, modes) = (bytes(&args[0])?, bytes(&args[1])?, text(&args[args.len() - 1])?);
+    let left = bytes(&args[0])?;
+    let right = bytes(&args[1])?;
+    let modes = text(&args[args.len() - 1])?;
     each_bytes(args, |row| {
         let lg_k = args[2].as_primitive_opt::<Int32Type>().map(|sizes| sizes.value(row));
         let mut combined = Combined::<INT>::new(call.name, lg_k, modes.value(row))?;
@@ -243,7 +248,8 @@ fn combine<const INT: bool>(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn difference<const INT: bool>(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (left, right) = (bytes(&args[0])?, bytes(&args[1])?);
+    let left = bytes(&args[0])?;
+    let right = bytes(&args[1])?;
     each_bytes(args, |row| {
         let left = read::<INT>(left.value(row), call.name)?;
         let rest =

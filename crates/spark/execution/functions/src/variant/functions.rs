@@ -55,7 +55,8 @@ pub const AGGREGATES: &[SummaryDef] =
     &[aggregate("schema_of_variant_agg", &[Arg::Variant], ReturnType::Text, |_| Ok(Box::new(Schema::Void)))];
 
 fn parse_json(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (parser, mut out) = (VariantParser::new(args[1].as_boolean().true_count() > 0), VariantBuilder::new(call.rows));
+    let parser = VariantParser::new(args[1].as_boolean().true_count() > 0);
+    let mut out = VariantBuilder::new(call.rows);
     for json in &text(&args[0])? {
         let appended = json.map(|json| match parser.parse(json, |value| out.append(value)) {
             Some(Err(error)) if error.class() == Some("VARIANT_DUPLICATE_KEY") => {
@@ -90,12 +91,16 @@ fn schema_of(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 /// `variant_get`. It decodes only the part that the path leads to.
 pub fn get(call: &Call<'_>, args: &[ArrayRef], cast: &FromVariant) -> ArrayResult {
-    let (column, paths) = (VariantColumn::new(&args[0])?, text(&args[1])?);
-    let (mut last_path, mut steps) = ("$", Vec::new());
+    let column = VariantColumn::new(&args[0])?;
+    let paths = text(&args[1])?;
+    let mut last_path = "$";
+    let mut steps = Vec::new();
     let parts = paths.iter().enumerate().map(|(row, path)| {
-        let (Some(mut part), Some(path)) = (column.get(row), path) else { return Ok(None) };
+        let Some(mut part) = column.get(row) else { return Ok(None) };
+        let Some(path) = path else { return Ok(None) };
         if path != last_path {
-            (last_path, steps) = (path, path::parse(path, call.name)?);
+            steps = path::parse(path, call.name)?;
+            last_path = path;
         }
         for step in &steps {
             let child = match *step {
@@ -112,8 +117,11 @@ pub fn get(call: &Call<'_>, args: &[ArrayRef], cast: &FromVariant) -> ArrayResul
 
 /// The rows of `variant_explode`, as a list of structs of position, key and value.
 pub fn explode(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (mut positions, mut keys, mut values) = (Vec::new(), StringViewBuilder::new(), VariantBuilder::new(call.rows));
-    let (mut lists, mut size) = (ListOffsets::new(), 0);
+    let mut positions = Vec::new();
+    let mut keys = StringViewBuilder::new();
+    let mut values = VariantBuilder::new(call.rows);
+    let mut lists = ListOffsets::new();
+    let mut size = 0;
     for row in 0..call.rows {
         let entries = match Variant::of_row(&args[0], row)? {
             Variant::Object(fields) => fields.into_iter().map(|(key, value)| (Some(key), value)).collect(),

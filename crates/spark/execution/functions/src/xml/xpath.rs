@@ -33,7 +33,8 @@ const fn function(name: &'static str, returns: ReturnType) -> FunctionDef {
 }
 
 fn run(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (documents, paths) = (text(&args[0])?, text(&args[1])?);
+    let documents = text(&args[0])?;
+    let paths = text(&args[1])?;
     let Some(path) = paths.iter().flatten().next().filter(|path| !path.is_empty()) else {
         return Ok(new_null_array(call.returns, call.rows));
     };

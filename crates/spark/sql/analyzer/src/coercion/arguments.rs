@@ -9,8 +9,10 @@ pub const TIMESTAMP_NTZ: DataType = DataType::Timestamp(TimeUnit::Microsecond, N
 /// The type to which an argument of this kind is cast. The error is the name of the expected type.
 pub fn implicit_type(kind: Arg, from: &DataType, ansi: bool) -> Result<DataType, &'static str> {
     let untyped = is_text(from) || from == &T::Null;
-    let (number, time) = (untyped || from.is_numeric(), untyped || matches!(from, T::Date32 | T::Timestamp(..)));
-    let (is_list, element) = (matches!(from, T::List(_)), element_of(from));
+    let number = untyped || from.is_numeric();
+    let time = untyped || matches!(from, T::Date32 | T::Timestamp(..));
+    let is_list = matches!(from, T::List(_));
+    let element = element_of(from);
     let kept_or = |keep: bool, other: T| if keep { from.clone() } else { other };
 
     let (allowed, to, name) = match kind {

@@ -284,8 +284,24 @@ impl Aggregation<'_> {
     }
 
     fn wrong_type(&self, index: usize, expected: &str) -> SparkError {
-        let (ordinal, given) = (["first", "second", "third"][index.min(2)], sql_name(&self.args[index].data_type));
+        let ordinal = ["first", "second", "third"][index.min(2)];
+        let given = sql_name(&self.args[index].data_type);
         SparkError::unexpected_input_type(&self.sql, ordinal, &format!("\"{expected}\""), &self.sql, &given)
+    }
+
+    /// Casts the arguments, and guards them with the filter.
+    fn prepare_arguments(&mut self, inputs: &[Input]) -> Result<(), SparkError> {
+        for (index, input) in inputs.iter().enumerate().take(self.args.len()) {
+            self.coerce_argument(index, *input)?;
+        }
+
+        if let Some(filter) = self.filter.as_ref().filter(|filter| Effects::of(filter).is_deterministic()) {
+            // An argument must not fail for a row that the filter excludes.
+            for arg in self.args.iter_mut().filter(|a| a.expr.any_column_refs() && a.expr.try_as_col().is_none()) {
+                arg.expr = when(filter.clone(), arg.expr.clone()).end()?;
+            }
+        }
+        Ok(())
     }
 
     /// Checks the type of an argument and applies the implicit cast.
@@ -329,7 +345,8 @@ impl Scope<'_> {
         call_expr: &spec::Expr,
         window: Option<&spec::Window>,
     ) -> Built {
-        let (summary, sql) = (summarized::definition(&call.name), pretty(call_expr));
+        let summary = summarized::definition(&call.name);
+        let sql = pretty(call_expr);
         let definition = match summary {
             Some(_) => &SUMMARIZED,
             None => find(&call.name).ok_or_else(|| SparkError::unresolved_routine(&call.name))?,
@@ -341,7 +358,9 @@ impl Scope<'_> {
             check_not_nested(call_expr)?;
         }
 
-        let (arguments, mut args, mut order) = (positional(name, &call.arguments)?, Vec::new(), Vec::new());
+        let arguments = positional(name, &call.arguments)?;
+        let mut args = Vec::new();
+        let mut order = Vec::new();
         for argument in arguments.iter() {
             match argument {
                 spec::Expr::Star { .. } if name == "count" && self.counts_rows(call) => args.push(literal(1i64)),
@@ -358,12 +377,8 @@ impl Scope<'_> {
         }
         let all = args.iter().chain(order.iter().map(|(key, _)| key));
         crate::strings::calls::check_aggregate(name, properties(name).collated, all.map(|value| &value.data_type))?;
-        check_arity(
-            name,
-            definition.min_args,
-            if definition.inputs.is_empty() { usize::MAX } else { definition.inputs.len() },
-            args.len(),
-        )?;
+        let max_args = if definition.inputs.is_empty() { usize::MAX } else { definition.inputs.len() };
+        check_arity(name, definition.min_args, max_args, args.len())?;
         if let Some(summary) = summary {
             check_arity(name, summary.least, summary.args.len(), args.len())?;
             for default in defaults(name, args.len()) {
@@ -371,7 +386,31 @@ impl Scope<'_> {
             }
             args = self.coerced(args, summary.args, call_expr)?;
         }
-        if !order.is_empty() && !definition.takes_within_group {
+        self.check_clauses(name, definition, call)?;
+        if call.is_distinct || name == "approx_count_distinct" {
+            args.iter().try_for_each(|arg| andiron_values::keys::check_group_key(&sql, &arg.data_type))?;
+        }
+
+        let mut aggregation = Aggregation {
+            scope: self,
+            name,
+            sql,
+            args,
+            order,
+            distinct: call.is_distinct,
+            ignore_nulls: call.ignore_nulls,
+            collects_nulls: call.collects_nulls,
+            filter,
+            window,
+        };
+        aggregation.prepare_arguments(definition.inputs)?;
+        (definition.build)(aggregation)
+    }
+
+    /// Refuses the clauses of a call that its function does not take.
+    fn check_clauses(&self, name: &str, definition: &AggregateDef, call: &Function) -> Result<(), SparkError> {
+        let has_order = call.arguments.iter().any(|argument| matches!(argument, spec::Expr::SortOrder(_)));
+        if has_order && !definition.takes_within_group {
             return Err(unsupported_syntax(name, "WITHIN GROUP (ORDER BY ...)"));
         }
         if call.ignore_nulls && !definition.takes_ignore_nulls {
@@ -381,36 +420,7 @@ impl Scope<'_> {
         if call.collects_nulls && self.session.conf().version() < (SparkVersion { major: 4, minor: 2 }) {
             return Err(SparkError::unsupported(format!("RESPECT NULLS of {name} before PySpark 4.2")));
         }
-
-        if call.is_distinct || name == "approx_count_distinct" {
-            args.iter().try_for_each(|arg| andiron_values::keys::check_group_key(&sql, &arg.data_type))?;
-        }
-
-        let (distinct, ignore_nulls) = (call.is_distinct, call.ignore_nulls);
-        let mut aggregation = Aggregation {
-            scope: self,
-            name,
-            sql,
-            args,
-            order,
-            distinct,
-            ignore_nulls,
-            collects_nulls: call.collects_nulls,
-            filter,
-            window,
-        };
-        for (index, input) in definition.inputs.iter().enumerate().take(aggregation.args.len()) {
-            aggregation.coerce_argument(index, *input)?;
-        }
-
-        if let Some(filter) = aggregation.filter.as_ref().filter(|filter| Effects::of(filter).is_deterministic()) {
-            // An argument must not fail for a row that the filter excludes.
-            for arg in aggregation.args.iter_mut().filter(|a| a.expr.any_column_refs() && a.expr.try_as_col().is_none())
-            {
-                arg.expr = when(filter.clone(), arg.expr.clone()).end()?;
-            }
-        }
-        (definition.build)(aggregation)
+        Ok(())
     }
 
     /// Whether a call of `count` stands for `count(1)`. Any other star is expanded, and rows with a null do not count.

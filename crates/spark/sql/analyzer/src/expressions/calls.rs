@@ -83,7 +83,8 @@ pub(super) fn rows() -> impl Iterator<Item = Row> {
 
 /// Whether a name in lower case is that of an operator or a built-in function, which no function in SQL hides.
 pub fn is_built_in(name: &str) -> bool {
-    let (name, format) = (canonical(name), ["from_", "to_", "schema_of_"].iter().find_map(|it| name.strip_prefix(it)));
+    let format = ["from_", "to_", "schema_of_"].iter().find_map(|it| name.strip_prefix(it));
+    let name = canonical(name);
     RULES.contains_key(name)
         || kernels::definition(name).is_some()
         || !name.contains(char::is_alphanumeric)
@@ -132,26 +133,7 @@ impl Scope<'_> {
             return Ok(special);
         }
 
-        let mut args = Vec::with_capacity(call.arguments.len());
-        let arguments = super::names::positional(name, &call.arguments)?;
-        for argument in arguments.iter() {
-            match argument {
-                spec::Expr::Star { .. } | spec::Expr::Regex { .. } => {
-                    args.extend(self.star(argument)?.into_iter().map(|(_, value)| value));
-                }
-                other => args.push(self.expr(other)?),
-            }
-        }
-
-        if let ("lpad" | "rpad", [value, _]) = (name, args.as_slice())
-            && super::scope::is_bytes(&value.data_type)
-        {
-            args.push(Typed::literal(datafusion::common::ScalarValue::Binary(Some(vec![0]))));
-        }
-        for default in defaults(name, args.len()) {
-            args.push(self.expr(&default)?);
-        }
-
+        let args = self.arguments_with_defaults(name, call)?;
         if !super::strings::has_collation(&args) {
             restrictions::check(self, name, &args, call_expr)?;
         }
@@ -171,6 +153,31 @@ impl Scope<'_> {
             return self.call_named("replace", vec![value, Typed::text("\r\n"), Typed::text("")]);
         }
         Ok(value)
+    }
+
+    /// Resolves the arguments of a call in the order of the function's parameters, and appends the omitted ones.
+    fn arguments_with_defaults(&self, name: &str, call: &Function) -> Result<Vec<Typed>, SparkError> {
+        let mut args = Vec::with_capacity(call.arguments.len());
+        let arguments = super::names::positional(name, &call.arguments)?;
+        for argument in arguments.iter() {
+            match argument {
+                spec::Expr::Star { .. } | spec::Expr::Regex { .. } => {
+                    args.extend(self.star(argument)?.into_iter().map(|(_, value)| value));
+                }
+                other => args.push(self.expr(other)?),
+            }
+        }
+
+        if matches!(name, "lpad" | "rpad")
+            && let [value, _] = args.as_slice()
+            && super::scope::is_bytes(&value.data_type)
+        {
+            args.push(Typed::literal(datafusion::common::ScalarValue::Binary(Some(vec![0]))));
+        }
+        for default in defaults(name, args.len()) {
+            args.push(self.expr(&default)?);
+        }
+        Ok(args)
     }
 
     /// Resolves the functions that need their arguments as unresolved expressions. `None` for any other function.
@@ -218,7 +225,8 @@ impl Scope<'_> {
     /// `when(condition, value, ..., otherwise)`.
     fn when_call(&self, branches: &[spec::Expr], call_expr: &spec::Expr) -> Resolution {
         let sql = for_errors(call_expr);
-        let (mut conditions, mut values) = (Vec::new(), Vec::new());
+        let mut conditions = Vec::new();
+        let mut values = Vec::new();
         for branch in branches.chunks(2) {
             match branch {
                 [condition, value] => {

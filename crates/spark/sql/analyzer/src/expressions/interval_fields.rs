@@ -37,9 +37,10 @@ impl Scope<'_> {
 
     /// Replaces its vectors and matrices too.
     pub(super) fn with_declared_texts(&self, expr: &Expr, value: Typed) -> Result<Typed, SparkError> {
-        match linalg::may_occur_in(&value.data_type) {
-            true => self.printed_as(Some(self.spark_type(expr, &value)?), value),
-            false => self.with_printed_intervals(expr, value),
+        if linalg::may_occur_in(&value.data_type) {
+            self.printed_as(Some(self.spark_type(expr, &value)?), value)
+        } else {
+            self.with_printed_intervals(expr, value)
         }
     }
 

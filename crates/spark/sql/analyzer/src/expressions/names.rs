@@ -179,24 +179,27 @@ pub fn pretty(expr: &Expr) -> String {
         Expr::NamedArgument { value, .. } => pretty(value),
         Expr::PythonUdf(udf) => format!("{}({})", udf.name, list(&udf.arguments)),
         Expr::Plugged { arguments, .. } => format!("UDF({})", list(arguments)),
-        Expr::Case { operand, branches, otherwise } => {
-            let (mut text, operand) = ("CASE".to_owned(), operand.as_deref().map(|operand| repeated(pretty(operand))));
-            for (condition, value) in branches {
-                let condition = match &operand {
-                    Some(operand) => format!("({operand} = {})", pretty(condition)),
-                    None => pretty(condition),
-                };
-                text.push_str(&format!(" WHEN {condition} THEN {}", pretty(value)));
-            }
-            if let Some(otherwise) = otherwise {
-                text.push_str(&format!(" ELSE {}", pretty(otherwise)));
-            }
-            text.push_str(" END");
-            text
-        }
+        Expr::Case { operand, branches, otherwise } => case_text(operand.as_deref(), branches, otherwise.as_deref()),
         Expr::Subquery { kind, .. } => subquery_text(kind, &[], pretty),
         Expr::Extension(_) => "extension".to_owned(),
     }
+}
+
+fn case_text(operand: Option<&Expr>, branches: &[(Expr, Expr)], otherwise: Option<&Expr>) -> String {
+    let mut text = "CASE".to_owned();
+    let operand = operand.map(|operand| repeated(pretty(operand)));
+    for (condition, value) in branches {
+        let condition = match &operand {
+            Some(operand) => format!("({operand} = {})", pretty(condition)),
+            None => pretty(condition),
+        };
+        text.push_str(&format!(" WHEN {condition} THEN {}", pretty(value)));
+    }
+    if let Some(otherwise) = otherwise {
+        text.push_str(&format!(" ELSE {}", pretty(otherwise)));
+    }
+    text.push_str(" END");
+    text
 }
 
 /// The text of a subquery that refers to these columns of the outer query. `print` prints the values of IN.
@@ -302,7 +305,9 @@ fn frame_text(window: &Window) -> String {
 
 /// The column name of an aggregate or window call, where Spark's differs from the text of the call.
 fn aggregate_text(call: &Function) -> Option<String> {
-    if let ("nth_value", [value, offset, flag @ ..]) = (call.name.as_str(), call.arguments.as_slice()) {
+    if call.name == "nth_value"
+        && let [value, offset, flag @ ..] = call.arguments.as_slice()
+    {
         let nulls =
             if call.ignore_nulls || flag == [Expr::Literal(Literal::Boolean(true))] { " ignore nulls" } else { "" };
         return Some(format!("nth_value({}, {}){nulls}", pretty(value), pretty(offset)));

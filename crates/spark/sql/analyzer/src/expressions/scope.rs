@@ -204,11 +204,10 @@ pub struct Scope<'a> {
 
 impl Scope<'_> {
     pub fn same_name(&self, a: &str, b: &str) -> bool {
-        match self.case_sensitive {
-            true => a == b,
-            false => {
-                a.eq_ignore_ascii_case(b) || !(a.is_ascii() && b.is_ascii()) && a.to_lowercase() == b.to_lowercase()
-            }
+        if self.case_sensitive {
+            a == b
+        } else {
+            a.eq_ignore_ascii_case(b) || !(a.is_ascii() && b.is_ascii()) && a.to_lowercase() == b.to_lowercase()
         }
     }
 
@@ -341,7 +340,8 @@ impl Scope<'_> {
                 Ok(self.field_of_all(parent.expr, fields, index, element.is_nullable()))
             }
             other => {
-                let (base, type_name) = (display_name(&parent.expr, self), sql_name(other));
+                let base = display_name(&parent.expr, self);
+                let type_name = sql_name(other);
                 let message = format!(
                     "Can't extract a value from \"{base}\". Need a complex type [STRUCT, ARRAY, MAP] but got \"{type_name}\"."
                 );

@@ -89,16 +89,17 @@ impl Scope<'_> {
         if operands.iter().take(2).all(|value| lengths(value).is_none()) {
             return operands;
         }
-        let (columns, constant) =
-            (operands.iter().map(lengths).collect(), |expr: &Expr| self.constant_value(expr).ok()?);
+        let columns = operands.iter().map(lengths).collect();
+        let constant = |expr: &Expr| self.constant_value(expr).ok()?;
         converted(padding::padded(converted(operands), columns, &constant, self.session.conf()))
     }
 
     /// Gives the operands of the comparison `sql` the same collations.
     pub(super) fn comparable(&self, operands: Vec<Typed>, sql: &str) -> Result<[Typed; 2], SparkError> {
-        let operands = match has_collation(&operands) {
-            true => converted(precedence::comparable(converted(operands), &|expr| self.found_type(expr), sql)?),
-            false => operands,
+        let operands = if has_collation(&operands) {
+            converted(precedence::comparable(converted(operands), &|expr| self.found_type(expr), sql)?)
+        } else {
+            operands
         };
         operands.try_into().map_err(|_| SparkError::internal("a comparison takes two values"))
     }

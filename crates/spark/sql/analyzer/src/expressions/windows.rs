@@ -169,7 +169,9 @@ impl WindowCall<'_> {
             ));
         }
 
-        let (scope, value, ignore_nulls) = (self.scope, &self.args[0], self.ignores_nulls(3));
+        let scope = self.scope;
+        let value = &self.args[0];
+        let ignore_nulls = self.ignores_nulls(3);
         let shift = |expr: Expr| {
             let function = if offset < 0 { lead_lag::lag_udwf() } else { lead_lag::lead_udwf() };
             if offset == 0 {
@@ -192,7 +194,8 @@ impl WindowCall<'_> {
 
     /// The increase since the last value, or null if the counter was reset: it decreased, or its start time advanced.
     fn counter_diff(&self) -> Built {
-        let (scope, value) = (self.scope, &self.args[0]);
+        let scope = self.scope;
+        let value = &self.args[0];
         if !value.data_type.is_numeric()
             || self.args.get(1).is_some_and(|start| !matches!(start.data_type, DataType::Timestamp(..)))
         {
@@ -213,8 +216,10 @@ impl WindowCall<'_> {
             Ok::<_, SparkError>(scope.field(self.over(lead_lag::lag_udwf(), vec![kept], true)?, "v")?.expr)
         };
 
-        let (current, last) = (value.expr.clone(), previous(value)?);
-        let (mut is_reset, mut start_decreased) = (current.clone().lt(last.clone()), lit(false));
+        let current = value.expr.clone();
+        let last = previous(value)?;
+        let mut is_reset = current.clone().lt(last.clone());
+        let mut start_decreased = lit(false);
         if let Some(start) = self.args.get(1) {
             is_reset = is_reset.or(start.expr.clone().gt(previous(start)?));
             start_decreased = current.clone().is_not_null().and(start.expr.clone().lt(previous(start)?));

@@ -76,16 +76,20 @@ impl Resolver<'_> {
             let name = called(expr);
             matches!(expr, Expr::Window(_)) || is_random(&name) || CALL_RAND.contains(&name.as_str())
         };
-        let slices = match any(&is_id) {
-            true => self.session.conf().value(DEFAULT_PARALLELISM).and_then(|count| count.try_into().ok()),
-            false => names.slices.filter(|_| is_narrow(node) && !any(&is_positional)),
+        let slices = if any(&is_id) {
+            self.session.conf().value(DEFAULT_PARALLELISM).and_then(|count| count.try_into().ok())
+        } else if names.slices.is_some() && is_narrow(node) && !any(&is_positional) {
+            names.slices
+        } else {
+            None
         };
         (slices != names.slices).then(|| Box::new(Names { slices, ..names.clone() }))
     }
 
     /// Divides local rows as `parallelize` does.
     pub(super) fn sliced_rows(&self, rows: Resolved, slices: Option<i32>) -> Result<Resolved, SparkError> {
-        let (Some(slices @ 2..), Some(count)) = (slices, local_rows(&rows.plan)) else { return Ok(rows) };
+        let Some(slices @ 2..) = slices else { return Ok(rows) };
+        let Some(count) = local_rows(&rows.plan) else { return Ok(rows) };
         let count = i64::try_from(count).unwrap_or(i64::MAX);
         self.sliced(rows, count, (count / i64::from(slices)).clamp(1, PICKLED_ROWS_MAX), slices)
     }
@@ -97,7 +101,10 @@ impl Resolver<'_> {
         named: Option<i32>,
         slices: Option<i32>,
     ) -> Result<Resolved, SparkError> {
-        match named.or(slices).filter(|_| step != 0) {
+        if step == 0 {
+            return self.range(start, end, step);
+        }
+        match named.or(slices) {
             Some(parts @ 2..=UNITED_RANGES_MAX) => self.partitioned_range(start, end, step, parts),
             Some(parts @ 2..) if slices.is_some() => {
                 let count = i64::try_from(start.abs_diff(end).div_ceil(step.unsigned_abs())).unwrap_or(i64::MAX);

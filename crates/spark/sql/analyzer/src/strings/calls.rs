@@ -33,9 +33,10 @@ pub fn check_aggregate<'t>(
 pub fn with_default(value: Value, function: Collated, default: &str, type_of: TypeOf<'_>) -> Value {
     let own = precedence::collations(&value.expr, &value.data_type, type_of);
     let is_new = function == Collated::Reads;
-    match own.iter().all(|(name, strength)| name == BINARY && (is_new || *strength == Strength::Default)) {
-        true => with_collations(value, &vec![(default.to_owned(), Strength::Default)]),
-        false => value,
+    if own.iter().all(|(name, strength)| name == BINARY && (is_new || *strength == Strength::Default)) {
+        with_collations(value, &vec![(default.to_owned(), Strength::Default)])
+    } else {
+        value
     }
 }
 
@@ -52,7 +53,8 @@ pub struct Call<'a> {
 
 impl Call<'_> {
     pub fn resolve(&self, values: Vec<Value>) -> Resolution {
-        let (name, plain) = (self.name, Vec::from_iter(values.iter().cloned().map(Value::plain)));
+        let name = self.name;
+        let plain = Vec::from_iter(values.iter().cloned().map(Value::plain));
         let of_first =
             || values.first().map(|first| precedence::collations(&first.expr, &first.data_type, self.type_of));
         let winners = || match precedence::common(&values, self.type_of)? {
@@ -146,7 +148,9 @@ impl Call<'_> {
 
     fn regex(&self, mut plain: Vec<Value>, collations: &Collations) -> Resolution {
         const FLAGS: &str = "(?iu)";
-        if let (true, Some(pattern)) = (self.ignores_case(collations)?, plain.get_mut(1)) {
+        if self.ignores_case(collations)?
+            && let Some(pattern) = plain.get_mut(1)
+        {
             *pattern = match pattern.as_text() {
                 Some(written) => text(&format!("{FLAGS}{written}")),
                 None => (self.by_rule)("concat", vec![text(FLAGS), pattern.clone()])?,

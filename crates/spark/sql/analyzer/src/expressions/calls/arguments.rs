@@ -151,13 +151,16 @@ impl Scope<'_> {
         }
 
         let mut values = self.take_all(args, &kinds)?;
-        if let (Some(kind @ (Arg::Same | Arg::Element)), [list, .., other]) = (kinds.last(), values.as_mut_slice()) {
+        if let Some(kind @ (Arg::Same | Arg::Element)) = kinds.last()
+            && let [list, .., other] = values.as_mut_slice()
+        {
             let (other_list, class) = match kind {
                 Arg::Same => (other.data_type.clone(), "BINARY_ARRAY_DIFF_TYPES"),
                 _ => (full_list_of(other.data_type.clone()), "ARRAY_FUNCTION_DIFF_TYPES"),
             };
             let common = self.wider_type(&list.data_type, &other_list, false).ok_or_else(|| {
-                let (a, b) = (sql_name(&list.data_type), sql_name(&other.data_type));
+                let a = sql_name(&list.data_type);
+                let b = sql_name(&other.data_type);
                 args.mismatch(class, &format!("the element types differ: [\"{a}\", \"{b}\"]"))
             })?;
             *list = self.cast(list.clone(), &common)?;

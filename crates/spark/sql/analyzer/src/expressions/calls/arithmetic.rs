@@ -52,7 +52,8 @@ fn arithmetic(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     };
 
     let of_numbers = args.all(|data_type| !is_time(data_type) && !is_interval(data_type));
-    let (left, right) = (args.next()?, args.next()?);
+    let left = args.next()?;
+    let right = args.next()?;
     let operation = Operation { scope, args, operator, mode: Mode::of(args.name, scope.rules.ansi) };
     match operator {
         _ if of_numbers => operation.of_numbers(left, right),
@@ -91,7 +92,8 @@ impl Operation<'_> {
 
     fn of_numbers(&self, left: Typed, right: Typed) -> Resolution {
         let Self { scope, operator, mode, .. } = *self;
-        let (l, r) = (&left.data_type, &right.data_type);
+        let l = &left.data_type;
+        let r = &right.data_type;
         let Some((l, r)) = self.operand_type(l, r).zip(self.operand_type(r, l)) else {
             return self.refuse(&left, &right);
         };
@@ -100,15 +102,16 @@ impl Operation<'_> {
         }
 
         let l = if operator == Arithmetic::Divide && left.data_type.is_null() { DataType::Float64 } else { l };
-        let (left, right) =
-            (scope.cast_with_mode(left, &l, mode == Mode::Ansi)?, scope.cast_with_mode(right, &r, mode == Mode::Ansi)?);
+        let left = scope.cast_with_mode(left, &l, mode == Mode::Ansi)?;
+        let right = scope.cast_with_mode(right, &r, mode == Mode::Ansi)?;
         let common = match (operator, scope.wider_type(&l, &r, false).unwrap_or(DataType::Float64)) {
             (_, DataType::Decimal128(..)) => return self.of_decimals(left, right),
             (Arithmetic::Divide, _) => DataType::Float64,
             (Arithmetic::Whole, _) => DataType::Int64,
             (_, common) => common,
         };
-        let (left, right) = (scope.cast(left, &common)?, scope.cast(right, &common)?);
+        let left = scope.cast(left, &common)?;
+        let right = scope.cast(right, &common)?;
 
         // DataFusion's operators wrap around like Spark's legacy mode.
         let plain = match (operator, mode == Mode::Legacy && common.is_integer()) {
@@ -124,13 +127,16 @@ impl Operation<'_> {
         // An integer literal gets the precision that its value needs; a column gets that of its type.
         let decimal = |value: Typed, index: usize| {
             let is_literal = matches!(self.args.written(index), andiron_plan::spec::Expr::Literal(_));
-            let to = match value.as_integer().filter(|_| is_literal && value.data_type != DataType::Int8) {
-                Some(n) => DataType::Decimal128(n.unsigned_abs().to_string().len() as u8, 0),
-                None => decimal_for(&value.data_type),
+            let to = match value.as_integer() {
+                Some(n) if is_literal && value.data_type != DataType::Int8 => {
+                    DataType::Decimal128(n.unsigned_abs().to_string().len() as u8, 0)
+                }
+                _ => decimal_for(&value.data_type),
             };
             self.scope.cast(value, &to)
         };
-        let (left, right) = (decimal(left, 0)?, decimal(right, 1)?);
+        let left = decimal(left, 0)?;
+        let right = decimal(right, 1)?;
 
         let returns = match (&left.data_type, &right.data_type) {
             (&DataType::Decimal128(p1, s1), &DataType::Decimal128(p2, s2)) if self.operator != Arithmetic::Whole => {
@@ -155,8 +161,10 @@ impl Operation<'_> {
     }
 
     fn time_sum(&self, left: Typed, right: Typed) -> Resolution {
-        let (scope, minus) = (self.scope, self.operator == Arithmetic::Subtract);
-        let (l, r) = (&left.data_type, &right.data_type);
+        let scope = self.scope;
+        let minus = self.operator == Arithmetic::Subtract;
+        let l = &left.data_type;
+        let r = &right.data_type;
         if let Some(common) = tightest(l, r).filter(is_interval) {
             let values = vec![scope.cast(left, &common)?, scope.cast(right, &common)?];
             return scope.apply(self.args.name, KernelId::IntervalSum, self.nulls(), common, values);
@@ -221,7 +229,8 @@ impl Operation<'_> {
     }
 
     fn interval_product(&self, left: Typed, right: Typed) -> Resolution {
-        let (l, r) = (&left.data_type, &right.data_type);
+        let l = &left.data_type;
+        let r = &right.data_type;
         match self.operator {
             Arithmetic::Whole if tightest(l, r).is_some_and(|common| is_ansi_interval(&common)) => {
                 self.of_numbers(self.scope.amount(left), self.scope.amount(right))

@@ -120,7 +120,8 @@ fn array_repeat(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 
 /// With the legacy setting, the position -1 is before the last element instead of after it.
 fn array_insert(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    let (list, mut position) = (args.next()?, scope.take(args, Arg::Int)?);
+    let list = args.next()?;
+    let mut position = scope.take(args, Arg::Int)?;
     if scope.session.conf().value(settings::LEGACY_ARRAY_INSERT) {
         position = scope.with_shared_value(position, |position| {
             let is_negative = scope.call_named("<", vec![position.clone(), Typed::literal(0i32.into())])?;
@@ -128,7 +129,8 @@ fn array_insert(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         })?;
     }
     let nullable = scope.may_be_null(&list) || scope.may_be_null(&position);
-    let (first, values) = (list.data_type.clone(), vec![list, position, args.next()?]);
+    let first = list.data_type.clone();
+    let values = vec![list, position, args.next()?];
     let longer = scope.call_definition(&mut args.with(values))?;
     let element = deeply_nullable(&element_like(&first, &longer));
     Ok(scope.with_nullability(with_elements(scope, longer, element, true)?, nullable))
@@ -162,7 +164,8 @@ fn array_append(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 /// The result has only elements of the first argument, so it has a null only if that has one.
 fn array_subset(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let values = args.rest();
-    let (first, is_intersection) = (values[0].data_type.clone(), args.name == "array_intersect");
+    let first = values[0].data_type.clone();
+    let is_intersection = args.name == "array_intersect";
     let nullable = has_nulls(&first) && (!is_intersection || has_nulls(&values[1].data_type));
     let subset = scope.call_definition(&mut args.with(values))?;
     let element = if is_intersection { element_of(&subset.data_type) } else { element_like(&first, &subset) };
@@ -171,7 +174,8 @@ fn array_subset(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 
 fn array_compact(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let compact = scope.call_definition(args)?;
-    let (element, nullable) = (element_of(&compact.data_type), has_nulls(&compact.data_type));
+    let element = element_of(&compact.data_type);
+    let nullable = has_nulls(&compact.data_type);
     with_elements(scope, compact, element, nullable && !scope.settings().spark_4)
 }
 
@@ -239,12 +243,14 @@ fn element_at(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 }
 
 fn map_lookup(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    let (map, key) = (scope.take(args, Arg::Map)?, args.next()?);
+    let map = scope.take(args, Arg::Map)?;
+    let key = args.next()?;
     let (key_type, value_type) = pair_of(&map.data_type);
     let Some(common) = scope.wider_type(&key_type, &key.data_type, false) else {
         return Err(args.mismatch("MAP_FUNCTION_DIFF_TYPES", "the key must have the type of the map's keys"));
     };
-    let (map, key) = (scope.cast(map, &map_of(common.clone(), value_type))?, scope.cast(key, &common)?);
+    let map = scope.cast(map, &map_of(common.clone(), value_type))?;
+    let key = scope.cast(key, &common)?;
     match args.name {
         "map_contains_key" => {
             scope.apply(args.name, KernelId::MapContainsKey, Nulls::Always, DataType::Boolean, vec![map, key])
@@ -255,7 +261,8 @@ fn map_lookup(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 
 fn map(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let (keys, map_values) = pairs(args)?;
-    let (keys, map_values) = (scope.unify(keys, &args.sql())?, scope.unify(map_values, &args.sql())?);
+    let keys = scope.unify(keys, &args.sql())?;
+    let map_values = scope.unify(map_values, &args.sql())?;
     check_ordered(&type_of_first(&keys), "")
         .map_err(|_| args.mismatch("INVALID_MAP_KEY_TYPE", "a key cannot contain a map"))?;
 

@@ -97,7 +97,9 @@ fn decode(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         return super::texts::recode(scope, args);
     }
     scope.with_shared_value(args.next()?, |value| {
-        let (sql, mut conditions, mut values) = (args.sql(), Vec::new(), Vec::new());
+        let sql = args.sql();
+        let mut conditions = Vec::new();
+        let mut values = Vec::new();
         for _ in 0..(args.count - 1) / 2 {
             conditions.push(scope.compare(value.clone(), Operator::IsNotDistinctFrom, args.next()?, &sql)?.expr);
             values.push(args.next()?);

@@ -97,7 +97,9 @@ impl Scope<'_> {
         }
         let mut values = self.take_all(&mut args, kinds)?;
 
-        if let (Kind::MapZipWith, [a, b]) = (kind, values.as_mut_slice()) {
+        if kind == Kind::MapZipWith
+            && let [a, b] = values.as_mut_slice()
+        {
             let key = self.wider_type(&pair_of(&a.data_type).0, &pair_of(&b.data_type).0, true);
             let key =
                 key.ok_or_else(|| args.mismatch("MAP_ZIP_WITH_DIFF_TYPES", "the maps' keys have no common type"))?;
@@ -125,7 +127,8 @@ impl Scope<'_> {
         functions: &[spec::Expr],
         args: &Args<'_>,
     ) -> Result<(Vec<Body>, DataType), SparkError> {
-        let (first, last) = (&values[0].data_type, &values[values.len() - 1].data_type);
+        let first = &values[0].data_type;
+        let last = &values[values.len() - 1].data_type;
         let element = (element_of(first), matches!(first, DataType::List(field) if field.is_nullable()));
         let (key, value) = pair_of(first);
         let has_index = matches!(&functions[0], spec::Expr::Lambda { arguments, .. } if arguments.len() == 2);
@@ -163,8 +166,8 @@ impl Scope<'_> {
                 body.lambda.body = datafusion::logical_expr::cast(body.lambda.body, expected)
             }
             Some(expected) if !same_shape(&body.data_type, &expected) => {
-                let (ordinal, expected) =
-                    (if values.len() == 1 { "second" } else { "third" }, format!("\"{}\"", sql_name(&expected)));
+                let ordinal = if values.len() == 1 { "second" } else { "third" };
+                let expected = format!("\"{}\"", sql_name(&expected));
                 return Err(SparkError::unexpected_input_type(
                     &args.sql(),
                     ordinal,

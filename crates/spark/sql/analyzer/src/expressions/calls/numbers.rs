@@ -58,7 +58,8 @@ fn log(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 
 fn round(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let decimal = decimal_for(&args.peek());
-    let (mut value, places) = (scope.take(args, Arg::Number)?, scope.take_constant(args, Arg::Int, "scale")?);
+    let mut value = scope.take(args, Arg::Number)?;
+    let places = scope.take_constant(args, Arg::Int, "scale")?;
     let is_round = args.name.ends_with("round");
     if !is_round {
         value = scope.cast(value, &decimal)?;
@@ -109,7 +110,8 @@ fn numeric_or_interval(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 
 fn nanvl(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let kind = if args.all(|data_type| data_type == &DataType::Float32) { Arg::Any } else { Arg::Double };
-    let (value, other) = (scope.take(args, kind)?, scope.take(args, kind)?);
+    let value = scope.take(args, kind)?;
+    let other = scope.take(args, kind)?;
     scope.with_shared_value(value, |value| {
         scope.case(vec![scope.call_named("isnan", vec![value.clone()])?.expr], vec![other, value], &args.sql())
     })
@@ -151,23 +153,26 @@ fn seeded(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         "shuffle" => vec![args.next()?],
         _ => Vec::new(),
     };
-    let seed = match args.count > values.len() {
-        true => Some(scope.take_constant(args, Arg::Integral, "seed")?.as_integer().unwrap_or(0)),
-        false => None,
+    let seed = if args.count > values.len() {
+        Some(scope.take_constant(args, Arg::Integral, "seed")?.as_integer().unwrap_or(0))
+    } else {
+        None
     };
     values.push(Typed::literal(seed.into()));
     scope.call_definition(&mut args.with(values))
 }
 
 fn uniform(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    let (min, max) = (scope.take_constant(args, Arg::Number, "min")?, scope.take_constant(args, Arg::Number, "max")?);
+    let min = scope.take_constant(args, Arg::Number, "min")?;
+    let max = scope.take_constant(args, Arg::Number, "max")?;
     let returns = match [&max.data_type, &min.data_type] {
         [a, b] if a.is_integer() && b.is_integer() => tightest(a, b),
         both if both.contains(&&DataType::Float64) => None,
         both => both.into_iter().find(|it| it.is_floating()).or(both.into_iter().find(|it| it.is_decimal())).cloned(),
     };
     let returns = returns.unwrap_or(DataType::Float64);
-    let (min, max) = (scope.cast(min, &DataType::Float64)?, scope.cast(max, &DataType::Float64)?);
+    let min = scope.cast(min, &DataType::Float64)?;
+    let max = scope.cast(max, &DataType::Float64)?;
     let width = scope.call_named("-", vec![max, min.clone()])?;
     let offset = scope.call_named("*", vec![width, scope.call("rand", args.rest(), args.call_expr)?])?;
     let nullable = scope.may_be_null(&offset);

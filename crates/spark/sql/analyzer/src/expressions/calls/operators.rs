@@ -54,7 +54,8 @@ fn comparison(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         _ => Operator::IsNotDistinctFrom,
     };
 
-    let (left, right) = (args.next()?, args.next()?);
+    let left = args.next()?;
+    let right = args.next()?;
     // Spark casts an integer literal to the narrowest decimal and considers that cast nullable.
     let narrows = |a: &Typed, b: &Typed| {
         a.as_integer().is_some() && a.data_type != DataType::Int8 && matches!(b.data_type, DataType::Decimal128(..))
@@ -76,7 +77,8 @@ fn operands(
     default: DataType,
     test: fn(&DataType) -> bool,
 ) -> Result<(Typed, Typed), SparkError> {
-    let (left, right) = (args.next()?, args.next()?);
+    let left = args.next()?;
+    let right = args.next()?;
     let common = match scope.wider_type(&left.data_type, &right.data_type, scope.rules.ansi) {
         Some(DataType::Null) => default,
         Some(common) if test(&common) => common,
@@ -114,7 +116,8 @@ fn between(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 }
 
 fn is_in(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    let (sql, mut list) = (args.sql(), Vec::with_capacity(args.count));
+    let sql = args.sql();
+    let mut list = Vec::with_capacity(args.count);
     for value in scope.unify(scope.padded(args.rest()), &sql)? {
         list.push(scope.ordered_key(value, &sql)?);
     }
@@ -124,7 +127,8 @@ fn is_in(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     if list.is_empty() && scope.session.conf().null_in_empty_list_is_null() {
         return scope.case(vec![value.expr.is_not_null()], vec![Typed::literal(false.into())], &sql);
     }
-    let (mut constants, mut others) = (Vec::new(), Vec::new());
+    let mut constants = Vec::new();
+    let mut others = Vec::new();
     for item in list {
         match scope.constant_value(&item.expr) {
             // The literal must not change the nullability of the result.

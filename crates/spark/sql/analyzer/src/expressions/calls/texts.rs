@@ -169,7 +169,8 @@ fn to_char(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 }
 
 fn to_number(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    let (value, format) = (scope.take(args, Arg::Text)?, scope.take_constant(args, Arg::Text, "fmt")?);
+    let value = scope.take(args, Arg::Text)?;
+    let format = scope.take_constant(args, Arg::Text, "fmt")?;
     let (precision, scale) =
         format.as_text().map(NumberFormat::parse).transpose()?.map_or((10, 0), |format| format.decimal());
     let nulls = if args.name == "to_number" { Nulls::Given } else { Nulls::Always };

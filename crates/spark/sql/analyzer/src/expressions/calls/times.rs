@@ -191,13 +191,15 @@ fn field_function(field: &str) -> Option<&'static str> {
 fn date_part(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let field = scope.take_constant(args, Text, "field")?;
     let Some(field) = field.as_text() else { return Ok(Typed::literal(ScalarValue::Float64(None))) };
-    let (quoted, source) = (format!("`{field}`"), format!("\"{}\"", pretty(args.written(1))));
+    let quoted = format!("`{field}`");
+    let source = format!("\"{}\"", pretty(args.written(1)));
     let invalid =
         SparkError::analysis("INVALID_EXTRACT_FIELD", "42601", format!("Cannot extract {quoted} from {source}."))
             .with("field", quoted)
             .with("expr", source);
 
-    let (Some(function), source_type) = (field_function(field), args.peek()) else { return Err(invalid) };
+    let Some(function) = field_function(field) else { return Err(invalid) };
+    let source_type = args.peek();
     let returns = match function {
         "seconds_with_fraction" if !is_interval(&source_type) => {
             let values = scope.take_all(args, &[Arg::AnyTimestamp])?;
