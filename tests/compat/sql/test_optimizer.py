@@ -49,3 +49,41 @@ def test_long_chains_of_calls_are_planned(spark):
     for step in range(40):
         changed = changed.withField("a", F.lit(step))
     assert [row[0] for row in start.select(changed["a"]).collect()] == [None, 39, 39]
+
+
+ROWS = """WITH t AS (SELECT * FROM VALUES (1, 1, 0D, 'a'), (1, 1, double('-0.0'), 'A'), (1, 2, double('NaN'), 'a'),
+    (2, 1, -double('NaN'), 'b'), (NULL, 1, 0D, 'b'), (NULL, 1, 0D, 'B') AS t(k, v, x, s)), d AS (SELECT DISTINCT k, v FROM t)"""
+
+
+def rows_and_aggregations(spark, query):
+    plans = spark.sql(f"EXPLAIN EXTENDED {ROWS} {query}").first()[0]
+    return len(spark.sql(f"{ROWS} {query}").collect()), plans.split("== Optimized Logical Plan ==")[1].count("Aggregate: ")
+
+
+@pytest.mark.parametrize("query, count", [
+    ("SELECT * FROM d EXCEPT SELECT 1, 2 EXCEPT SELECT NULL, 1", 2),
+    ("SELECT k FROM t GROUP BY k INTERSECT SELECT k FROM t", 3),
+    ("SELECT DISTINCT v AS w, k + v, k FROM d WHERE v = 1", 3),
+    ("SELECT DISTINCT k, max(x) FROM t GROUP BY k", 3),
+    ("SELECT DISTINCT sum(v) FROM t WHERE v > 5", 1),
+])
+def test_distinct_rows_are_not_grouped_again(spark, query, count):
+    assert rows_and_aggregations(spark, query) == (count, 1)
+
+
+@pytest.mark.parametrize("query, count", [
+    ("SELECT DISTINCT k, k AS v FROM d", 3),
+    ("SELECT DISTINCT k, v * 0 AS v FROM d", 3),
+    ("SELECT DISTINCT k, max(v * 0) FROM t GROUP BY k, v", 3),
+    ("SELECT DISTINCT k FROM t GROUP BY ROLLUP (k)", 3),
+    ("SELECT DISTINCT k, grouping_id() FROM t GROUP BY GROUPING SETS ((k), (k))", 3),
+    ("SELECT DISTINCT k, v, explode(array(1, 1)) FROM d", 4),
+    ("SELECT DISTINCT d.* FROM d JOIN t ON d.k = t.k", 3),
+    ("SELECT DISTINCT d.* FROM d LEFT JOIN t ON d.k = t.k", 4),
+    ("SELECT * FROM d UNION SELECT 1, 1", 4),
+    ("SELECT k, v FROM t INTERSECT SELECT * FROM d", 4),
+    ("SELECT DISTINCT x FROM t GROUP BY x", 2),
+    ("SELECT length(s) FROM (SELECT DISTINCT s COLLATE UTF8_LCASE AS s FROM (SELECT DISTINCT s FROM t))", 2),
+])
+def test_distinct_stays_where_rows_may_repeat(spark, query, count):
+    assert rows_and_aggregations(spark, query) == (count, 2)

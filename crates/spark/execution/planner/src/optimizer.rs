@@ -10,6 +10,7 @@ mod filters;
 mod lowering;
 mod separation;
 mod unions;
+mod uniqueness;
 
 use std::sync::Arc;
 
@@ -67,6 +68,7 @@ pub(crate) fn rules(rules: Rules) -> Vec<Rule> {
         Rules::All => vec![
             Arc::new(EachOperator("merge_unions", TopDown, unions::merged)),
             Arc::new(EachOperator("simplify", BottomUp, expressions::simplify)),
+            Arc::new(EachOperator("remove_distinct", TopDown, uniqueness::remove_distinct)),
             distinct,
             Arc::new(DecorrelatePredicateSubquery::new()),
             Arc::new(ScalarSubqueryToJoin::new()),
@@ -196,7 +198,8 @@ fn is_filter_over_computations(plan: &LogicalPlan) -> Result<bool> {
         other => matches!(other, Expr::Column(_)),
     };
 
-    let (mut below, mut computing) = (&*filter.input, 0);
+    let mut below = &*filter.input;
+    let mut computing = 0;
     while let LogicalPlan::Projection(projection) = below {
         computing += usize::from(!projection.expr.iter().all(is_column));
         below = &projection.input;
