@@ -23,6 +23,7 @@ use andiron_connector_api::connector::rewind::{RewindableFormat, obstacle};
 use andiron_jobs::api::RewindPlan;
 use andiron_jobs::job::{Query, Rewind};
 use andiron_values::SparkError;
+use andiron_values::settings::{REWIND_COMPLETE, REWIND_INTERRUPTS};
 use futures::future::BoxFuture;
 
 use self::apply::Steps;
@@ -30,11 +31,6 @@ use self::folder::{Decision, Folder};
 use self::history::History;
 use self::recorder::Recorder;
 use andiron_engine::{NewQuery, Recording, Session, StartHook};
-
-/// Lets the start of a query complete a rewind whose job was removed.
-const COMPLETE: &str = "spark.andiron.rewind.complete";
-/// For tests: the first attempt ends before its first step, the second before its second, and so on.
-const INTERRUPTS: &str = "spark.andiron.rewind.interrupts";
 
 const ID_CHARS_MAX: usize = 64;
 
@@ -79,7 +75,7 @@ pub fn execute<'a>(
             let message = format!("the id of a rewind has 1 to {ID_CHARS_MAX} letters, digits, dashes and underscores");
             return Err(RewindError::Refused(SparkError::illegal_argument(message)));
         }
-        let mut steps = Steps::new(session, &rewind.id, session.conf().get(INTERRUPTS).as_deref() == Some("true"));
+        let mut steps = Steps::new(session, &rewind.id, session.conf().value(REWIND_INTERRUPTS));
         loop {
             let outcome = attempt(&mut steps, queries, rewind).await;
             let Some((step, job)) = steps.interruption.take().zip(session.conf().job()) else { return outcome };
@@ -164,7 +160,7 @@ impl StartHook for Rewinds {
 async fn check_complete(session: &Session, checkpoint: &CheckpointStore) -> Result<(), SparkError> {
     let folder = Folder::new(checkpoint.root().clone());
     let Some(id) = folder.incomplete(session.job().is_none()).await? else { return Ok(()) };
-    let may_complete = session.conf().get(COMPLETE).as_deref() == Some("true");
+    let may_complete = session.conf().value(REWIND_COMPLETE) == "true";
     match folder.decision(&id).await? {
         Some(decided) if may_complete => Steps::new(session, &id, false).apply(decided).await.map(drop),
         _ => Err(incomplete(&folder)),
@@ -173,8 +169,9 @@ async fn check_complete(session: &Session, checkpoint: &CheckpointStore) -> Resu
 
 fn incomplete(folder: &Folder) -> SparkError {
     obstacle(format!(
-        "A rewind of the checkpoint {} is not complete. Wait for its job; if that was removed, set {COMPLETE} to true, and \
+        "A rewind of the checkpoint {} is not complete. Wait for its job; if that was removed, set {} to true, and \
          the next start of the query completes it.",
-        folder.root().plain()
+        folder.root().plain(),
+        REWIND_COMPLETE.key
     ))
 }

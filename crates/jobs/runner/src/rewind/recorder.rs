@@ -4,18 +4,15 @@ use std::sync::Arc;
 
 use andiron_connector_api::connector::{Pending, QueryWrites};
 use andiron_stateful::rewind as state;
+use andiron_tables::mirror::LATEST_PER_KEY;
 use andiron_values::SparkError;
 use andiron_values::conf::{Conf, Settings};
+use andiron_values::settings::{REWIND_HOUR_MS, REWIND_HOURS, Setting};
 
 use super::folder::{Description, FirstBatch, Folder, Rewound, batch_of_entry, first_batch};
 use super::sources::Source;
 use andiron_engine::hooks::{QueryObserver, Recovered};
 use andiron_engine::{NewQuery, Recording, Session};
-
-const HOURS: &str = "spark.andiron.rewind.hours";
-/// For tests: the length of an hour.
-const HOUR_MS: &str = "spark.andiron.rewind.hourMs";
-const HOUR_MS_DEFAULT: i64 = 3_600_000;
 
 pub(super) struct Recorder {
     folder: Folder,
@@ -30,10 +27,13 @@ pub(super) struct Recorder {
     is_new: bool,
 }
 
-fn number(conf: &Conf, key: &str, default: i64, min: i64) -> Result<i64, SparkError> {
-    let Some(text) = conf.get(key) else { return Ok(default) };
-    let parsed = text.trim().parse().ok().filter(|number| *number >= min);
-    parsed.ok_or_else(|| SparkError::illegal_argument(format!("{key} must be a number from {min} on, not {text}")))
+fn at_least(conf: &Conf, setting: Setting<i64>, min: i64) -> Result<i64, SparkError> {
+    let key = setting.key;
+    let number = conf.value(setting);
+    if number < min {
+        return Err(SparkError::illegal_argument(format!("{key} must be a number from {min} on, not {number}")));
+    }
+    Ok(number)
 }
 
 impl Recorder {
@@ -43,8 +43,8 @@ impl Recorder {
         query: NewQuery<'_>,
     ) -> Result<Recording, SparkError> {
         let conf = session.conf();
-        let hours = number(conf, HOURS, 0, 0)?;
-        let hour_ms = number(conf, HOUR_MS, HOUR_MS_DEFAULT, 1)?;
+        let hours = at_least(conf, REWIND_HOURS, 0)?;
+        let hour_ms = at_least(conf, REWIND_HOUR_MS, 1)?;
         let folder = Folder::new(query.checkpoint.root().clone());
         let (batch, is_planned) = query.checkpoint.next_batch().await?;
         let rewinds = folder.rewinds().await?;
@@ -53,7 +53,7 @@ impl Recorder {
             id: query.id.to_owned(),
             tracked_from: earlier.map_or(batch + i64::from(is_planned), |earlier| earlier.tracked_from),
             sources: query.sources.iter().map(|planned| Source::new(session, job_settings, planned)).collect(),
-            upserts: query.sink_options.get("latestPerKey").is_some_and(|text| text.eq_ignore_ascii_case("true")),
+            upserts: query.sink_options.value(LATEST_PER_KEY).unwrap_or(false),
             sink_format: query.sink.table_format().map(|_| query.sink.name().to_owned()),
         };
 

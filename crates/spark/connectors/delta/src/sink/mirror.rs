@@ -40,15 +40,7 @@ impl DeltaMirror {
     ) -> Result<Self, SparkError> {
         let deleted_path = format!("{}/{}", sink.path.trim_end_matches('/'), mirror::DELETED_KEYS);
         let deleted_log = Log::with_options(&deleted_path, session.conf(), &sink.options)?;
-        Ok(Self {
-            sink,
-            options,
-            deleted_path,
-            deleted_log,
-            fitted: None,
-            assumes_columns: false,
-            reruns: 0,
-        })
+        Ok(Self { sink, options, deleted_path, deleted_log, fitted: None, assumes_columns: false, reruns: 0 })
     }
 
     async fn schema(&self) -> Result<StructType, SparkError> {

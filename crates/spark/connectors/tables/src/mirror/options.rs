@@ -1,15 +1,16 @@
 //! The writer's options that make a streaming query a mirror.
 
-use andiron_values::options::OptionTable;
-use andiron_values::options::OptionUse::Flag;
-use andiron_values::{Options, SparkError};
+use andiron_values::{Options, SparkError, option_table};
 
+pub use self::mirror_options::{LATEST_PER_KEY, SCHEMA_EVOLUTION};
 use crate::widening::Growth;
 
-const OPTIONS: &OptionTable = &[("schemaEvolution", Flag(false)), ("latestPerKey", Flag(false))];
-
-pub const SCHEMA_EVOLUTION: &str = OPTIONS[0].0;
-pub const LATEST_PER_KEY: &str = OPTIONS[1].0;
+option_table! {
+    mod mirror_options {
+        "schemaEvolution" as SCHEMA_EVOLUTION: Flag(false);
+        "latestPerKey" as LATEST_PER_KEY: Flag(false);
+    }
+}
 
 #[derive(Debug, Clone, Copy, Default)]
 pub struct MirrorOptions {
@@ -21,8 +22,7 @@ pub struct MirrorOptions {
 
 impl MirrorOptions {
     pub fn parse(options: &Options) -> Result<Self, SparkError> {
-        let options = options.typed(OPTIONS);
-        Ok(Self { schema_evolution: options.flag(SCHEMA_EVOLUTION)?, latest_per_key: options.flag(LATEST_PER_KEY)? })
+        Ok(Self { schema_evolution: options.value(SCHEMA_EVOLUTION)?, latest_per_key: options.value(LATEST_PER_KEY)? })
     }
 
     pub fn is_mirror(self) -> bool {

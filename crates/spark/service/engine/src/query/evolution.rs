@@ -9,6 +9,7 @@ use andiron_functions::scalar::dead_letters::DECODERS;
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_plan::spec::{Relation, RelationNode};
 use andiron_planner::Resolved;
+use andiron_tables::mirror::SCHEMA_EVOLUTION;
 use andiron_traversal::{Traverse as _, TraversePlan as _};
 use andiron_values::{Options, SparkError};
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -16,8 +17,6 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use serde_json::Value;
 
 use crate::hooks::{NextBatch, PlannedSource, Replanner};
-
-const OPTION: &str = "schemaEvolution";
 
 pub(super) struct Evolution {
     relation: Relation,
@@ -32,7 +31,7 @@ pub(super) struct Evolution {
 impl Evolution {
     /// Whether the writer has the option. Fails if the query cannot be resolved again.
     pub fn is_wanted(options: &Options, sink: &dyn Connector, rows: &Resolved) -> Result<bool, SparkError> {
-        if options.bool(OPTION)? != Some(true) {
+        if !options.value(SCHEMA_EVOLUTION)? {
             return Ok(false);
         }
         // State has the types with which the query started.
@@ -41,7 +40,7 @@ impl Evolution {
         };
         if sink.table_format().is_none() || rows.plan.exists(is_other)? {
             let what = format!(
-                "the option `{OPTION}` for a query that does more than select, filter and write to Delta or Iceberg"
+                "the option `{SCHEMA_EVOLUTION}` for a query that does more than select, filter and write to Delta or Iceberg"
             );
             return Err(SparkError::unsupported(what));
         }
@@ -120,7 +119,9 @@ fn evolving(sources: &mut [PlannedSource]) -> Option<&mut dyn EvolvingSource> {
 fn set_leaves(sources: &mut [PlannedSource], rows: &Resolved) -> Result<(), SparkError> {
     for (planned, leaf) in sources.iter_mut().zip(rows.streaming_sources()) {
         if leaf.id == planned.leaf.id {
-            return Err(SparkError::unsupported(format!("the option `{OPTION}` for a query of a temporary view")));
+            return Err(SparkError::unsupported(format!(
+                "the option `{SCHEMA_EVOLUTION}` for a query of a temporary view"
+            )));
         }
         if let Some(source) = planned.source.evolving() {
             source.set_leaf(&leaf);

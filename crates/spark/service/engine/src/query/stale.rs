@@ -4,11 +4,9 @@ use andiron_connector_api::checkpoint::CheckpointStore;
 use andiron_connector_api::connector::Pending;
 use andiron_streaming::recovery::Start;
 use andiron_values::SparkError;
+use andiron_values::settings::FRESH_SINCE_MS;
 
 use crate::hooks::{QueryObserver, Recovered};
-
-/// When `andiron run --fresh` started this server, in milliseconds since the epoch.
-const FRESH_SINCE_MS: &str = "spark.andiron.freshSinceMs";
 
 /// The errors of sources that are no longer what the checkpoint's offsets refer to.
 const REPLACED_SOURCE: [&str; 3] = [
@@ -43,7 +41,7 @@ async fn why_stale(query: Recovered<'_>) -> Option<String> {
     if starts_over || matches!(query.start, Start::NewQuery | Start::RunAgain { start: None, .. }) {
         return None;
     }
-    let fresh_since_ms: Option<i64> = query.session.conf().get(FRESH_SINCE_MS).and_then(|text| text.parse().ok());
+    let fresh_since_ms = query.session.conf().value(FRESH_SINCE_MS);
     if fresh_since_ms.is_some_and(|since_ms| since_ms > query.batch_time_ms) {
         return Some("ran before this fresh server was started".to_owned());
     }
