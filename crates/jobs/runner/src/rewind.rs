@@ -89,7 +89,9 @@ async fn attempt(steps: &mut Steps<'_>, queries: &[Query], rewind: &Rewind) -> R
     let mut stored = None;
     for query in queries {
         // No attempt can have written to a location that does not parse.
-        if let (Ok(folder), None) = (Folder::at(&query.checkpoint, session.conf()), &stored) {
+        if stored.is_none()
+            && let Ok(folder) = Folder::at(&query.checkpoint, session.conf())
+        {
             stored = folder.decision(&rewind.id).await.map_err(RewindError::Interrupted)?;
         }
     }

@@ -67,7 +67,8 @@ pub fn run_engine<F: Fn(&str) + Send + 'static>(
         &start.previous_exit,
     )?;
     let queries = server.query_lister();
-    let (pending, has_jobs) = (PendingCalls::default(), Arc::new(Notify::new()));
+    let pending = PendingCalls::default();
+    let has_jobs = Arc::new(Notify::new());
     let runner = start.jobs.map(|jobs| {
         let runner = Runner::new(RunnerOptions {
             member: serde_json::from_str(&jobs.member)?,

@@ -1,6 +1,7 @@
 //! A flow into a topic: how its rows become records, and the options of its sink.
 
 use andiron_engine::Session;
+use andiron_kafka_connector::table::client_properties;
 use andiron_plan::spec::{self, CastMode, DataType, Expr, Relation, RelationNode, StructField, StructType};
 use andiron_values::{Exception, Options, SparkError};
 
@@ -10,7 +11,11 @@ const HEADERS: &str = "array<struct<key:string,value:binary>>";
 
 /// The transactional id stays the same over all runs, so that each fences those before it.
 pub(super) fn sink_options(session: &Session, job: &str, flow: &Flow) -> spec::Options {
-    let of_client = andiron_engine::job::client_properties(session, &Options::new(flow.options.iter().cloned()));
+    let of_client = client_properties(
+        session.for_connectors(),
+        &session.shared().table_options,
+        &Options::new(flow.options.iter().cloned()),
+    );
     let id = ("transactional.id".to_owned(), format!("andiron.job.{job}.{}", flow.name));
     let properties = [id].into_iter().chain(of_client).map(|(key, value)| (format!("kafka.{key}"), value));
     properties.chain([("topic".to_owned(), flow.written_target.clone())]).collect()

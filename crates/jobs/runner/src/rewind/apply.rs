@@ -133,9 +133,10 @@ impl<'a> Steps<'a> {
                 folder.root()
             ))
             .await?;
-            allow_existing(match is_planned {
-                true => folder.checkpoint.write_commit(next, &CommitMetadata::default()).await,
-                false => folder.checkpoint.write_offsets(next, &seq, None).await,
+            allow_existing(if is_planned {
+                folder.checkpoint.write_commit(next, &CommitMetadata::default()).await
+            } else {
+                folder.checkpoint.write_offsets(next, &seq, None).await
             })?;
         }
     }

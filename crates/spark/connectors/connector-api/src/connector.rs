@@ -229,9 +229,12 @@ impl Connectors {
     /// Finds a connector by its name, in any case. One that lacks the capability is reported as unknown.
     pub fn get(self, name: &str, capability: Capability) -> Result<&'static dyn Connector, SparkError> {
         let found = self.named(name).filter(|connector| connector.has(capability));
-        found.ok_or_else(|| match MISSING.iter().any(|missing| missing.eq_ignore_ascii_case(name)) {
-            true => SparkError::unsupported(format!("the data source {name}")),
-            false => SparkError::data_source_not_found(name),
+        found.ok_or_else(|| {
+            if MISSING.iter().any(|missing| missing.eq_ignore_ascii_case(name)) {
+                SparkError::unsupported(format!("the data source {name}"))
+            } else {
+                SparkError::data_source_not_found(name)
+            }
         })
     }
 

@@ -166,7 +166,8 @@ impl<'a> PartitionMatcher<'a> {
     }
 
     async fn condition_filters(&self, alias: Option<&str>, condition: &spec::Expr) -> Vec<PartitionFilter> {
-        let (mut pending, mut filters) = (vec![condition], Vec::new());
+        let mut pending = vec![condition];
+        let mut filters = Vec::new();
         while let Some(next) = pending.pop() {
             match next {
                 spec::Expr::Function(call) if call.name == "and" => pending.extend(&call.arguments),

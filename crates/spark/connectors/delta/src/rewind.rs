@@ -120,7 +120,8 @@ impl Rewind<'_> {
     }
 
     async fn prepare(&self, table: Table) -> Result<Prepared, SparkError> {
-        let (files, change) = (FileChanges::default(), TableChange::default());
+        let files = FileChanges::default();
+        let change = TableChange::default();
         if let (None, Some(definition)) = (table.version(), &self.wanted.definition) {
             let state = TableState { metadata: definition[0].clone(), protocol: definition[1].clone() };
             // An empty table takes version 0 from a run that was paused before its first commit.
@@ -138,8 +139,10 @@ impl Rewind<'_> {
             None => Contents::default(),
         };
         let remaining = scan.replay(before).map_err(|reason| self.refusal(&reason))?;
-        let (kept, current) = (Vec::from_iter(remaining.files.into_values()), table.files()?);
-        let (restored, removed) = (without(&kept, current), without(current, &kept));
+        let kept = Vec::from_iter(remaining.files.into_values());
+        let current = table.files()?;
+        let restored = without(&kept, current);
+        let removed = without(current, &kept);
         if let Some(path) = missing_file(self.session, &table, &restored).await? {
             return Err(self.refusal(&format!("its file {path} is gone, as after VACUUM")));
         }
@@ -168,7 +171,8 @@ impl Rewind<'_> {
 
     /// Reads the log backwards, as far as it may have commits to undo.
     async fn scan(&self, table: &Table) -> Result<Scan, SparkError> {
-        let (mut scan, log) = (Scan::new(&self.wanted.cuts), &table.log);
+        let mut scan = Scan::new(&self.wanted.cuts);
+        let log = &table.log;
         let read = |version| async move { log.read_commit(version).await.map(|actions| (version, actions)) };
         let versions = futures::stream::iter((0..=table.version().unwrap_or(0)).rev());
         let mut commits = versions.map(read).buffered(TABLE_REQUESTS_CONCURRENT_MAX).boxed();

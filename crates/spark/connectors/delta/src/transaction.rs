@@ -209,7 +209,10 @@ impl<'a> Transaction<'a> {
     ) -> Result<Option<Committed>, SparkError> {
         #[cfg(feature = "tested")]
         super::test_hook::pause().await;
-        if let Some(before) = plan.before.as_ref().filter(|_| !changes.removed.is_empty() && !changes.keeps_rows) {
+        if let Some(before) = &plan.before
+            && !changes.removed.is_empty()
+            && !changes.keeps_rows
+        {
             Properties::of(before).check_removable()?;
         }
 
@@ -223,7 +226,8 @@ impl<'a> Transaction<'a> {
             clustering::check(&columns, &plan.schema, &plan.partition_by)?;
         }
 
-        let (root, runtime) = (self.table.log.root(), self.session.context().runtime_env());
+        let root = self.table.log.root();
+        let runtime = self.session.context().runtime_env();
         changes.removed.iter().flat_map(|file| file.location(&root)).for_each(|file| forget_footer(&file, &runtime));
 
         let mut actions = self.actions(changes);
@@ -232,9 +236,10 @@ impl<'a> Transaction<'a> {
             return Ok(None);
         }
 
-        let isolation = match operation.is_maintenance() {
-            true => IsolationLevel::SnapshotIsolation,
-            false => Properties::of(&plan.after).isolation_level()?,
+        let isolation = if operation.is_maintenance() {
+            IsolationLevel::SnapshotIsolation
+        } else {
+            Properties::of(&plan.after).isolation_level()?
         };
         let mut checker = ConflictChecker {
             session: self.session,
@@ -260,7 +265,8 @@ impl<'a> Transaction<'a> {
 
     /// The actions other than `commitInfo`, `protocol` and `metaData`.
     fn actions(&self, changes: &FileChanges) -> Vec<Value> {
-        let (now_ms, is_data_change) = (now_ms(), !changes.keeps_rows);
+        let now_ms = now_ms();
+        let is_data_change = !changes.keeps_rows;
         let txn = |txn: &Txn| json!({"txn": {"appId": txn.app_id, "version": txn.version, "lastUpdated": now_ms}});
         let mut actions: Vec<_> = self.txn.iter().map(txn).collect();
         actions.extend(changes.removed.iter().map(|file| commit::remove(file, is_data_change, now_ms)));
@@ -286,7 +292,8 @@ impl<'a> Transaction<'a> {
         operation: &Operation,
         actions: &[Value],
     ) -> Result<CommitDigest, SparkError> {
-        let (first, start_ms) = (self.table.version().map_or(0, |version| version + 1), now_ms());
+        let first = self.table.version().map_or(0, |version| version + 1);
+        let start_ms = now_ms();
         let retries_max = options::commit_retries_max(self.session);
         if let Some(root) = self.table.log.local() {
             self.check_table_exists().await?;
@@ -310,7 +317,8 @@ impl<'a> Transaction<'a> {
             }
             tokio::time::sleep(backoff(attempt)).await;
 
-            let (taken, mut is_stale) = (version, has_in_commit_timestamps(&checker.plan));
+            let taken = version;
+            let mut is_stale = has_in_commit_timestamps(&checker.plan);
             while let Some(winner) = WinningCommit::read(&self.table.log, version).await? {
                 // NFS, or an object store after a retry, can report a file as existing that it has just created.
                 if winner.info["txnId"] == self.id.as_str() {

@@ -49,7 +49,8 @@ async fn delete_rows(rewrite: Rewrite<'_>, condition: &Expr) -> Result<Table, Sp
         return commit(&rewrite.table, &change).await;
     }
 
-    let (changed, mut added) = (rewrite.files_with(others, condition).await?, Vec::new());
+    let changed = rewrite.files_with(others, condition).await?;
+    let mut added = Vec::new();
     if !changed.is_empty() {
         let remaining = rewrite.session.resolved_over(rewrite.rows(&changed)?, |rows| filtered(rows, fails(condition)));
         added = rewrite.write(remaining.await?).await?;
@@ -75,8 +76,11 @@ async fn update_rows(
     assignments: &[(Expr, Expr)],
     condition: &Expr,
 ) -> Result<Table, SparkError> {
-    let (session, table, columns) = (rewrite.session, &rewrite.table, rewrite.rows(&[])?);
-    let (dialect, mut assignments) = (V2Dialect::new(table.metadata.schema())?, assignments.to_vec());
+    let session = rewrite.session;
+    let table = &rewrite.table;
+    let columns = rewrite.rows(&[])?;
+    let dialect = V2Dialect::new(table.metadata.schema())?;
+    let mut assignments = assignments.to_vec();
     dialect.prepare(session, &mut assignments, &[&columns])?;
     let items = update_items(session, &dialect, &columns, &assignments).await?;
     let (filter, _) = predicate(&rewrite, condition).await?;
@@ -88,7 +92,8 @@ async fn update_rows(
     // Values of the wrong type are refused even if no row matches.
     new(columns).await?;
 
-    let (removed, mut added) = (rewrite.files_with(rewrite.files(&filter).await?, condition).await?, Vec::new());
+    let removed = rewrite.files_with(rewrite.files(&filter).await?, condition).await?;
+    let mut added = Vec::new();
     if !removed.is_empty() {
         added = rewrite.write(new(rewrite.rows(&removed)?).await?).await?;
     }
@@ -97,7 +102,8 @@ async fn update_rows(
 
 /// Checks a WHERE clause, which is evaluated twice for a row, and converts it like [`scan::predicate`].
 async fn predicate(rewrite: &Rewrite<'_>, condition: &Expr) -> Result<(Predicate, bool), SparkError> {
-    let (session, columns) = (rewrite.session, rewrite.rows(&[])?);
+    let session = rewrite.session;
+    let columns = rewrite.rows(&[])?;
     if is_volatile(&session.resolved_over(columns.clone(), |rows| filtered(rows, condition.clone())).await?)? {
         let message = format!(
             "The operator expects a deterministic expression, but the actual expression is \"{}\".",

@@ -167,9 +167,10 @@ impl DeadLetters {
             };
             skipped.entry(TopicPartition::new(&*letter.topic, letter.partition)).or_default().insert(letter.offset);
 
-            let (own, added) = (headers.as_list::<i32>().value(row), letter.into_values());
-            let (names, values) =
-                (own.as_struct().column(0).as_string_view(), own.as_struct().column(1).as_binary_view());
+            let own = headers.as_list::<i32>().value(row);
+            let added = letter.into_values();
+            let names = own.as_struct().column(0).as_string_view();
+            let values = own.as_struct().column(1).as_binary_view();
             let own = names.iter().zip(values).map(|(key, value)| Header { key: key.unwrap_or_default(), value });
             let added = HEADERS.iter().zip(&added).map(|(key, value)| Header { key, value: Some(value.as_bytes()) });
             let headers: Vec<_> = own.chain(added).collect();

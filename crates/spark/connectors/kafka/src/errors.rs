@@ -102,7 +102,8 @@ mod tests {
         ] {
             let client = Client::with_transport(ClientConfig::for_bootstrap(servers).unwrap(), Arc::new(Refusing));
             let metadata = client.reach(Duration::from_millis(1)).await.unwrap_err();
-            let (partition, last) = (TopicPartition::new("t", 0), "no leader".to_owned());
+            let partition = TopicPartition::new("t", 0);
+            let last = "no leader".to_owned();
 
             for error in [
                 topics_failed(&client, &metadata),

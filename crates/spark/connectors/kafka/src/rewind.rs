@@ -215,7 +215,8 @@ async fn may_be_compacted(client: &Client, topic: &str) -> bool {
 
 /// Reads a range, and fails at the first offset without a record.
 async fn check_complete(client: &Client, range: ReadRange) -> Result<(), SparkError> {
-    let (mut records, mut next) = (client.read_records(vec![range.clone()], Isolation::ReadUncommitted), range.start);
+    let mut records = client.read_records(vec![range.clone()], Isolation::ReadUncommitted);
+    let mut next = range.start;
     while records.next().await.map_err(|error| fetch_failed(client, &error))?.is_some_and(|it| it.offset == next) {
         next += 1;
     }

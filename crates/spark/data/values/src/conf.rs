@@ -25,7 +25,8 @@ pub struct ValueSettings(Settings, SparkVersion);
 
 impl ValueSettings {
     pub fn of(conf: &Conf) -> Self {
-        let (mut kept, key) = (conf.settings(), settings::DUPLICATE_VARIANT_KEYS.key);
+        let mut kept = conf.settings();
+        let key = settings::DUPLICATE_VARIANT_KEYS.key;
         kept.extend(conf.get(key).map(|value| (key.to_owned(), value)));
         Self(kept, conf.version())
     }

@@ -269,7 +269,9 @@ impl fmt::Display for SparkError {
         }
         f.write_str(&self.message)?;
         // The message of a failed stream ends with its cause, which has its own state.
-        if let Some(state) = self.sql_state.as_ref().filter(|_| self.exception != Exception::StreamingQuery) {
+        if let Some(state) = &self.sql_state
+            && self.exception != Exception::StreamingQuery
+        {
             write!(f, " SQLSTATE: {state}")?;
         }
         Ok(())

@@ -73,7 +73,8 @@ impl SparkSession {
     pub fn command(&self, command: CommandType) -> Pending<'_, Vec<ResponseType>> {
         Box::pin(async move {
             let command = proto::Command { command_type: Some(command) };
-            let (mut responses, mut results) = (self.caller.execute(plan::OpType::Command(command)).await?, Vec::new());
+            let mut responses = self.caller.execute(plan::OpType::Command(command)).await?;
+            let mut results = Vec::new();
             while let Some(response) = responses.message().await.map_err(|status| self.caller.failure(&status))? {
                 results.extend(response.response_type);
             }
@@ -205,7 +206,8 @@ impl Caller {
 
     /// If this fails, the session expires.
     async fn release(self) {
-        let (session_id, user_context) = (self.session_id.clone(), self.user.clone());
+        let session_id = self.session_id.clone();
+        let user_context = self.user.clone();
         let request = proto::ReleaseSessionRequest { session_id, user_context, ..Default::default() };
         let released = self.call::<_, proto::ReleaseSessionResponse>("ReleaseSession", request);
         let _ = tokio::time::timeout(CONNECT_MAX, released).await;

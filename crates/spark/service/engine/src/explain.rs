@@ -91,10 +91,8 @@ fn with_estimates(
     plan: &dyn ExecutionPlan,
     physical: &str,
 ) -> Result<String, SparkError> {
-    let (optimized, statistics) = (
-        session.runner().context().state().optimize(&rows.plan)?,
-        StatisticsContext::new().compute(plan, &StatisticsArgs::new())?,
-    );
+    let optimized = session.runner().context().state().optimize(&rows.plan)?;
+    let statistics = StatisticsContext::new().compute(plan, &StatisticsArgs::new())?;
     // As in Spark, an unknown size is the largest.
     let size = size_text(statistics.total_byte_size.get_value().map_or(i64::MAX as f64, |bytes| *bytes as f64));
     let count = statistics.num_rows.get_value().map_or_else(String::new, |count| format!(", rowCount={count}"));

@@ -64,7 +64,8 @@ impl Session {
         let user_code = UserCode::default();
         let runner = Runner::new(&engine, user_code.clone());
         let resolver = ResolverSession::new(user, id, Arc::clone(engine.shared()), user_code, runner);
-        let (job, mut settings) = (engine.job(user), engine.options().settings.clone());
+        let job = engine.job(user);
+        let mut settings = engine.options().settings.clone();
         if let Some(job) = &job {
             settings.extend(job.settings().clone());
             resolver.conf().set_job(Arc::clone(job) as _);
@@ -75,7 +76,8 @@ impl Session {
 
     fn cloned_as(&self, id: &str) -> Self {
         let resolver = self.resolver.cloned_as(id, Runner::new(&self.engine, self.user_code().clone()));
-        let (models, job) = (self.models.for_copy(), self.job.clone());
+        let models = self.models.for_copy();
+        let job = self.job.clone();
         Self { engine: Arc::clone(&self.engine), resolver, queries: QueryManager::default(), models, job }
     }
 

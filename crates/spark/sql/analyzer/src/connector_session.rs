@@ -47,16 +47,18 @@ impl ResolverSession {
                 RelationNode::Aggregate(aggregate) => matches!(aggregate.kind, GroupKind::Pivot { .. }),
                 _ => false,
             };
-            let (rows, sources) = match finds_columns {
-                true => resolve::keyed(self, relation).await.map(|(rows, key)| (rows, key.sources))?,
-                false => (self.resolve(relation).await?, Vec::new()),
+            let (rows, sources) = if finds_columns {
+                resolve::keyed(self, relation).await.map(|(rows, key)| (rows, key.sources))?
+            } else {
+                (self.resolve(relation).await?, Vec::new())
             };
             let schema = rows.schema()?;
 
             if let Some(plan_id) = relation.plan_id {
-                let kept = match finds_columns && !rows.is_streaming() {
-                    true => Kept::Rows(rows.with_seeds(&RandomState::new())?, sources),
-                    false => Kept::Names(self.snapshot(), RandomState::new()),
+                let kept = if finds_columns && !rows.is_streaming() {
+                    Kept::Rows(rows.with_seeds(&RandomState::new())?, sources)
+                } else {
+                    Kept::Names(self.snapshot(), RandomState::new())
                 };
                 self.kept().insert(plan_id, kept);
             }

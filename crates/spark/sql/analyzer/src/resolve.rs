@@ -237,9 +237,10 @@ impl<'a> Resolver<'a> {
         names: &'b Names,
         depth: usize,
     ) -> BoxFuture<'b, Result<(Resolved, Hidden), SparkError>> {
-        let mut resolving = match self.session.catalog().cache.may_have(relation) {
-            true => self.cached(relation, names, depth),
-            false => self.uncached(relation, names, depth),
+        let mut resolving = if self.session.catalog().cache.may_have(relation) {
+            self.cached(relation, names, depth)
+        } else {
+            self.uncached(relation, names, depth)
         };
         std::future::poll_fn(move |context| andiron_plan::with_stack(|| resolving.poll_unpin(context)))
             .inspect_ok(|(rows, _)| self.note_frame(rows, relation.plan_id))
@@ -298,14 +299,17 @@ impl<'a> Resolver<'a> {
                 return Err(SparkError::unsupported(format!("a plan of more than {PLAN_DEPTH_MAX} levels")));
             }
 
-            let (node, depth) = (&relation.node, depth + 1);
+            let node = &relation.node;
+            let depth = depth + 1;
             self.bind(References::of_node(node), names, depth).await?;
             let lenient = (names.refuses_products && joins::may_add_condition(node))
                 .then(|| Box::new(Names { refuses_products: false, ..names.clone() }));
-            let (refuses_product, names) = (names.refuses_products, lenient.as_deref().unwrap_or(names));
+            let refuses_product = names.refuses_products;
+            let names = lenient.as_deref().unwrap_or(names);
             let sliced = self.with_slices(node, names);
             let names = sliced.as_deref().unwrap_or(names);
-            let (size_before, noted) = (self.size.get(), self.outer.noted());
+            let size_before = self.size.get();
+            let noted = self.outer.noted();
             let (mut resolved, mut hidden) = match (node, node.input()) {
                 (Node::Aggregate(aggregate), _) if let Some(filter) = self.having_as_where(aggregate) => {
                     self.with_hidden(&filter, names, depth).await?
@@ -366,7 +370,8 @@ impl<'a> Resolver<'a> {
         async move {
             let below = hidden.aggregated.take();
             let aggregated = sorting::is_aggregation(node).then(|| Box::new((input.clone(), hidden.clone())));
-            let (before, expressions) = (input.columns.clone(), node.expressions());
+            let before = input.columns.clone();
+            let expressions = node.expressions();
 
             let input = self.reveal_hidden(input, &hidden, node, &expressions)?;
             self.check_frame_columns(node, &input)?;

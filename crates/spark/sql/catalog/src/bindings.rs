@@ -320,10 +320,12 @@ pub async fn current(session: &dyn BindingSession, rows: &Resolved, is_stored: b
         latest.insert(key(&leaf), (leaf.schema(), opened.clone()));
 
         let address = Arc::as_ptr(&leaf).addr();
-        let table = match is_stored {
-            false => opened.table,
-            true if opened.table.schema() == leaf.schema => leaf,
-            true => BoundTable::leaf(leaf.binding.clone(), opened),
+        let table = if !is_stored {
+            opened.table
+        } else if opened.table.schema() == leaf.schema {
+            leaf
+        } else {
+            BoundTable::leaf(leaf.binding.clone(), opened)
         };
         tables.insert(address, table);
     }
@@ -343,7 +345,9 @@ pub async fn current(session: &dyn BindingSession, rows: &Resolved, is_stored: b
 
 /// Scans `table` and projects it to the columns of an older scan.
 fn scan_as(old: &TableScan, table: Arc<dyn TableProvider>) -> DataFusionResult<LogicalPlan> {
-    let (existing, latest, name) = (old.source.schema(), table.schema(), &old.table_name);
+    let existing = old.source.schema();
+    let latest = table.schema();
+    let name = &old.table_name;
     let scan = LogicalPlan::TableScan(TableScanBuilder::new(name.clone(), provider_as_source(table)).build()?);
     if existing.fields() == latest.fields() {
         return Ok(scan);
@@ -385,13 +389,16 @@ pub fn sole_table(rows: &Resolved) -> Option<TableEntry> {
         rows.columns.iter().map(|column| &column.name).eq(leaf.schema.fields().iter().map(|field| field.name()));
     let has_log = connector.table_format().is_some();
     let is_latest = !has_log || leaf.binding.latest_format().is_some();
-    let by_path =
-        || read.all_paths().pop().filter(|_| has_log).map(|path| TableEntry::new(connector.name(), path, true));
+    if !keeps_names || !is_latest {
+        return None;
+    }
+    let path = if has_log { read.all_paths().pop() } else { None };
+    let by_path = || path.map(|path| TableEntry::new(connector.name(), path, true));
     let by_options = || {
         let options = read.options.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         connector
             .has(Capability::Database)
             .then(|| TableEntry { options, ..TableEntry::new(connector.name(), "", true) })
     };
-    entry.clone().or_else(by_path).or_else(by_options).filter(|_| keeps_names && is_latest)
+    entry.clone().or_else(by_path).or_else(by_options)
 }

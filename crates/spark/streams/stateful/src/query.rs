@@ -244,7 +244,9 @@ impl StatefulQuery {
         batch_ms: i64,
         is_real_time: bool,
     ) -> Result<SinkRows, SparkError> {
-        if let Some(cluster) = cluster::of(self.session.config()).filter(|_| !is_real_time) {
+        if let Some(cluster) = cluster::of(self.session.config())
+            && !is_real_time
+        {
             sources.set_cluster(cluster);
         }
         let tables = self.run_stages(sources, batch_ms, true).await?;
@@ -280,7 +282,8 @@ impl StatefulQuery {
         self.progress.resize(self.specs.len(), OperatorProgress::default());
         for (index, stage) in cut.stages.iter().enumerate() {
             let started = Instant::now();
-            let (executor, spec) = (Executor { session, task_context, reservation }, &self.specs[stage.id]);
+            let executor = Executor { session, task_context, reservation };
+            let spec = &self.specs[stage.id];
             let [late_us, eviction_us] = [late_ms[index], eviction_ms[index]].map(|ms| ms.saturating_mul(1000));
             let times = Times { late_us, eviction_us, batch_ms };
             let outcome = match self.shards[stage.id].run(stage, times, store, &mut batch, &executor).await? {
@@ -312,7 +315,8 @@ impl StatefulQuery {
 
     /// Advances the watermarks.
     pub fn finish_batch(&mut self) -> BatchSummary {
-        let (mut summary, cut) = (self.idle_summary(), &self.cut);
+        let mut summary = self.idle_summary();
+        let cut = &self.cut;
         self.batch_memory.free();
         summary.operators = self.progress.drain(..).map(|operator| operator.sums).collect();
 

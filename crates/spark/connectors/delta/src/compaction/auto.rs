@@ -80,7 +80,8 @@ impl AutoCompaction {
 
     /// Counts the new files. A candidate's count begins again, so that neither another writer nor a failure repeats it.
     fn count(&self, plan: &WritePlan, added: &[DataFile]) -> BTreeMap<PartitionText, Candidate> {
-        let (mut counts, mut candidates) = (SMALL_FILES.lock(), BTreeMap::new());
+        let mut counts = SMALL_FILES.lock();
+        let mut candidates = BTreeMap::new();
         if counts.len() > COUNTED_PARTITIONS_MAX {
             counts.clear();
         }
@@ -120,7 +121,9 @@ impl AutoCompaction {
         let plan = WritePlan::unchanged(table.state()?.clone())?;
         features::check_writable(&path, &plan.after.protocol, &plan.schema)?;
 
-        let (mut bins, mut predicates, mut remaining) = (Vec::new(), Vec::new(), Vec::new());
+        let mut bins = Vec::new();
+        let mut predicates = Vec::new();
+        let mut remaining = Vec::new();
         for (key, files) in replace::partitions(session, &table, &plan)? {
             let Some(candidate) = candidates.remove(&key) else { continue };
             let mut small = files.iter().filter(|file| self.sizes.is_small(file)).count() as i64;

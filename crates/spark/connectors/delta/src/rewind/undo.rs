@@ -62,7 +62,7 @@ impl Commit {
             version,
             operation: info["operation"].as_str().unwrap_or("an unknown operation").to_owned(),
             batch,
-            rewind: rewind().filter(|_| info["operation"] == REWIND),
+            rewind: if info["operation"] == REWIND { rewind() } else { None },
             state: TableState::set_by(actions),
             added: all("add").map(DataFile::of_action).collect::<Result<_, _>>()?,
             removed: removed.collect::<Result<_, _>>()?,
@@ -101,7 +101,10 @@ impl Contents {
 
     /// Whether its files can be read with another definition.
     fn fits(&self, other: &TableState) -> bool {
-        let Some(own) = self.state.as_ref().filter(|_| !self.files.is_empty()) else { return true };
+        if self.files.is_empty() {
+            return true;
+        }
+        let Some(own) = &self.state else { return true };
         own.partition_by() == other.partition_by()
             && own.schema().ok().zip(other.schema().ok()).is_some_and(|(own, other)| has_fields_of(&other, &own))
     }
@@ -139,8 +142,11 @@ impl Scan {
         if let Some(rewind) = &commit.rewind {
             self.void.extend(rewind.undone.iter().cloned());
             self.open.retain(|cut| rewind.batches.get(&cut.query_id).is_none_or(|left| *left > cut.batch));
-        } else if let Some((query, batch)) = commit.batch.as_ref().filter(|_| !self.is_void(commit.version)) {
-            let is_later = self.cuts.iter().any(|cut| cut.query_id == *query && cut.batch < Some(*batch));
+        } else if let Some((query, batch)) = &commit.batch
+            && !self.is_void(commit.version)
+        {
+            let is_later =
+                self.cuts.iter().any(|cut| cut.query_id == *query && cut.batch.is_none_or(|kept| kept < *batch));
             is_undone = is_later && !commit.is_compaction();
             self.open.retain(|cut| is_later || cut.query_id != *query);
         }

@@ -79,7 +79,9 @@ impl KafkaSource {
     /// Takes offsets without ids for those of the current topics, and stores that: the next batch may be far off.
     async fn identify(&mut self, offsets: Offsets, current: &TopicIds) -> Result<(), SparkError> {
         let position = Position::new(offsets, current);
-        if let Some((checkpoint, index)) = self.checkpoint.as_ref().filter(|_| !position.topic_ids.is_empty()) {
+        if let Some((checkpoint, index)) = &self.checkpoint
+            && !position.topic_ids.is_empty()
+        {
             checkpoint.write_identified_offset(*index, position.to_text()).await?;
             self.identified = position;
         }
@@ -96,10 +98,15 @@ impl KafkaSource {
 
     /// Without `failOnDataLoss` a query goes on with its old state, and may not even run a batch.
     fn warn_of_lost_topics(&mut self, from: &Position, latest: &Position, deleted: &Offsets) {
-        let Some((checkpoint, _)) = self.checkpoint.as_ref().filter(|_| self.warns_of_loss) else { return };
+        if !self.warns_of_loss {
+            return;
+        }
+        let Some((checkpoint, _)) = &self.checkpoint else { return };
         let recreated = from.recreated(&latest.topic_ids);
         let lost = from.offsets.iter().find(|(at, offset)| {
-            deleted.contains_key(at) || recreated.contains(&at.topic) || latest.offsets.get(at) < Some(offset)
+            deleted.contains_key(at)
+                || recreated.contains(&at.topic)
+                || latest.offsets.get(at).is_none_or(|end| end < *offset)
         });
         if let Some((at, _)) = lost {
             tracing::warn!(
@@ -192,7 +199,9 @@ impl MicroBatchSource for KafkaSource {
 
         // Fail before the offsets are written: Spark would run their batch without noticing the loss.
         let recreated = from.recreated(topic_ids);
-        if let Some(topic) = recreated.first().filter(|_| self.cluster.options.fail_on_data_loss) {
+        if let Some(topic) = recreated.first()
+            && self.cluster.options.fail_on_data_loss
+        {
             return Err(data_loss(&DataLoss::TopicRecreated(Arc::clone(topic))));
         }
 
@@ -242,7 +251,8 @@ impl MicroBatchSource for KafkaSource {
         start: Option<&str>,
         end: &str,
     ) -> Result<BoundedRows, SparkError> {
-        let (from, until) = (self.position(start)?, self.position(Some(end))?);
+        let from = self.position(start)?;
+        let until = self.position(Some(end))?;
         let recreated = from.recreated(&until.topic_ids);
         for topic in &recreated {
             self.cluster.settings.report(&DataLoss::TopicRecreated(Arc::clone(topic)))?;
@@ -260,7 +270,10 @@ impl MicroBatchSource for KafkaSource {
 
     fn committed(&mut self, query: &str, end: Option<&str>) {
         let Cluster { options, settings } = &self.cluster;
-        let Some(network) = settings.network.as_ref().filter(|_| self.commits_offsets) else { return };
+        if !self.commits_offsets {
+            return;
+        }
+        let Some(network) = &settings.network else { return };
         let Ok(position) = self.position(end) else { return };
         let offsets = position.offsets.iter().map(|(at, offset)| (client_partition(at), *offset)).collect();
         if let Some(committer) = &self.committer {

@@ -61,7 +61,8 @@ impl XmlOptions {
     /// `function` is a name in SQL, `reading xml` or `writing xml`.
     pub fn parse(function: &str, options: &Options, conf: &Conf) -> Result<Self, SparkError> {
         options.check(function, xml_format::TABLE)?;
-        let (mode, writes) = (ParseMode::parse(options), matches!(function, "to_xml" | "writing xml"));
+        let mode = ParseMode::parse(options);
+        let writes = matches!(function, "to_xml" | "writing xml");
         if mode == ParseMode::DropMalformed && matches!(function, "from_xml" | "schema_of_xml") {
             let message = format!(
                 "The function `{function}` doesn't support the DROPMALFORMED mode. Acceptable modes are PERMISSIVE and FAILFAST."

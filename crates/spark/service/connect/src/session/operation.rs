@@ -288,7 +288,8 @@ impl Attachment {
         let position = position.max(responses.first);
         let index = usize::try_from(position - responses.first).unwrap_or(usize::MAX);
         if let Some((bytes, response)) = responses.buffered.get(index) {
-            let (bytes, response) = (*bytes, Box::new(response.clone()));
+            let bytes = *bytes;
+            let response = Box::new(response.clone());
             if position >= responses.sent {
                 responses.sent = position + 1;
                 responses.sent_bytes += bytes;

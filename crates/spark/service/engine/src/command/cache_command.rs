@@ -22,7 +22,8 @@ pub(crate) async fn persist(
     level: Option<StorageLevel>,
     is_eager: bool,
 ) -> Result<(), SparkError> {
-    let ((rows, key), level) = (resolve::keyed(session, relation).await?, level.unwrap_or(MEMORY_AND_DISK));
+    let (rows, key) = resolve::keyed(session, relation).await?;
+    let level = level.unwrap_or(MEMORY_AND_DISK);
     let is_eager = is_eager && !rows.is_streaming();
     if level.use_memory || level.use_disk {
         session.catalog().cache.insert(key, rows, level);
@@ -78,9 +79,10 @@ fn storage_level(name: &str) -> Result<StorageLevel, SparkError> {
 /// The entries of a DataFrame or table. A DataFrame is not resolved, since its files may be gone.
 pub(crate) async fn entries(session: &ResolverSession, relation: &Relation) -> Vec<Arc<CacheEntry>> {
     let cache = &session.catalog().cache;
-    match is_named(relation) {
-        true => Vec::from_iter(resolve::keyed(session, relation).await.ok().and_then(|(_, key)| cache.get(&key))),
-        false => cache.of_frame(relation),
+    if is_named(relation) {
+        Vec::from_iter(resolve::keyed(session, relation).await.ok().and_then(|(_, key)| cache.get(&key)))
+    } else {
+        cache.of_frame(relation)
     }
 }
 
@@ -103,7 +105,8 @@ pub(super) fn uncache_source(session: &ResolverSession, source: &Source) {
 /// After a change of a table's definition or name: what was cached of it is dropped, and a table that was cached as a
 /// whole is cached again.
 pub(super) async fn recache(session: &ResolverSession, old: &[String], new: &[String]) -> Result<(), SparkError> {
-    let (source, table) = (Source::Table(tables::cache_key(session, old)?), super::table_command::read(&new.to_vec()));
+    let source = Source::Table(tables::cache_key(session, old)?);
+    let table = super::table_command::read(&new.to_vec());
     let cached = session.catalog().cache.of_table(&source);
     uncache_source(session, &source);
     match cached {

@@ -78,7 +78,8 @@ pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
         }
         Op::DatabaseExists { database } => flag(databases::exists(session, &name_parts(database)?).await?),
         Op::ListTables { database, pattern } | Op::ListViews { database, pattern } => {
-            let (database, mut found) = (database.as_deref().map(name_parts).transpose()?, Vec::new());
+            let database = database.as_deref().map(name_parts).transpose()?;
+            let mut found = Vec::new();
             let only_views = matches!(operation, Op::ListViews { .. });
             for name in listed(session, database.as_ref(), pattern.as_deref(), only_views).await? {
                 found.push(table_row(session, &name).await?);
@@ -219,7 +220,8 @@ async fn databases_rows(session: &ResolverSession, names: Vec<String>) -> Rows {
     let mut found = Vec::new();
     for name in names {
         let entry = databases::entry(session, &name).await?;
-        let (catalog, location) = (tables::CATALOG, uri(&entry.folder(session, &name)?));
+        let catalog = tables::CATALOG;
+        let location = uri(&entry.folder(session, &name)?);
         found.push(vec![text(name), text(catalog), text(entry.comment.unwrap_or_default()), text(location)]);
     }
     rows(DATABASE, found)
@@ -227,7 +229,8 @@ async fn databases_rows(session: &ResolverSession, names: Vec<String>) -> Rows {
 
 async fn table_row(session: &ResolverSession, name: &[String]) -> Result<Vec<Expr>, SparkError> {
     let described = Described::listed(session, name).await?;
-    let ([catalog, database, table], is_temporary) = (described.name_parts(), described.is_temporary());
+    let [catalog, database, table] = described.name_parts();
+    let is_temporary = described.is_temporary();
     let elements = Vec::from_iter(database.map(|database| Literal::String(database.to_lowercase())));
     Ok(vec![
         optional(table),
@@ -241,7 +244,8 @@ async fn table_row(session: &ResolverSession, name: &[String]) -> Result<Vec<Exp
 
 async fn columns(session: &ResolverSession, name: &NameParts) -> Rows {
     let described = Described::find(session, name).await?;
-    let (schema, table) = (described.schema(session).await?, described.table());
+    let schema = described.schema(session).await?;
+    let table = described.table();
     let clusters = table.map(|table| clustering::columns(&table.properties)).unwrap_or_default();
     let row = |field: &StructField| {
         let is_in = |columns: &[String]| columns.iter().any(|column| column.eq_ignore_ascii_case(&field.name));

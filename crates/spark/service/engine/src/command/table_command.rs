@@ -103,7 +103,8 @@ pub(crate) async fn on_table(
         return Ok(result.map_or(CommandOutcome::Done, super::rows));
     }
 
-    let (provider, shown) = (&entry.provider, name.join("."));
+    let provider = &entry.provider;
+    let shown = name.join(".");
     match operation {
         TableOperation::Convert { partition_columns } if provider.eq_ignore_ascii_case("parquet") => {
             if andiron_catalog::partitions::read_option(session, &entry)?.is_some() {
@@ -154,7 +155,8 @@ pub(super) async fn text_rows(
     rows: &Resolved,
 ) -> Result<Vec<Vec<Option<String>>>, SparkError> {
     let zone = Zone::of_session(&session.conf().time_zone_name())?;
-    let (mut batches, mut texts) = (session.run(rows).await?, Vec::new());
+    let mut batches = session.run(rows).await?;
+    let mut texts = Vec::new();
     while let Some(batch) = batches.try_next().await? {
         let columns = batch.columns().iter().map(|column| to_text(column, zone)).collect::<Result<Vec<_>, _>>()?;
         let row =

@@ -23,7 +23,8 @@ pub(super) fn select(expressions: Vec<Expr>) -> Relation {
 
 /// The values of a query's only row; nulls if it has none.
 pub(super) async fn only_row(session: &ResolverSession, rows: &Resolved) -> Result<Vec<ScalarValue>, SparkError> {
-    let (mut batches, mut found) = (session.run(rows).await?, None::<RecordBatch>);
+    let mut batches = session.run(rows).await?;
+    let mut found = None::<RecordBatch>;
     while let Some(batch) = batches.try_next().await? {
         if batch.num_rows() > usize::from(found.is_none()) {
             let message = "More than one row returned by a subquery used as a row.";
@@ -83,8 +84,9 @@ pub(super) async fn declare(
     let row = session.resolve(&select(vec![default.clone().alias("value")])).await?;
     let data_type = types::nullable(&row.schema()?.fields[0].data_type);
     for name in keys {
-        let (value, data_type, default) =
-            (only_row(session, &row).await?.remove(0), data_type.clone(), default.clone());
+        let value = only_row(session, &row).await?.remove(0);
+        let data_type = data_type.clone();
+        let default = default.clone();
         let variable = Variable { name: name.clone(), data_type, value, default, version: next_version() };
         session.catalog().variables.insert(name, variable)?;
     }

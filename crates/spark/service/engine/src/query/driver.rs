@@ -327,9 +327,10 @@ impl Driver {
         let is_quiet = self.is_unattended
             && self.progress.last_report_ms().is_some_and(|last_ms| now - last_ms >= QUIET_CHECK_INTERVAL_MS)
             && self.session.upgrade().is_some_and(|session| !session.queries().listeners().is_open());
-        let check_ms = match is_quiet {
-            true => next_check(QUIET_CHECK_INTERVAL_MS),
-            false => next_check(IDLE_CHECK_INTERVAL_MS).min(self.progress.idle_event_due_ms()),
+        let check_ms = if is_quiet {
+            next_check(QUIET_CHECK_INTERVAL_MS)
+        } else {
+            next_check(IDLE_CHECK_INTERVAL_MS).min(self.progress.idle_event_due_ms())
         };
         let timeout = remaining(self.batch_due_ms.map_or(check_ms, |due_ms| due_ms.min(check_ms)));
         self.wait_for_data(polling_delay, timeout).await;

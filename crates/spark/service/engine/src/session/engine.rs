@@ -110,8 +110,8 @@ impl Engine {
 
     /// Lets the engine use workers and be one. Sessions that have run a query before stay without workers.
     pub fn join_cluster(&self, options: ClusterOptions) -> std::io::Result<&Node> {
-        let (context, decoder) =
-            (self.context(Rules::All), andiron_ml::kernel_decoder(Arc::clone(self.memory().pool())));
+        let context = self.context(Rules::All);
+        let decoder = andiron_ml::kernel_decoder(Arc::clone(self.memory().pool()));
         context.state_ref().write().config_mut().set_extension(Arc::new(decoder));
         let node = Node::new(options, context, &connectors::CODECS.concat())?;
         Ok(self.node.get_or_init(|| node))

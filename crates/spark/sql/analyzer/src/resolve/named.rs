@@ -54,7 +54,8 @@ impl ViewContext {
         if path.iter().filter(|other| **other == name).count() > 1 {
             return Err(lookup::cycle(&path));
         }
-        let (database, temporary_views) = (function.database.clone(), function.temporary_views.clone());
+        let database = function.database.clone();
+        let temporary_views = function.temporary_views.clone();
         Ok(Self { path, database, temporary_views, is_new, is_function: true })
     }
 
@@ -335,7 +336,8 @@ impl Resolver<'_> {
         let described = |schema: &StructType| -> Vec<_> {
             schema.fields.iter().map(|field| (field.name.clone(), simple_string(&field.data_type))).collect()
         };
-        let (expected, actual) = (described(columns), described(&rows.schema()?));
+        let expected = described(columns);
+        let actual = described(&rows.schema()?);
         if expected == actual {
             return Ok(rows);
         }
@@ -359,7 +361,9 @@ impl Resolver<'_> {
                 let target = types::to_arrow(&types::nullable(&field.data_type))?;
                 let casts_freely = mode == SchemaMode::Compensation;
                 if !casts_freely && !is_up_cast(&item.value.data_type, &target) {
-                    let (name, from, to) = (&field.name, sql_name(&item.value.data_type), sql_name(&target));
+                    let name = &field.name;
+                    let from = sql_name(&item.value.data_type);
+                    let to = sql_name(&target);
                     let message = format!("Cannot up cast {name} from \"{from}\" to \"{to}\".");
                     return Err(SparkError::analysis("CANNOT_UP_CAST_DATATYPE", "42846", message));
                 }

@@ -74,7 +74,8 @@ impl Resolver<'_> {
         if matches!(aggregate.grouping.as_slice(), [spec::Expr::Star { .. }]) {
             // SQL's PIVOT groups by all columns that it does not mention.
             let grouping = {
-                let (scope, mut mentioned) = (self.scope(&input), Vec::new());
+                let scope = self.scope(&input);
+                let mut mentioned = Vec::new();
                 aggregate.aggregates.iter().chain([column]).for_each(|it| collect_columns(&scope, it, &mut mentioned));
                 let rest = input.columns.iter().filter(|c| !mentioned.contains(&c.internal.as_str()));
                 rest.map(|c| spec::Expr::attribute(c.relation_name().into_iter().chain([&*c.name]))).collect()
@@ -147,7 +148,8 @@ impl Resolver<'_> {
         }
 
         let scope = self.scope(input);
-        let (sql, key_type) = (pretty(column), scope.expr(column)?.data_type);
+        let sql = pretty(column);
+        let key_type = scope.expr(column)?.data_type;
         if !andiron_values::keys::is_orderable(&key_type) {
             let message = format!("Invalid pivot column \"{sql}\". Pivot columns must be comparable.");
             return Err(SparkError::analysis("INCOMPARABLE_PIVOT_COLUMN", "42818", message));
@@ -253,7 +255,8 @@ impl Resolver<'_> {
         variable: &str,
         values: &[String],
     ) -> Result<Resolved, SparkError> {
-        let (scope, mut rows) = (self.scope(input), Vec::new());
+        let scope = self.scope(input);
+        let mut rows = Vec::new();
         for (columns, name) in groups {
             if columns.len() != values.len() {
                 let message = format!(
@@ -277,7 +280,8 @@ impl Resolver<'_> {
         variable: &str,
         values: &[String],
     ) -> Result<Resolved, SparkError> {
-        let (scope, mut columns) = (self.scope(input), vec![(variable.to_owned(), false)]);
+        let scope = self.scope(input);
+        let mut columns = vec![(variable.to_owned(), false)];
         let mut stacked: Vec<_> = rows.iter().map(|(name, _)| vec![Typed::text(name)]).collect();
         for (index, name) in values.iter().enumerate() {
             let column = rows.iter().map(|(_, row)| row[index].clone()).collect();
@@ -317,7 +321,8 @@ impl Resolver<'_> {
         let mut columns: Vec<(String, ArrayRef)> =
             vec![("key".to_owned(), Arc::new(StringViewArray::from_iter_values(names)))];
         for batch in self.session.run(&rows).await?.try_collect::<Vec<_>>().await? {
-            let (keys, values) = (to_text(batch.column(0), self.rules.zone)?, batch.column(1).as_list::<i32>());
+            let keys = to_text(batch.column(0), self.rules.zone)?;
+            let values = batch.column(1).as_list::<i32>();
             columns.extend((0..batch.num_rows()).map(|row| (keys.value(row).to_owned(), values.value(row))));
         }
         if columns.len() > limit + 1 {

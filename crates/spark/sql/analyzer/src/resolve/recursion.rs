@@ -26,7 +26,8 @@ impl Resolver<'_> {
     ) -> Result<Resolved, SparkError> {
         let check = |kind: &str, setting: Setting<i64>, reached: usize| {
             // A negative limit is none.
-            let (key, limit) = (setting.key, usize::try_from(self.session.conf().value(setting)).unwrap_or(usize::MAX));
+            let key = setting.key;
+            let limit = usize::try_from(self.session.conf().value(setting)).unwrap_or(usize::MAX);
             if reached <= limit {
                 return Ok(());
             }
@@ -47,7 +48,9 @@ impl Resolver<'_> {
         let nullable =
             |field: &Field| field.clone().with_data_type(deeply_nullable(field.data_type())).with_nullable(true);
         let fields: Vec<Field> = level.plan.schema().fields().iter().map(|field| nullable(field)).collect();
-        let (mut names, mut all, mut rows) = (names.clone(), Vec::new(), 0);
+        let mut names = names.clone();
+        let mut all = Vec::new();
+        let mut rows = 0;
         let table = |arrays: &[Vec<_>]| {
             let schema = Arc::new(Schema::new(fields.clone()));
             let batches = arrays
@@ -61,7 +64,9 @@ impl Resolver<'_> {
             if !level.plan.all_out_ref_exprs().is_empty() {
                 return Err(SparkError::unsupported("WITH RECURSIVE that refers to an outer query or to a parameter"));
             }
-            let (first, before, mut batches) = (all.len(), rows, self.session.run(&level).await?);
+            let first = all.len();
+            let before = rows;
+            let mut batches = self.session.run(&level).await?;
             while let Some(batch) = batches.try_next().await? {
                 rows += batch.num_rows();
                 check("Row", settings::RECURSION_ROWS_MAX, rows)?;

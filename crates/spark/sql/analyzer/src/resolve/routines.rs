@@ -40,7 +40,8 @@ fn is_complex(expr: &spec::Expr) -> bool {
 impl Resolver<'_> {
     /// Finds the variables and resolves the functions that names may refer to.
     pub(super) async fn bind(&self, found: References<'_>, names: &Names, depth: usize) -> Result<(), SparkError> {
-        let (owner, code) = (names.view.as_ref().map(ViewContext::owner), self.session.user_code());
+        let owner = names.view.as_ref().map(ViewContext::owner);
+        let code = self.session.user_code();
         names.sources.add(self.routines.add_variables(self.session, &found.attributes, owner));
         for (name, is_table) in found.calls {
             if self.routines.function(name, is_table).is_none() && !self.is_built_in(name, is_table) {
@@ -68,8 +69,10 @@ impl Resolver<'_> {
         names: &Names,
         depth: usize,
     ) -> BoxFuture<'static, Result<Body, SparkError>> {
-        let (context, is_stored) = (ViewContext::of_function(&function, is_new, names), names.is_stored);
-        let (session, ids) = (self.session.with_settings(&function.settings), self.ids.clone());
+        let context = ViewContext::of_function(&function, is_new, names);
+        let is_stored = names.is_stored;
+        let session = self.session.with_settings(&function.settings);
+        let ids = self.ids.clone();
         session.conf().unset(VIEW_COLLATION.key);
         let resolve = async move {
             let names = Names { view: Some(context?), is_stored, ..Names::default() };
@@ -81,7 +84,8 @@ impl Resolver<'_> {
     async fn own_body(&self, function: Arc<Function>, names: &Names, depth: usize) -> Result<Body, SparkError> {
         let definition = &function.definition;
         let parameters = self.relation(&body::parameters(definition), names, depth).await?;
-        let (defaults, row) = (body::defaults(definition), self.one_row()?);
+        let defaults = body::defaults(definition);
+        let row = self.one_row()?;
         self.bind(References::of(defaults.iter().flatten().collect()), names, depth).await?;
         let default = |(value, field): (&Option<spec::Expr>, &arrow::datatypes::FieldRef)| {
             let scope = self.scope(&row);
@@ -112,7 +116,8 @@ impl Resolver<'_> {
             };
             (Output::Value(expr, data_type), returns)
         };
-        let (returns, sources) = (types::nullable(&returns), names.sources.list());
+        let returns = types::nullable(&returns);
+        let sources = names.sources.list();
         Ok(Body { function, parameters, defaults, rules: self.rules, output, returns, sources })
     }
 

@@ -71,13 +71,15 @@ impl Resolver<'_> {
         check_streams(&left, &right, kind, all)?;
 
         let scope = self.scope(&left);
-        let pairs = match by_name {
-            true => self.paired_by_name([&left, &right], allow_missing)?,
-            false => scope.kept_items()?.into_iter().zip(self.scope(&right).kept_items()?).collect(),
+        let pairs = if by_name {
+            self.paired_by_name([&left, &right], allow_missing)?
+        } else {
+            scope.kept_items()?.into_iter().zip(self.scope(&right).kept_items()?).collect()
         };
 
         let is_compared = kind != SetOperationKind::Union || !all;
-        let (mut columns, mut sides) = (Vec::new(), [Vec::new(), Vec::new()]);
+        let mut columns = Vec::new();
+        let mut sides = [Vec::new(), Vec::new()];
         for (position, (Item { value, name, qualifiers, plan_ids, mut metadata, interval_fields, udt }, other)) in
             pairs.into_iter().enumerate()
         {
@@ -86,8 +88,10 @@ impl Resolver<'_> {
                 (Some(a), Some(b)) if !a.has_udt() && !b.has_udt() => Some(widest(&a, &b).into()),
                 (a, b) => a.or(b).filter(|declared| declared.has_udt()),
             };
-            let (interval_fields, other) = (widest_fields(interval_fields, other.interval_fields), other.value);
-            let (first, second) = (sql_name(&value.data_type), sql_name(&other.data_type));
+            let interval_fields = widest_fields(interval_fields, other.interval_fields);
+            let other = other.value;
+            let first = sql_name(&value.data_type);
+            let second = sql_name(&other.data_type);
             if is_compared && andiron_values::keys::has_map(&value.data_type) {
                 let message = format!(
                     "The feature is not supported: Cannot have MAP type columns in {operator}, but the type of column `{name}` is \"{first}\"."
@@ -118,7 +122,8 @@ impl Resolver<'_> {
         }
 
         let [left_exprs, right_exprs] = sides;
-        let (left, right) = (projected(left.plan, left_exprs)?, projected(right.plan, right_exprs)?);
+        let left = projected(left.plan, left_exprs)?;
+        let right = projected(right.plan, right_exprs)?;
         let right_fields = right.schema().fields().clone();
         let rows = trimmed(Resolved { plan: combined(&self.ids, left, right, kind, all)?, columns })?;
         if kind == SetOperationKind::Intersect {
@@ -160,7 +165,8 @@ impl Resolver<'_> {
         let task = self.session.runner().context().task_ctx();
         let mut stream = execute_in_order(plan, task)?;
 
-        let (mut last, mut kept) = (VecDeque::new(), 0);
+        let mut last = VecDeque::new();
+        let mut kept = 0;
         while let Some(batch) = stream.try_next().await? {
             kept += batch.num_rows();
             last.push_back(batch);

@@ -14,8 +14,9 @@ impl Resolver<'_> {
     pub(super) async fn transform(&self, input: Resolved, plugged: &Plugged) -> Result<Resolved, SparkError> {
         let bound = plugged.value.downcast_ref::<BoundTransformation>();
         let bound = bound.ok_or_else(|| SparkError::internal(format!("{plugged:?} is no transformation")))?;
-        let (transformation, schema, mut first_row) =
-            (bound.as_ref().map_err(SparkError::clone)?, input.schema()?, None);
+        let transformation = bound.as_ref().map_err(SparkError::clone)?;
+        let schema = input.schema()?;
+        let mut first_row = None;
         loop {
             let (relation, note) = match transformation.expand(&schema, first_row.as_ref())? {
                 Expansion::Done(relation) => return self.expanded(&relation, input),

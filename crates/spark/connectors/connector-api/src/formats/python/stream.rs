@@ -71,7 +71,8 @@ impl MicroBatchSource for Source {
         start: Option<&str>,
         end: &str,
     ) -> Result<BoundedRows, SparkError> {
-        let (request, schema) = (json!({"action": "plan_batch", "start": start, "end": end}), &self.instance.schema);
+        let request = json!({"action": "plan_batch", "start": start, "end": end});
+        let schema = &self.instance.schema;
         let (plan, prefetched) = self.planner.ask(request, vec![Arc::clone(schema)]).await?;
 
         let count = Arc::new(AtomicI64::new(prefetched.iter().map(|batch| batch.num_rows() as i64).sum()));
