@@ -4,6 +4,8 @@
 pub(crate) mod relay;
 #[cfg(feature = "spark")]
 pub(crate) mod rights;
+#[cfg(feature = "spark")]
+pub(crate) mod secrets;
 
 use std::time::{Duration, Instant};
 

@@ -20,6 +20,7 @@ use andiron_security::tls::ClientAuth;
 use crate::engine_process::Protection;
 use crate::jobs::relay::JobRelay;
 use crate::jobs::rights::JobRights;
+use crate::jobs::secrets::NodeSecrets;
 use crate::ports::{self, PortTls};
 use crate::sockets::{self, ListenerSockets};
 use crate::workers::Workers;
@@ -81,7 +82,9 @@ impl SparkListener {
         };
         let mut cluster = self.workers.into_cluster(kafka.as_ref().map(|(node, _)| &***node));
         cluster.jobs = kafka.zip(self.connect.as_ref()).and_then(|((node, users), (address, _))| {
-            JobRelay::new(node, JobRights::new(config, users, address, self.protection.token.is_some()))
+            let token = self.protection.token.as_ref();
+            let secrets = NodeSecrets::new(token, &self.protection.withheld_variables);
+            JobRelay::new(node, JobRights::new(config, users, address, token.is_some()), secrets)
         });
         let (url, sockets) = self.connect.map(|(address, at)| (address.spark_remote(), at.sockets)).unwrap_or_default();
         let engine = EngineProcess::listen_in(cluster, sockets, &options, url, self.protection);
@@ -175,11 +178,9 @@ fn protection(config: &BrokerConfig) -> Result<Protection, StartError> {
     let tls =
         settings.bool(SPARK_CONNECT_TLS).then(|| PortTls::new(config, "spark.connect.", ClientAuth::None, &[b"h2"]));
 
-    Ok(Protection {
-        token: Token::configured(settings.given(SPARK_CONNECT_TOKEN))?,
-        tls: tls.transpose()?,
-        withheld_variables: environment::secret_variables(config),
-    })
+    let token = Token::configured(settings.given(SPARK_CONNECT_TOKEN))?;
+    let withheld_variables = environment::secret_variables(config, token.as_ref());
+    Ok(Protection { token, tls: tls.transpose()?, withheld_variables })
 }
 
 const ONLY_TOKEN: &str = "clients of Spark Connect authenticate with spark.connect.authenticate.token";

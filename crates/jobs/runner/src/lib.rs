@@ -10,10 +10,11 @@ mod requests;
 pub mod rewind;
 mod run;
 mod script;
+pub mod secrets;
 mod server;
 mod shared;
 mod watch;
 
 pub use heartbeats::Runner;
-pub use server::{Server, ServerCall};
+pub use server::{Resolved, Server, ServerCall};
 pub use shared::RunnerOptions;

@@ -34,3 +34,16 @@ pub(crate) const OUTPUT_PAUSE: Duration = Duration::from_millis(10);
 
 /// Shorter secrets are not hidden in logs, where they would match other text.
 pub(crate) const SECRET_BYTES_MIN: usize = 4;
+
+/// The same for the beginning of a secret that was cut short, and for a secret in Base64.
+pub(crate) const SECRET_PART_BYTES_MIN: usize = 8;
+
+/// A secret up to this size is also found where it is wrapped at a space.
+pub(crate) const PASSPHRASE_BYTES_MAX: usize = 128;
+
+/// How many layers of escaping are undone in the search for secrets, and how many readings of one text are searched.
+pub(crate) const ESCAPE_LAYERS_MAX: usize = 4;
+pub(crate) const READINGS_MAX: usize = 256;
+
+/// The end of an unfinished line that is held back, since it may be the beginning of a secret.
+pub(crate) const HELD_BYTES: usize = 32 << 10;

@@ -14,6 +14,7 @@ use crate::pipeline;
 use crate::rewind;
 use crate::run::Run;
 use crate::script;
+use crate::secrets;
 use crate::shared::Shared;
 
 pub(crate) async fn answer(shared: Arc<Shared>, request: String) -> String {
@@ -47,7 +48,7 @@ async fn handle(shared: Arc<Shared>, mut request: Request) -> Answer {
     if is_change {
         shared.news.notify_one();
     }
-    answer
+    answer.map(secrets::without_literals)
 }
 
 /// A run that the coordinator has not assigned. It has no lease, so it cannot write.

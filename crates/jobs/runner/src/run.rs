@@ -14,12 +14,12 @@ use andiron_jobs::definition::Definition;
 use andiron_jobs::heartbeat::RunId;
 use andiron_jobs::job::{Position, Query};
 use andiron_kafka_connector::table::client_properties;
-use andiron_secret::HIDDEN;
+use andiron_secret::Secret;
 use andiron_values::datetime::now_ms;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 
-use crate::limits::SECRET_BYTES_MIN;
+use crate::secrets::{Redactor, new_token};
 use crate::shared::Shared;
 
 pub(crate) struct Run {
@@ -29,25 +29,27 @@ pub(crate) struct Run {
     /// With its references replaced.
     pub(crate) definition: Definition,
     session_settings: Settings,
-    secrets: Vec<String>,
+    token: Secret,
+    pub(crate) redactor: Redactor,
     is_closed: watch::Sender<bool>,
 }
 
 impl Run {
     /// Resolves and checks the settings.
     pub(crate) async fn new(shared: &Arc<Shared>, id: RunId, mut definition: Definition) -> Result<Arc<Run>, JobError> {
-        let mut secrets = shared.options.server.resolve(&id.job, &mut definition).await?;
-        secrets.retain(|secret| secret.len() >= SECRET_BYTES_MIN);
+        let secrets = shared.options.server.resolve(&id.job, &mut definition).await?;
+        let mut redactor = Redactor::new(&secrets);
         let session_settings = session_settings(&definition.settings);
-        let session_settings =
-            session_settings.map_err(|error| JobError::Invalid(hide(&secrets, error.to_string())))?;
+        let session_settings = session_settings.map_err(|error| JobError::Invalid(redactor.hide(error.to_string())))?;
         let shared = Arc::clone(shared);
         let user = session_user(&id.job, id.epoch);
+        let token = new_token(&user);
+        redactor.add(token.expose().rsplit(':').next().unwrap_or_default());
         let is_closed = watch::Sender::new(false);
-        Ok(Arc::new(Run { shared, id, user, definition, session_settings, secrets, is_closed }))
+        Ok(Arc::new(Run { shared, id, user, definition, session_settings, token, redactor, is_closed }))
     }
 
-    /// Admits the sessions of its user until [`Run::close`].
+    /// Admits its token and the sessions of its user until [`Run::close`].
     pub(crate) fn open(self: &Arc<Run>) {
         self.shared.options.engine.set_job(&self.user, Some(Arc::clone(self) as _));
     }
@@ -76,21 +78,13 @@ impl Run {
 
     /// The URL by which its clients reach this engine.
     pub(crate) fn connect_url(&self) -> String {
-        let url = self.shared.options.engine.connect_url().unwrap_or_default();
+        let url = self.shared.options.engine.connect_url(Some(self)).unwrap_or_default();
         format!("{url}{}user_id={}", if url.contains(';') { ";" } else { "/;" }, self.user)
     }
 
     pub(crate) fn report_ready(&self) {
         self.shared.report(|agent| agent.ready(&self.id));
     }
-
-    pub(crate) fn without_secrets(&self, text: String) -> String {
-        hide(&self.secrets, text)
-    }
-}
-
-fn hide(secrets: &[String], text: String) -> String {
-    secrets.iter().fold(text, |text, secret| if text.contains(secret) { text.replace(secret, HIDDEN) } else { text })
 }
 
 /// Leaves out the static settings that command lines of `spark-submit` have, such as `spark.sql.extensions`.
@@ -137,6 +131,14 @@ impl JobLease for Run {
 impl JobRun for Run {
     fn settings(&self) -> &Settings {
         &self.session_settings
+    }
+
+    fn token(&self) -> &str {
+        self.token.expose()
+    }
+
+    fn without_secrets(&self, text: String) -> String {
+        self.redactor.hide(text)
     }
 
     fn is_shared(&self, path: &Path) -> bool {

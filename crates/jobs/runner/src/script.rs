@@ -8,12 +8,11 @@ use std::sync::Arc;
 use andiron_engine::Options;
 use andiron_engine::job::JobLease as _;
 use andiron_jobs::definition::Script;
-use andiron_jobs::limits::LINE_BYTES_MAX;
 use andiron_python::interpreter;
 use anyhow::{Context as _, anyhow, bail};
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -21,6 +20,7 @@ use tokio::time::timeout;
 use crate::files;
 use crate::limits::{ERROR_OUTPUT_BYTES_MAX, OUTPUT_LINES_MAX, OUTPUT_PAUSE, SCRIPT_STOP_MAX, SYNTAX_CHECK_MAX};
 use crate::run::Run;
+use crate::secrets::HiddenLines;
 
 /// Runs its arguments, and kills their process group when standard input ends, as it does if the engine is killed.
 const GUARD: &str = r#"exec 3<&0; (read _ <&3; kill -KILL 0) >/dev/null 2>&1 & exec "$@" </dev/null 2>&1 3<&-"#;
@@ -169,15 +169,10 @@ fn variables(run: &Run, script: &Script, folder: &Path) -> anyhow::Result<BTreeM
 
 /// Copies the output to the job's log. A long line becomes several.
 async fn read_output(output: ChildStdout, run: Arc<Run>, last_lines: Arc<Mutex<VecDeque<String>>>) {
-    let mut output = BufReader::new(output);
-    let mut line = Vec::new();
+    let mut output = HiddenLines::new(output, &run.redactor);
     let mut kept_bytes = 0;
     for count in 1.. {
-        line.clear();
-        if !matches!((&mut output).take(LINE_BYTES_MAX as u64).read_until(b'\n', &mut line).await, Ok(1..)) {
-            return;
-        }
-        let mut text = run.without_secrets(String::from_utf8_lossy(&line).trim_end().to_owned());
+        let Some(mut text) = output.next().await else { return };
         run.print(&text);
         {
             let mut last_lines = last_lines.lock();

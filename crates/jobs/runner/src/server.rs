@@ -12,8 +12,16 @@ pub enum ServerCall {
     Coordinator(Request),
     /// Is answered by the signatures for the definition of the job with this name, or a [`JobError`].
     Sign(String, Definition),
-    /// Checks the signatures. Is answered by the configurable values with their references replaced, or a [`JobError`].
+    /// Checks the signatures. Is answered by [`Resolved`] or a [`JobError`].
     Resolve(String, Definition),
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct Resolved {
+    /// The configurable values of a definition, with their references replaced.
+    pub values: Vec<String>,
+    /// What the run's log and errors must not show.
+    pub secrets: Vec<String>,
 }
 
 pub trait Server: Send + Sync {
@@ -38,15 +46,12 @@ impl dyn Server {
         Ok(())
     }
 
-    /// Replaces the references to config providers, and returns the values that had some.
+    /// Replaces the references to config providers, and returns the run's secrets.
     pub(crate) async fn resolve(&self, name: &str, definition: &mut Definition) -> Result<Vec<String>, JobError> {
-        let resolved: Vec<String> = self.ask(ServerCall::Resolve(name.to_owned(), definition.clone())).await?;
-        let changed = definition.configurable().zip(resolved).filter(|((_, value), resolved)| *value != resolved);
-        Ok(changed
-            .map(|((_, value), resolved)| {
-                value.clone_from(&resolved);
-                resolved
-            })
-            .collect())
+        let resolved: Resolved = self.ask(ServerCall::Resolve(name.to_owned(), definition.clone())).await?;
+        for ((_, value), replaced) in definition.configurable().zip(resolved.values) {
+            *value = replaced;
+        }
+        Ok(resolved.secrets)
     }
 }

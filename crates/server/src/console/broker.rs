@@ -114,7 +114,10 @@ impl Broker for LocalBroker {
     }
 
     async fn call_jobs(&self, request: Request, timeout: Duration) -> Result<Response, ApiError> {
-        Ok(jobs::call(&*self.node()?, request, timeout).await?)
+        let answer = jobs::call(&*self.node()?, request, timeout).await;
+        #[cfg(feature = "spark")]
+        let answer = answer.map(andiron_job_runner::secrets::without_literals);
+        Ok(answer?)
     }
 
     fn retention_holds(&self) -> Result<Vec<RetentionHold>, ApiError> {

@@ -3,6 +3,7 @@
 use std::io::{self, Write as _};
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
+use std::sync::Arc;
 
 use rustix::process::Signal;
 use tokio::io::AsyncReadExt as _;
@@ -10,6 +11,7 @@ use tokio::process::ChildStderr;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use crate::jobs::secrets::NodeSecrets;
 use crate::limits::{ENGINE_OUTPUT_STEP_BYTES, ENGINE_OUTPUT_WAIT_MAX};
 
 /// What Rust's runtime prints before it aborts, and the cause.
@@ -18,27 +20,28 @@ const FATAL_MESSAGES: [(&str, &str); 2] = [
     ("has overflowed its stack", "overflowed its stack"),
 ];
 
-/// Copies the error output of an engine process to the server's, and explains its end.
+/// Copies the error output of an engine process to the server's without the secrets of jobs, and explains its end.
 pub(super) struct ExitWatch {
     copying: JoinHandle<()>,
     fatal: watch::Receiver<Option<&'static str>>,
 }
 
 impl ExitWatch {
-    pub(super) fn new(output: Option<ChildStderr>) -> Self {
+    pub(super) fn new(output: Option<ChildStderr>, secrets: Option<Arc<NodeSecrets>>) -> Self {
         let (found, fatal) = watch::channel(None);
         let copying = tokio::spawn(async move {
             let Some(mut output) = output else { return };
             let mut buffer = vec![0; ENGINE_OUTPUT_STEP_BYTES];
+            let mut pending = Vec::new();
             while let Ok(count @ 1..) = output.read(&mut buffer).await {
-                let chunk = buffer[..count].to_vec();
-                let text = String::from_utf8_lossy(&chunk);
+                pending.extend_from_slice(&buffer[..count]);
+                let text = String::from_utf8_lossy(&buffer[..count]);
                 if let Some((_, cause)) = FATAL_MESSAGES.iter().find(|(message, _)| text.contains(message)) {
                     found.send_replace(Some(*cause));
                 }
-                // A query that prints faster than the log is read must not block a thread that serves Kafka clients.
-                let _ = andiron_network::run_blocking(move || io::stderr().write_all(&chunk)).await;
+                pending = copy(pending, false, secrets.clone()).await;
             }
+            copy(pending, true, secrets).await;
         });
         Self { copying, fatal }
     }
@@ -52,6 +55,20 @@ impl ExitWatch {
             Err(error) => format!("ended: {error}"),
         }
     }
+}
+
+/// Returns the output that is held back.
+async fn copy(mut pending: Vec<u8>, has_ended: bool, secrets: Option<Arc<NodeSecrets>>) -> Vec<u8> {
+    let write = move || {
+        let ready = match secrets {
+            Some(secrets) => secrets.take_ready(&mut pending, has_ended),
+            None => std::mem::take(&mut pending),
+        };
+        let _ = io::stderr().write_all(&ready);
+        pending
+    };
+    // A query that prints faster than the log is read must not block a thread that serves Kafka clients.
+    andiron_network::run_blocking(write).await.unwrap_or_default()
 }
 
 fn describe(status: ExitStatus, fatal: Option<&str>, is_oom_kill: bool) -> String {

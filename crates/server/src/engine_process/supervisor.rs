@@ -191,7 +191,7 @@ impl Engine {
         tracing::info!(pid = pid.as_raw_pid(), "engine process started");
         metrics.engine_started();
 
-        let exit = ExitWatch::new(child.stderr.take());
+        let exit = ExitWatch::new(child.stderr.take(), jobs.as_ref().map(|jobs| Arc::clone(&jobs.secrets)));
         let sessions = start.sessions.iter().map(|session| (session.server_side_id.clone(), session.clone())).collect();
         let (answers, jobs_answers) = mpsc::channel(1);
         let (reported, jobs) =

@@ -13,6 +13,7 @@ use andiron_protocol::{KafkaUuid as _, Uuid};
 use tokio::sync::watch;
 
 use super::rights::JobRights;
+use super::secrets::NodeSecrets;
 use crate::limits::{JOBS_EXITS_MAX, JOBS_WAIT_MAX};
 
 #[derive(Clone)]
@@ -20,6 +21,7 @@ pub(crate) struct JobRelay {
     /// Weak, so that a call does not keep the log directories locked.
     node: Weak<Node>,
     rights: Arc<JobRights>,
+    pub(crate) secrets: Arc<NodeSecrets>,
     /// Describes the current or next engine process.
     member: Member,
     dir: String,
@@ -29,7 +31,7 @@ pub(crate) struct JobRelay {
 
 impl JobRelay {
     /// None if jobs are off on this node.
-    pub(crate) fn new(node: &Arc<Node>, rights: JobRights) -> Option<JobRelay> {
+    pub(crate) fn new(node: &Arc<Node>, rights: JobRights, secrets: NodeSecrets) -> Option<JobRelay> {
         let config = node.config();
         if !config.is_broker || !config.settings.bool("andiron.jobs.enable") {
             return None;
@@ -45,7 +47,14 @@ impl JobRelay {
         let timeout_ms = config.settings.long("andiron.jobs.session.timeout.ms");
         let member = Member { node: config.node_id, incarnation: String::new(), timeout_ms, exits: Vec::new() };
         let dir = config.settings.get("andiron.jobs.dir").unwrap_or_default();
-        Some(JobRelay { node: Arc::downgrade(node), rights: Arc::new(rights), member, dir, has_jobs })
+        Some(JobRelay {
+            node: Arc::downgrade(node),
+            rights: Arc::new(rights),
+            secrets: Arc::new(secrets),
+            member,
+            dir,
+            has_jobs,
+        })
     }
 
     /// What a new engine process is told.
@@ -67,10 +76,17 @@ impl JobRelay {
             (Err(error), _) => refusal(JobError::Invalid(error.to_string())),
             (_, None) => refusal(JobError::Unavailable("the broker is stopping".to_owned())),
             (Ok(ServerCall::Sign(name, definition)), Some(node)) => {
-                self.with_rights(move |rights| rights.sign(node.config(), &name, &definition)).await
+                let signed = self.with_rights(move |rights| rights.sign(node.config(), &name, definition)).await;
+                serde_json::to_string(&signed)
             }
             (Ok(ServerCall::Resolve(name, definition)), Some(node)) => {
-                self.with_rights(move |rights| rights.resolve(node.config(), &name, definition)).await
+                let secrets = Arc::clone(&self.secrets);
+                let resolve = move |rights: &JobRights| {
+                    let mut resolved = rights.resolve(node.config(), &name, definition)?;
+                    secrets.add_run(&mut resolved.secrets);
+                    Ok(resolved)
+                };
+                serde_json::to_string(&self.with_rights(resolve).await)
             }
             (Ok(ServerCall::Coordinator(request @ Request::Heartbeat(_))), Some(node)) => {
                 let timeout = Duration::from_millis(self.member.timeout_ms.unsigned_abs());
@@ -83,12 +99,12 @@ impl JobRelay {
         answer.unwrap_or_default()
     }
 
-    async fn with_rights(
+    async fn with_rights<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&JobRights) -> Result<Vec<String>, String> + Send + 'static,
-    ) -> serde_json::Result<String> {
+        work: impl FnOnce(&JobRights) -> Result<T, String> + Send + 'static,
+    ) -> Result<T, JobError> {
         let rights = Arc::clone(&self.rights);
         let result = andiron_network::run_blocking(move || work(&rights)).await;
-        serde_json::to_string(&result.map_err(|error| error.to_string()).flatten().map_err(JobError::Invalid))
+        result.map_err(|error| error.to_string()).flatten().map_err(JobError::Invalid)
     }
 }

@@ -8,11 +8,12 @@ use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 
 use andiron_broker::config::BrokerConfig;
-use andiron_engine::settings::CATALOG_PREFIX;
+use andiron_job_runner::Resolved;
+use andiron_job_runner::secrets::{is_secret_setting, literals, literals_of_program, secrets_of};
 use andiron_jobs::definition::Definition;
 use andiron_protocol::{KafkaUuid as _, Uuid};
 use andiron_security::jaas::LoginModule;
-use andiron_security::secret::{are_equal, is_secret};
+use andiron_security::secret::are_equal;
 use ring::hmac;
 
 use crate::Address;
@@ -22,21 +23,11 @@ const SECRET: &str = "andiron.jobs.secret";
 /// In the metadata log's directory. Apache Kafka passes over files that it does not know.
 const KEY_FILE: &str = ".andiron-jobs-key";
 
-/// The secrets of object stores that [`is_secret`] does not know by their names.
-const STORE_SECRETS: [&str; 5] = ["account.key", "azure.sas.", "private.key", "encryption.key", "encryption-key"];
-
 /// As a setting, and as an option of a mirror.
 const PROTOCOL_KEYS: [&str; 2] = ["spark.andiron.kafka.table.kafka.security.protocol", "kafka.security.protocol"];
 
 /// The options of login modules that are secrets.
 const LOGIN_SECRETS: [&str; 2] = ["password", "clientSecret"];
-
-/// Whether a key holds a secret of an Iceberg catalog that [`is_secret`] does not know.
-fn is_of_catalog(key: &str) -> bool {
-    let key = key.to_ascii_lowercase();
-    let ends = [".credential", ".header.authorization", ".header.andiron-spark-token", ".s3.session-token"];
-    key.starts_with(CATALOG_PREFIX) && (ends.iter().any(|end| key.ends_with(end)) || key.contains(".adls.sas-token."))
-}
 
 pub(crate) struct JobRights {
     /// The users as which this node logs in to others.
@@ -57,23 +48,24 @@ impl JobRights {
         &self,
         config: &BrokerConfig,
         name: &str,
-        definition: &Definition,
+        mut definition: Definition,
     ) -> Result<Vec<String>, String> {
         if config.has_peers() && !self.takes_unsigned && secret(config).is_none() {
             return Err(format!(
                 "the other nodes could not tell this job from a forged one; give all nodes the same {SECRET}"
             ));
         }
-        signatures(config, name, definition)
+        refuse_literals(config, &mut definition)?;
+        signatures(config, name, &definition)
     }
 
-    /// Checks a definition, and returns its configurable values with their references to config providers replaced. Blocks.
+    /// Checks a definition, and replaces its references to config providers. Blocks.
     pub(super) fn resolve(
         &self,
         config: &BrokerConfig,
         name: &str,
         mut definition: Definition,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Resolved, String> {
         let is_given =
             |own: &String| definition.signatures.iter().any(|given| are_equal(own.as_bytes(), given.as_bytes()));
         if !self.takes_unsigned && !signatures(config, name, &definition)?.iter().any(is_given) {
@@ -82,9 +74,11 @@ impl JobRights {
                 config.node_id
             ));
         }
-        let (mut values, mut has_user) = (Vec::new(), false);
+        let mut values = Vec::new();
+        let mut secrets = literals_of_program(&mut definition.program);
+        let mut has_user = false;
         for (key, value) in definition.configurable() {
-            let value = self.resolve_value(config, key, value)?;
+            let value = self.resolve_value(config, key, value, &mut secrets)?;
             // The options of a mirror come last, and count before the settings.
             if PROTOCOL_KEYS.iter().any(|known| known.eq_ignore_ascii_case(key)) {
                 has_user = !value.trim().eq_ignore_ascii_case("PLAINTEXT");
@@ -97,32 +91,67 @@ impl JobRights {
                     .to_owned(),
             );
         }
-        Ok(values)
+        Ok(Resolved { values, secrets })
     }
 
-    /// A secret must be a reference, because definitions are stored as text.
-    fn resolve_value(&self, config: &BrokerConfig, key: &str, value: &str) -> Result<String, String> {
-        let node = config.node_id;
-        let resolved =
-            config.providers.clone().resolve(key, value).map_err(|reason| format!("on node {node}, {reason}"))?;
-        let holds_secret = is_secret(key) || STORE_SECRETS.iter().any(|word| key.contains(word)) || is_of_catalog(key);
-        let login = |text: &str| key.ends_with("sasl.jaas.config").then(|| LoginModule::parse(text).ok()).flatten();
-        let is_literal = login(value).zip(login(&resolved)).is_some_and(|(given, used)| {
-            LOGIN_SECRETS.iter().any(|name| given.option(name).is_some() && given.option(name) == used.option(name))
-        });
-        if is_literal || (holds_secret && resolved == value && !value.is_empty()) {
-            return Err(format!(
-                "{key} is a secret, which a job cannot store. Give it as a reference such as ${{file:PATH:KEY}} or ${{env:NAME}}, to \
-                 one of the config.providers of node {node}"
-            ));
-        }
-        match login(&resolved).as_ref().and_then(|login| login.option("username")) {
+    /// All that comes from a config provider counts as a secret.
+    fn resolve_value(
+        &self,
+        config: &BrokerConfig,
+        key: &str,
+        value: &str,
+        secrets: &mut Vec<String>,
+    ) -> Result<String, String> {
+        let resolved = provided(config, key, value, secrets)?;
+        secrets.extend(secrets_of(key, &resolved).into_iter().map(str::to_owned));
+        match login(key, &resolved).as_ref().and_then(|login| login.option("username")) {
             Some(user) if self.own_users.iter().any(|own| own == user) => {
                 Err(format!("a job cannot log in as {user}, the user of the node; give it another one"))
             }
             _ => Ok(resolved),
         }
     }
+}
+
+fn provided(config: &BrokerConfig, key: &str, value: &str, pieces: &mut Vec<String>) -> Result<String, String> {
+    let resolved = config.providers.clone().resolve_pieces(key, value, pieces);
+    resolved.map_err(|reason| format!("on node {}, {reason}", config.node_id))
+}
+
+fn login(key: &str, value: &str) -> Option<LoginModule> {
+    if key.ends_with("sasl.jaas.config") { LoginModule::parse(value).ok() } else { None }
+}
+
+/// A secret must be a reference, because definitions are stored as text. Only a submission is checked, so that a stored job
+/// goes on when more secrets are recognised.
+fn refuse_literals(config: &BrokerConfig, definition: &mut Definition) -> Result<(), String> {
+    let node = config.node_id;
+    let reference = format!(
+        "a reference such as ${{file:PATH:KEY}} or ${{env:NAME}}, to one of the config.providers of node {node}"
+    );
+    for (key, value) in definition.configurable() {
+        let resolved = provided(config, key, value, &mut Vec::new())?;
+        let is_literal_login = login(key, value).zip(login(key, &resolved)).is_some_and(|(given, used)| {
+            LOGIN_SECRETS
+                .iter()
+                .filter_map(|name| given.option(name).zip(used.option(name)))
+                .any(|(given, used)| given == used)
+        });
+        if is_literal_login || (is_secret_setting(key, value) && resolved == *value) {
+            return Err(format!("{key} is a secret, which a job cannot store. Give it as {reference}"));
+        }
+        if !literals(key, value).is_empty() {
+            return Err(format!(
+                "a part of {key} is a secret, which a job cannot store. Give the password or key as {reference}"
+            ));
+        }
+    }
+    if !literals_of_program(&mut definition.program).is_empty() {
+        return Err(format!(
+            "an argument has a password, which a job cannot store. Give it in a setting such as spark.executorEnv.NAME, as {reference}"
+        ));
+    }
+    Ok(())
 }
 
 fn secret(config: &BrokerConfig) -> Option<&str> {

@@ -43,6 +43,14 @@ impl JobRun for Coordinator {
         &self.settings
     }
 
+    fn token(&self) -> &str {
+        "job:test:1:token"
+    }
+
+    fn without_secrets(&self, text: String) -> String {
+        text
+    }
+
     fn is_shared(&self, path: &Path) -> bool {
         path.iter().any(|folder| folder == "shared")
     }

@@ -11,13 +11,17 @@ use tokio::sync::oneshot;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-use andiron_secret::Secret;
+use andiron_engine::Engine;
+use andiron_secret::{Secret, are_equal};
 
+use crate::access::Access;
 use crate::limits::{UNAUTHENTICATED_CONNECTIONS_MAX, UNAUTHENTICATED_MAX};
 
 #[derive(Clone)]
 pub(super) struct Authenticator {
     token: Option<Secret>,
+    /// Knows the runs of jobs, and so their tokens, for as long as they last.
+    engine: Arc<Engine>,
     /// Oldest first.
     unauthenticated: Arc<Mutex<VecDeque<Unauthenticated>>>,
 }
@@ -29,8 +33,8 @@ struct Unauthenticated {
 }
 
 impl Authenticator {
-    pub(super) fn new(token: Option<Secret>) -> Self {
-        Self { token, unauthenticated: Arc::default() }
+    pub(super) fn new(token: Option<Secret>, engine: Arc<Engine>) -> Self {
+        Self { token, engine, unauthenticated: Arc::default() }
     }
 
     /// Closes a new connection unless one of its calls presents the token in time.
@@ -54,6 +58,15 @@ impl Authenticator {
         unauthenticated.push_back(Unauthenticated { peer, keep });
     }
 
+    fn access(&self, presented: &str) -> Option<Access> {
+        if self.token.as_ref()?.matches(presented) {
+            return Some(Access::Server);
+        }
+        let (user, _) = presented.rsplit_once(':')?;
+        let run = self.engine.job(user)?;
+        are_equal(run.token().as_bytes(), presented.as_bytes()).then(|| Access::Run { user: user.to_owned() })
+    }
+
     fn keep_connection(&self, peer: Option<SocketAddr>) {
         let mut unauthenticated = self.unauthenticated.lock();
         let index = unauthenticated.iter().rposition(|connection| Some(connection.peer) == peer);
@@ -64,18 +77,23 @@ impl Authenticator {
 }
 
 impl Interceptor for Authenticator {
-    fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let headers = request.metadata();
         // Over TLS a browser speaks HTTP/2, but a page cannot send this type to another site without its consent.
         if !headers.get("content-type").is_some_and(|value| value.as_bytes().starts_with(b"application/grpc")) {
             return Err(Status::invalid_argument("Content-Type must be application/grpc"));
         }
-        let Some(token) = &self.token else { return Ok(request) };
+        if self.token.is_none() {
+            request.extensions_mut().insert(Access::Open);
+            return Ok(request);
+        }
 
-        // PySpark 4 sends two headers if both the URL and the environment have a token.
-        let mut presented =
+        // PySpark 4 sends two headers if both the URL and the environment have a token. That of a run counts first.
+        let presented =
             headers.get_all("authorization").iter().filter_map(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-        if presented.any(|presented| token.matches(presented)) {
+        let granted = presented.filter_map(|presented| self.access(presented));
+        if let Some(access) = granted.max_by_key(|access| matches!(access, Access::Run { .. })) {
+            request.extensions_mut().insert(access);
             self.keep_connection(request.remote_addr());
             return Ok(request);
         }

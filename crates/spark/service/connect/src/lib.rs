@@ -1,6 +1,7 @@
 //! The Spark Connect server. It receives plans over gRPC, passes them to the engine, and streams the results back. It
 //! runs in the engine process on its own runtime. DataFusion is not initialized until a client sends the first plan.
 
+mod access;
 mod analyze;
 mod artifacts;
 mod authentication;
@@ -99,7 +100,7 @@ impl ConnectServer {
             .thread_stack_size(andiron_engine::QUERY_STACK_BYTES)
             .enable_all()
             .build()?;
-        let authenticator = Authenticator::new(token);
+        let authenticator = Authenticator::new(token, Arc::clone(&service_state.engine));
         let incoming = {
             let _inside = runtime.enter();
             let authenticator = authenticator.clone();

@@ -22,10 +22,11 @@ use andiron_connect_client::{SERVICE, v1};
 use andiron_engine::distributed::{DriverStatus, Node, TaskCounts, WorkerStatus};
 
 use crate::{
+    access::Access,
     limits::WORKER_CHECK_MAX,
-    service::{Handler, grpc, unary},
+    service::{Handler, grpc},
     service_state::ServiceState,
-    session::described,
+    session::{described, without_secrets},
 };
 
 #[derive(Clone)]
@@ -41,6 +42,22 @@ impl QueriesService {
 
 impl NamedService for QueriesService {
     const NAME: &'static str = SERVICE;
+}
+
+/// Dispatches a method about the whole server.
+macro_rules! unary {
+    ($service_state:expr, $request:expr, $input:ty => $output:ty, $method:ident) => {
+        Box::pin(async move {
+            let handler = Handler(move |request: Request<$input>| {
+                let service_state = Arc::clone(&$service_state);
+                async move {
+                    Access::of(request.extensions())?.check_server()?;
+                    service_state.$method(request.into_inner()).await.map(Response::new)
+                }
+            });
+            Ok(grpc::<$output, $input>().unary(handler, $request).await)
+        })
+    };
 }
 
 impl Service<http::Request<Body>> for QueriesService {
@@ -123,8 +140,9 @@ impl ServiceState {
     }
 
     async fn describe_query(&self, request: v1::DescribeRequest) -> Result<v1::DescribeResponse, Status> {
-        let (_, query) = self.run(&request.run_id)?;
-        Ok(v1::DescribeResponse { plan: query.explain(), recent_progress_json: query.brief_progress() })
+        let (session, query) = self.run(&request.run_id)?;
+        let plan = without_secrets(&session, query.explain());
+        Ok(v1::DescribeResponse { plan, recent_progress_json: query.brief_progress() })
     }
 
     fn run(&self, run_id: &str) -> Result<(Arc<Session>, Arc<StreamingQuery>), Status> {

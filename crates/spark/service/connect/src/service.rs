@@ -14,7 +14,7 @@ use tonic::{
     server::{Grpc, NamedService},
 };
 
-use crate::{codec::ConnectCodec, limits::MESSAGE_BYTES_MAX, service_state::ServiceState};
+use crate::{access::Access, codec::ConnectCodec, limits::MESSAGE_BYTES_MAX, service_state::ServiceState};
 
 #[derive(Clone)]
 pub(super) struct ConnectService {
@@ -62,28 +62,32 @@ where
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-/// Dispatches a unary method.
+/// Dispatches a unary method of a session.
 macro_rules! unary {
     ($service_state:expr, $request:expr, $input:ty => $output:ty, $method:ident) => {
         Box::pin(async move {
             let handler = Handler(move |request: Request<$input>| {
                 let service_state = Arc::clone(&$service_state);
-                async move { service_state.$method(request.into_inner()).await.map(Response::new) }
+                async move {
+                    Access::of(request.extensions())?.check_user(request.get_ref().user_context.as_ref())?;
+                    service_state.$method(request.into_inner()).await.map(Response::new)
+                }
             });
             Ok(grpc::<$output, $input>().unary(handler, $request).await)
         })
     };
 }
 
-pub(super) use unary;
-
-/// Dispatches a server-streaming method.
+/// Dispatches a server-streaming method of a session.
 macro_rules! streaming {
     ($service_state:expr, $request:expr, $input:ty => $output:ty, $method:ident) => {
         Box::pin(async move {
             let handler = Handler(move |request: Request<$input>| {
                 let service_state = Arc::clone(&$service_state);
-                async move { service_state.$method(request.into_inner()).await.map(Response::new) }
+                async move {
+                    Access::of(request.extensions())?.check_user(request.get_ref().user_context.as_ref())?;
+                    service_state.$method(request.into_inner()).await.map(Response::new)
+                }
             });
             Ok(grpc::<$output, $input>().server_streaming(handler, $request).await)
         })
@@ -134,7 +138,10 @@ impl Service<http::Request<Body>> for ConnectService {
             "AddArtifacts" => Box::pin(async move {
                 let handler = Handler(move |request: Request<Streaming<p::AddArtifactsRequest>>| {
                     let service_state = Arc::clone(&service_state);
-                    async move { service_state.add_artifacts(request.into_inner()).await.map(Response::new) }
+                    async move {
+                        let access = Access::of(request.extensions())?.clone();
+                        service_state.add_artifacts(&access, request.into_inner()).await.map(Response::new)
+                    }
                 });
                 let mut grpc = grpc::<p::AddArtifactsResponse, p::AddArtifactsRequest>();
                 Ok(grpc.client_streaming(handler, request).await)

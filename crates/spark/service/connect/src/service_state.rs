@@ -10,6 +10,7 @@ use tonic::{Status, Streaming, codegen::BoxStream};
 use uuid::Uuid;
 
 use crate::{
+    access::Access,
     analyze, artifacts, config,
     errors::{all_details, invalid_handle, invalid_plan},
     execute, jvm_errors,
@@ -232,9 +233,11 @@ impl ServiceState {
 
     pub(super) async fn add_artifacts(
         &self,
+        access: &Access,
         mut requests: Streaming<proto::AddArtifactsRequest>,
     ) -> Result<proto::AddArtifactsResponse, Status> {
         let first = requests.message().await?.ok_or_else(|| Status::invalid_argument("an upload without artifacts"))?;
+        access.check_user(first.user_context.as_ref())?;
         let session = self.session(&caller!(first))?;
         let _call = self.begin(&session)?;
         artifacts::receive(&session, first, requests).await

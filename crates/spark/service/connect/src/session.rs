@@ -402,6 +402,14 @@ fn changed(id: &str) -> SparkError {
     invalid_handle("SESSION_CHANGED", id, "The existing Spark server driver instance has restarted. Please reconnect.")
 }
 
+/// A text of a session as other clients may see it.
+pub(super) fn without_secrets(session: &Session, text: String) -> String {
+    match session.job() {
+        Some(job) => job.without_secrets(text),
+        None => text,
+    }
+}
+
 /// Describes the running and terminated queries of a session.
 pub(super) fn described(session: &Session) -> Vec<Query> {
     let query = |query: &Arc<StreamingQuery>| Query {
@@ -412,8 +420,8 @@ pub(super) fn described(session: &Session) -> Vec<Query> {
         session_id: session.id().to_owned(),
         started_ms: query.started_ms(),
         is_active: query.is_active(),
-        message: query.status().message,
-        error: query.exception().map(|failure| failure.cause.to_string()),
+        message: without_secrets(session, query.status().message),
+        error: query.exception().map(|failure| without_secrets(session, failure.cause.to_string())),
         last_progress_json: query.last_progress(),
         sources: query.descriptions().sources.clone(),
         sink: query.descriptions().sink.clone(),

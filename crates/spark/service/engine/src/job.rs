@@ -13,6 +13,13 @@ pub trait JobRun: JobLease {
     /// What its sessions start with.
     fn settings(&self) -> &Settings;
 
+    /// The token that opens its sessions and no others, on a server that has a token. It is their user, a colon, and a
+    /// random text, and needs no escaping in a URL.
+    fn token(&self) -> &str;
+
+    /// A text as it may be shown outside the run.
+    fn without_secrets(&self, text: String) -> String;
+
     /// Whether all nodes see the same files under a local path.
     fn is_shared(&self, path: &Path) -> bool;
 

@@ -107,7 +107,7 @@ impl Session {
 
     /// The setup of a Python worker that connects to this session.
     pub(crate) fn worker_setup(&self, command: &Bytes, python_version: &str) -> Result<WorkerSetup, SparkError> {
-        let connect_url = self.engine.connect_url();
+        let connect_url = self.engine.connect_url(self.job.as_deref());
         Ok(WorkerSetup {
             connect_url: connect_url
                 .ok_or_else(|| SparkError::unsupported("a Python worker without a Spark Connect listener"))?,

@@ -30,14 +30,22 @@ impl Providers {
     /// The value of a setting with its references replaced. One that leads nowhere is an error: its own text would
     /// otherwise become a password.
     pub fn resolve(&mut self, key: &str, value: &str) -> Result<String, String> {
-        let (mut resolved, mut rest) = (String::new(), value);
+        self.resolve_pieces(key, value, &mut Vec::new())
+    }
+
+    /// Like [`Providers::resolve`], and adds the text of each reference to `pieces`.
+    pub fn resolve_pieces(&mut self, key: &str, value: &str, pieces: &mut Vec<String>) -> Result<String, String> {
+        let mut resolved = String::new();
+        let mut rest = value;
         while let Some((before, after)) = rest.split_once("${") {
             let reference = after.split_once('}').and_then(|(inner, tail)| Some((inner.split_once(':')?, tail)));
             resolved.push_str(before);
             match reference.filter(|((provider, _), _)| self.is_defined(provider)) {
                 Some(((provider, target), tail)) => {
                     let failed = |reason| format!("{key} refers to ${{{provider}:{target}}}, but {reason}");
-                    resolved.push_str(&self.read(provider, target).map_err(failed)?);
+                    let piece = self.read(provider, target).map_err(failed)?;
+                    resolved.push_str(&piece);
+                    pieces.push(piece);
                     rest = tail;
                 }
                 None => {

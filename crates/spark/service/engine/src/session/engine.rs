@@ -128,11 +128,18 @@ impl Engine {
     }
 
     /// The URL of this server's Spark Connect listener, such as `sc://localhost:15002`, to which `foreachBatch` workers
-    /// connect. None until the listener is open.
-    pub fn connect_url(&self) -> Option<String> {
-        self.connect_url.read().clone()
+    /// connect. None until the listener is open. The clients of a run get its token in place of the server's.
+    pub fn connect_url(&self, job: Option<&dyn JobRun>) -> Option<String> {
+        let url = self.connect_url.read().clone()?;
+        if let Some(job) = job
+            && let Some((address, _)) = url.split_once("/;")
+        {
+            return Some(format!("{address}/;authorization=Bearer%20{}", job.token()));
+        }
+        Some(url)
     }
 
+    /// The only parameter that the URL may have is the server's token.
     pub fn set_connect_url(&self, url: impl Into<String>) {
         *self.connect_url.write() = Some(url.into());
     }

@@ -1,0 +1,173 @@
+//! Recognises secrets by the names of settings and variables, and by their place within a value.
+
+use andiron_engine::settings::CATALOG_PREFIX;
+use andiron_jobs::api::Response;
+use andiron_jobs::definition::Program;
+use andiron_secret::{HIDDEN, is_secret};
+
+use crate::limits::SECRET_BYTES_MIN;
+
+/// The secrets of object stores and of Iceberg's catalogs that [`is_secret`] does not know.
+const STORE_SECRETS: [&str; 5] = ["account.key", "azure.sas.", "private.key", "encryption.key", "encryption-key"];
+const CATALOG_SECRET: &str = ".adls.sas-token.";
+
+/// A name with such a last word says where a secret is.
+const POINTERS: [&str; 8] = ["name", "arn", "file", "path", "dir", "location", "region", "scope"];
+
+/// How the names of other secrets end, in lower case and without separators.
+const ENDINGS: [&str; 13] = [
+    "token",
+    "passwd",
+    "credential",
+    "authorization",
+    "apikey",
+    "authkey",
+    "accountkey",
+    "encryptionkey",
+    "licensekey",
+    "masterkey",
+    "privatekey",
+    "sharedaccesskey",
+    "signingkey",
+];
+
+/// Stands for a reference while a value is examined.
+const REFERENCE: char = '\0';
+
+/// Whether the whole value of a setting or variable is a secret.
+pub fn is_secret_setting(key: &str, value: &str) -> bool {
+    let name = key.to_ascii_lowercase();
+    let words: Vec<&str> = name.split(['.', '_', '-']).collect();
+    let last = words.last().copied().unwrap_or_default();
+    if value.is_empty() || POINTERS.contains(&last.trim_start_matches("secret").trim_start_matches("password")) {
+        return false;
+    }
+    let is_of_store = STORE_SECRETS.iter().any(|part| name.contains(part));
+    if is_secret(key) || is_of_store || (name.starts_with(CATALOG_PREFIX) && name.contains(CATALOG_SECRET)) {
+        return true;
+    }
+    let joined = words.concat();
+    let is_abbreviated = words.len() > 1 && ["pass", "pwd"].contains(&last);
+    (is_abbreviated || ENDINGS.iter().any(|ending| joined.ends_with(ending))) && !is_flag(value)
+}
+
+/// Whether it is the value of a switch or a count, as in `USE_TOKEN=true`.
+fn is_flag(value: &str) -> bool {
+    value.len() < SECRET_BYTES_MIN || ["true", "false", "none"].iter().any(|word| word.eq_ignore_ascii_case(value))
+}
+
+/// The secrets in a value without references, and the parts of them that a script may print alone.
+pub fn secrets_of<'a>(key: &str, value: &'a str) -> Vec<&'a str> {
+    let mut secrets = embedded(value);
+    if is_secret_setting(key, value) {
+        secrets.push(value);
+        secrets.extend(value.split_once(':').map(|(_, password)| password));
+        secrets.extend(["Bearer ", "Basic "].iter().find_map(|scheme| value.strip_prefix(scheme)));
+    }
+    secrets
+}
+
+/// The secrets that a setting spells out instead of referring to them.
+pub fn literals(key: &str, value: &str) -> Vec<String> {
+    let mut marked = String::new();
+    let mut rest = value;
+    while let Some((before, after)) = rest.split_once("${")
+        && let Some((_, after)) = after.split_once('}')
+    {
+        marked.push_str(before);
+        marked.push(REFERENCE);
+        rest = after;
+    }
+    marked.push_str(rest);
+    let whole = is_secret_setting(key, value).then_some(&*marked);
+    whole.into_iter().chain(embedded(&marked)).filter(|secret| !secret.contains(REFERENCE)).map(str::to_owned).collect()
+}
+
+/// The passwords in a script's arguments or a mirror's paths, where no reference is possible.
+pub fn literals_of_program(program: &mut Program) -> Vec<String> {
+    let mut found = Vec::new();
+    let mut follows_option = false;
+    for word in words_of(program) {
+        let (name, value) = word.split_once('=').unwrap_or((word, ""));
+        let is_option = name.starts_with("--") && name.ends_with("password");
+        if is_option && !is_flag(value) {
+            found.push(value.to_owned());
+        } else if follows_option && !word.starts_with('-') {
+            found.push(word.clone());
+        } else if word.contains("://") {
+            found.extend(literals("", word));
+        }
+        follows_option = is_option && !word.contains('=') && !name.starts_with("--no-");
+    }
+    found.retain(|secret| !secret.is_empty());
+    found
+}
+
+fn words_of(program: &mut Program) -> Vec<&mut String> {
+    match program {
+        Program::Python(script) => script.arguments.iter_mut().collect(),
+        Program::Mirror(mirror) => mirror.checkpoint.iter_mut().chain([&mut mirror.path]).collect(),
+        Program::Sql { .. } => Vec::new(),
+    }
+}
+
+/// A response as a client may see it. Earlier releases stored definitions with secrets that are now refused.
+pub fn without_literals(mut response: Response) -> Response {
+    let hide = |text: &mut String, secrets: &[String]| {
+        secrets.iter().for_each(|secret| *text = text.replace(secret, HIDDEN));
+    };
+    if let Response::Job { definition, .. } = &mut response {
+        for (key, value) in definition.configurable() {
+            let secrets = literals(key, value);
+            hide(value, &secrets);
+        }
+        let secrets = literals_of_program(&mut definition.program);
+        words_of(&mut definition.program).into_iter().for_each(|word| hide(word, &secrets));
+    }
+    response
+}
+
+/// The passwords of URLs, and the values with a secret's name in connection strings, JAAS and JSON.
+fn embedded(text: &str) -> Vec<&str> {
+    let passwords = text.split("://").skip(1).filter_map(url_password);
+    let assignments = text.match_indices('=').map(|(at, _)| (&text[..at], &text[at + 1..]));
+    let fields = text.match_indices("\":").map(|(at, _)| (&text[..at], text[at + 2..].trim_start()));
+    let fields = fields.filter(|(_, after)| after.starts_with('"'));
+    let named = assignments.chain(fields).filter_map(|(before, after)| named_secret(before, after));
+    let is_template = |value: &str| ["", "%s"].contains(&value) || (value.starts_with('{') && value.ends_with('}'));
+    passwords.chain(named).filter(|value| !is_template(value)).collect()
+}
+
+/// Takes what follows the scheme. A password often has characters that should have been escaped.
+fn url_password(url: &str) -> Option<&str> {
+    let (user, rest) = url.split(char::is_whitespace).next()?.split_once(':')?;
+    let after_digits = rest.trim_start_matches(|c: char| c.is_ascii_digit());
+    let is_port = after_digits.len() < rest.len() && after_digits.starts_with(['/', '?', ';', ',', '"', '\'']);
+    if is_port || user.contains(['/', '?', ';', ',', '[', '"']) {
+        return None;
+    }
+    let authority = rest.split(['/', '?']).next()?;
+    Some(&rest[..authority.rfind('@').or_else(|| rest.find('@'))?])
+}
+
+/// Takes the texts before and after the sign between a name and its value.
+fn named_secret<'a>(before: &str, after: &'a str) -> Option<&'a str> {
+    let name = before.rsplit(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c)).next()?;
+    let is_short_name = ["pwd", "sig"].iter().any(|known| known.eq_ignore_ascii_case(name));
+    if !is_short_name && !is_secret_setting(name, after) {
+        return None;
+    }
+    let value = match after.chars().next()? {
+        quote @ ('"' | '\'') => {
+            let mut is_escaped = false;
+            let is_end = |c: char| {
+                let is_end = c == quote && !is_escaped;
+                is_escaped = c == '\\' && !is_escaped;
+                is_end
+            };
+            after[1..].split(is_end).next()?
+        }
+        _ => after.split(|c: char| c.is_whitespace() || "&;\"".contains(c)).next()?,
+    };
+    (!is_flag(value)).then_some(value)
+}
