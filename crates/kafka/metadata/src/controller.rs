@@ -9,6 +9,7 @@ mod directories;
 mod elections;
 mod features;
 mod group_configs;
+mod jobs_configs;
 mod partition_change;
 mod partitions;
 mod placement;

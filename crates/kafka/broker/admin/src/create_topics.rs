@@ -2,12 +2,14 @@
 
 use andiron_broker_context::authorize::{Operation, Permissions, Resource};
 use andiron_broker_context::response::Responder;
+use andiron_broker_context::session::ListenerType;
 use andiron_broker_handlers::call::Call;
 use andiron_broker_handlers::duplicates::{DUPLICATE_NAME, distinct};
 use andiron_metadata::controller::{METADATA_TOPIC, Request, Response};
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::create_topics_response::CreatableTopicResult;
 use andiron_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
+use andiron_protocol::topic::JOBS_TOPIC;
 use andiron_protocol::{ErrorCode, Uuid};
 
 use crate::forward::log_unexpected_response;
@@ -27,6 +29,7 @@ pub(crate) fn handle(call: &Call<'_>, mut request: CreateTopicsRequest, responde
         false => failure(name, ErrorCode::TopicAuthorizationFailed, "Authorization failed."),
     });
     let mut refused: Vec<_> = denied.collect();
+    refused.extend(take_jobs_topic(call, &mut request));
 
     let default = call.config().settings.int("num.partitions");
     let (over_quota, throttle_ms) = take_over_quota(call, &mut request.topics, STRICT_QUOTA_FROM, |_, topic| {
@@ -59,9 +62,22 @@ pub(crate) fn handle(call: &Call<'_>, mut request: CreateTopicsRequest, responde
     );
 }
 
-fn failure(name: TopicName, error: ErrorCode, message: &'static str) -> CreatableTopicResult {
+/// Only a node creates the topic of jobs, and its request does not come through a broker's listener.
+fn take_jobs_topic(call: &Call<'_>, request: &mut CreateTopicsRequest) -> Option<CreatableTopicResult> {
+    if call.session.listener_type == ListenerType::Controller {
+        return None;
+    }
+    let name = request.topics.extract_if(.., |topic| topic.name.as_str() == JOBS_TOPIC).last()?.name;
+    Some(if call.snapshot().image.topic(JOBS_TOPIC).is_some() {
+        failure(name, ErrorCode::TopicAlreadyExists, &format!("Topic '{JOBS_TOPIC}' already exists."))
+    } else {
+        failure(name, ErrorCode::InvalidRequest, &format!("Creation of internal topic {JOBS_TOPIC} is prohibited."))
+    })
+}
+
+fn failure(name: TopicName, error: ErrorCode, message: &str) -> CreatableTopicResult {
     let result = CreatableTopicResult::default().with_name(name).with_error_code(error.code());
-    result.with_error_message(Some(StrBytes::from_static_str(message)))
+    result.with_error_message(Some(StrBytes::from_string(message.to_owned())))
 }
 
 /// Removes the settings of a new topic from its result unless the client may describe them.

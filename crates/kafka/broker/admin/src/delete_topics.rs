@@ -9,6 +9,7 @@ use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::delete_topics_request::DeleteTopicState;
 use andiron_protocol::messages::delete_topics_response::DeletableTopicResult;
 use andiron_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
+use andiron_protocol::topic::JOBS_TOPIC;
 use andiron_protocol::{ErrorCode, Uuid};
 
 use crate::forward::log_unexpected_response;
@@ -59,12 +60,16 @@ pub(crate) fn handle(call: &Call<'_>, mut request: DeleteTopicsRequest, responde
 /// Removes the topics that the client may not delete and returns their results. Only a client that may describe a topic
 /// learns its name, or that it is missing.
 fn take_denied(call: &Call<'_>, topics: &mut Vec<DeleteTopicState>) -> Vec<DeletableTopicResult> {
-    if call.permissions.allows(Operation::Delete, Resource::Cluster) {
+    // A right on the cluster that covers the topic of jobs covers all topics.
+    if call.permissions.allows_by_cluster(Operation::Delete, JOBS_TOPIC) {
         return Vec::new();
     }
 
     let image = &call.snapshot().image;
-    let is_denied = |operation, name: &str| call.permissions.check(operation, Resource::Topic(name)).is_err();
+    let is_denied = |operation, name: &str| {
+        !call.permissions.allows_by_cluster(Operation::Delete, name)
+            && call.permissions.check(operation, Resource::Topic(name)).is_err()
+    };
     let denied = topics.extract_if(.., |topic| match (&topic.name, topic.topic_id.is_nil()) {
         (Some(name), true) => is_denied(Operation::Delete, name) || is_denied(Operation::Describe, name),
         // The controller may already know an id that this image lacks.

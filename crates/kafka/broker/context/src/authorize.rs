@@ -11,6 +11,7 @@ use andiron_metadata::acl::{AclIndex, Rule, USER_PREFIX};
 use andiron_metadata::config::BrokerConfig;
 use andiron_metadata::image::Image;
 use andiron_protocol::ErrorCode;
+use andiron_protocol::topic::JOBS_TOPIC;
 
 use self::denial_log::DenialLog;
 use crate::session::Session;
@@ -95,10 +96,27 @@ struct UserRequest {
 impl UserRequest {
     /// The error is the rule that denies the operation.
     fn decide(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Rule<'_>> {
+        if self.is_reserved(operation, resource) {
+            return Err(Rule::NoMatch);
+        }
         match self.acls.as_ref().ok_or(Rule::NoMatch)?.rule(&self.user, self.address, operation, resource) {
             Rule::Allow => Ok(()),
             Rule::NoAcls if self.authorizer.allow_if_no_acls => Ok(()),
             rule => Err(rule),
+        }
+    }
+
+    /// The topic of jobs has their programs and logs, so a right for many topics is not enough there. The user also needs
+    /// ClusterAction, or for reading an ACL that names the topic.
+    fn is_reserved(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        if resource != Resource::Topic(JOBS_TOPIC) {
+            return false;
+        }
+        let is_named = |acls: &AclIndex| acls.allows_by_name(&self.user, self.address, operation, resource);
+        match operation {
+            Operation::Describe | Operation::DescribeConfigs => false,
+            Operation::Read if self.acls.as_deref().is_some_and(is_named) => false,
+            _ => self.decide(Operation::ClusterAction, Resource::Cluster).is_err(),
         }
     }
 
@@ -144,9 +162,15 @@ impl Permissions {
         self.0.as_ref().is_none_or(|request| request.decide_for_handler(operation, resource).is_ok())
     }
 
+    /// Whether the client has the operation on the cluster, and that covers this topic.
+    pub fn allows_by_cluster(&self, operation: Operation, topic: &str) -> bool {
+        let is_reserved = self.0.as_ref().is_some_and(|request| request.is_reserved(operation, Resource::Topic(topic)));
+        !is_reserved && self.allows(operation, Resource::Cluster)
+    }
+
     /// Authorizes an operation on a topic, for which the same operation on the cluster is enough.
     pub fn check_cluster_or_topic(&self, operation: Operation, topic: &str) -> Result<(), ErrorCode> {
-        if self.allows(operation, Resource::Cluster) { Ok(()) } else { self.check(operation, Resource::Topic(topic)) }
+        if self.allows_by_cluster(operation, topic) { Ok(()) } else { self.check(operation, Resource::Topic(topic)) }
     }
 
     /// Whether the client may write to any topic at all.

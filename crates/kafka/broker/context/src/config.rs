@@ -14,7 +14,7 @@ use andiron_metadata::config::{self, Effective, properties};
 use andiron_metadata::image::{Image, Resource, ResourceKind};
 use andiron_protocol::batch::TimestampType;
 use andiron_protocol::compression::Codec;
-use andiron_protocol::topic::SHARE_STATE_TOPIC;
+use andiron_protocol::topic::{JOBS_TOPIC, SHARE_STATE_TOPIC};
 use andiron_storage::{CompressionType, LogConfig, TierConfig};
 
 use crate::limits::SEND_BUFFER_BYTES;
@@ -311,6 +311,8 @@ impl BrokerConfig {
         // Only its coordinators know which records of the share state are needed.
         let retention = |name: &str| if topic == SHARE_STATE_TOPIC { -1 } else { long(name) };
         let policy = effective.topic(topic, "cleanup.policy").unwrap_or_default();
+        // Earlier releases let a client give the topic of jobs another policy.
+        let policy = if topic == JOBS_TOPIC { "compact" } else { &policy };
         let timestamps = match effective.topic(topic, "message.timestamp.type").as_deref() {
             Some("LogAppendTime") => TimestampType::LogAppendTime,
             _ => TimestampType::CreateTime,

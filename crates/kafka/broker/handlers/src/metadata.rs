@@ -15,7 +15,7 @@ use andiron_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use andiron_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
-use andiron_protocol::topic::is_internal;
+use andiron_protocol::topic::{JOBS_TOPIC, is_internal};
 
 use crate::call::Call;
 
@@ -66,7 +66,7 @@ pub(crate) fn handle(call: &Call<'_>, mut request: MetadataRequest, responder: R
             }
             if let Err(error) = call.permissions.check_cluster_or_topic(Operation::Create, name) {
                 refused.insert(name.to_string(), error);
-            } else if invalid_topic_name(name).is_none() && name.as_str() != METADATA_TOPIC {
+            } else if invalid_topic_name(name).is_none() && ![METADATA_TOPIC, JOBS_TOPIC].contains(&name.as_str()) {
                 missing.insert(name.to_string());
             }
         }

@@ -151,6 +151,13 @@ impl AclIndex {
         rule
     }
 
+    /// Whether an ACL with the resource's exact name allows the operation. Denials do not count here.
+    pub fn allows_by_name(&self, user: &str, address: IpAddr, operation: Operation, resource: Resource<'_>) -> bool {
+        let concerns = concerns(address, operation);
+        let pattern = self.pattern(resource.kind() as i8, LITERAL, resource.name());
+        pattern.is_some_and(|pattern| of_user(pattern, user).any(|acl| concerns(acl) && acl.permission_type == ALLOW))
+    }
+
     /// Whether an ACL allows the operation on some resource of a type, and no denial covers that ACL's whole pattern.
     pub fn allows_some(&self, user: &str, address: IpAddr, operation: Operation, kind: ResourceType) -> bool {
         let concerns = concerns(address, operation);

@@ -9,6 +9,7 @@ use andiron_protocol::messages::delete_topics_response::DeletableTopicResult;
 use andiron_protocol::messages::{
     CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, TopicName,
 };
+use andiron_protocol::topic::JOBS_TOPIC;
 use andiron_protocol::{ErrorCode, Uuid};
 
 use super::configs::check_topic_config;
@@ -122,7 +123,10 @@ fn create_one(
     if image.topic(name).is_some() {
         return Err((ErrorCode::TopicAlreadyExists, Some(format!("Topic '{name}' already exists."))));
     }
-    if let Some(other) = colliding.get(&name.replace('.', "_")).filter(|_| name.contains(['.', '_'])) {
+    // A client's topic with a similar name must not keep the cluster from storing jobs.
+    if name != JOBS_TOPIC
+        && let Some(other) = colliding.get(&name.replace('.', "_"))
+    {
         let message = format!("Topic '{name}' collides with existing topic: {other}");
         return Err((ErrorCode::InvalidTopicException, Some(message)));
     }
