@@ -1,5 +1,7 @@
 """`andiron submit` and `andiron jobs` against one server, and the records and tables of its jobs."""
 import json
+import socket
+import struct
 import subprocess
 import textwrap
 
@@ -74,6 +76,16 @@ class Jobs:
             wait_for(statement, lambda: self.rows(statement, *options) == expected)
         except TimeoutError:
             assert self.rows(statement, *options) == expected
+
+
+def forward(bootstrap, request):
+    """Sends a request to the coordinator as another node does, and returns the answer."""
+    body = json.dumps(request).encode()
+    frame = struct.pack(">hhii", 32_002, 0, 1, len(body)) + body
+    host, port = bootstrap.split(":")
+    with socket.create_connection((host, int(port))) as connection, connection.makefile("rb") as responses:
+        connection.sendall(struct.pack(">i", len(frame)) + frame)
+        return json.loads(responses.read(*struct.unpack(">i", responses.read(4)))[8:])
 
 
 def produce(bootstrap, topic, values, **settings):

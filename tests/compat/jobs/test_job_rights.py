@@ -1,10 +1,8 @@
 """Who may submit a job, as whom it reads, and where its secrets are."""
 import json
-import socket
-import struct
 
 import pytest
-from job_commands import Jobs, produce
+from job_commands import Jobs, forward, produce
 from job_login import login
 from nodes import wait_for
 from secured import AUTHORIZER, Broker, jaas, password, sasl_settings
@@ -79,19 +77,11 @@ def test_a_secret_must_be_a_reference_that_leads_somewhere(jobs, tmp_path):
 
 
 def test_a_client_that_poses_as_a_node_gets_no_code_run(jobs, broker, tmp_path):
-    def forward(request):
-        body = json.dumps(request).encode()
-        frame = struct.pack(">hhii", 32_002, 0, 1, len(body)) + body
-        host, port = broker.node.bootstrap.split(":")
-        with socket.create_connection((host, int(port))) as connection, connection.makefile("rb") as responses:
-            connection.sendall(struct.pack(">i", len(frame)) + frame)
-            return json.loads(responses.read(*struct.unpack(">i", responses.read(4)))[8:])
-
     jobs.submit("signed", "a.py", "pass", *login(tmp_path, "alice"))
     definition = json.loads(jobs.ok("jobs", "describe", "signed", "--json"))["definition"]
     definition["program"]["python"]["files"]["a.py"] = {"text": f"open({str(tmp_path / 'trace')!r}, 'w')"}
-    assert forward({"submit": {"name": "signed", "id": "forged", "node": 1, "definition": definition}}) == {"Ok": "accepted"}
-    error = wait_for("the refusal", lambda: forward({"outcome": {"name": "signed", "id": "forged"}}).get("Err"))
+    assert forward(broker.bootstrap, {"submit": {"name": "signed", "id": "forged", "node": 1, "definition": definition}}) == {"Ok": "accepted"}
+    error = wait_for("the refusal", lambda: forward(broker.bootstrap, {"outcome": {"name": "signed", "id": "forged"}}).get("Err"))
     assert "does not know the job's signature" in error["failed"] and not (tmp_path / "trace").exists()
 
 

@@ -4,4 +4,5 @@
 mod job;
 mod pipelines;
 mod rewinds;
+mod secrets;
 mod toy_format;
