@@ -122,6 +122,12 @@ groups:
         annotations:
           summary: "Job {{ $labels.job_name }} has ended the engine again and again, and does not run until `andiron jobs start`"
 
+      - alert: AndironJobLostChanges
+        expr: max by (cluster, job_name) (andiron_job_lost_changes) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The mirror of job {{ $labels.job_name }} differs from its database; `andiron jobs describe` names its dead letters"
+
       - alert: AndironJobWaiting
         expr: max by (cluster, job_name) (andiron_job_state{state="waiting"}) == 1
         for: 5m

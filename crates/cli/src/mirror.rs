@@ -56,7 +56,7 @@ pub(crate) struct Mirror {
     /// Columns by which a new table is partitioned; for Iceberg also transforms, such as "days(timestamp)"
     #[arg(long, value_name = "COLUMN,...")]
     partition_by: Vec<String>,
-    /// Topic for the records that cannot be decoded (default: TOPIC.dead-letters)
+    /// Topic for the records that cannot be decoded (default: TOPIC.dead-letters; the mirror of a database table fails)
     #[arg(long, value_name = "TOPIC", conflicts_with = "no_dead_letters")]
     dead_letter_topic: Option<String>,
     /// Fail at a record that cannot be decoded
@@ -132,7 +132,13 @@ impl Mirror {
             Some(name) if mirror::is_name(format, name) => mirror::split_name(name).map(|_| name.clone())?,
             Some(path) => for_server(path)?,
         };
-        let dead_letters = self.dead_letter_topic.clone().unwrap_or_else(|| format!("{}{DEFAULT_SUFFIX}", self.topic));
+        let default_topic = format!("{}{DEFAULT_SUFFIX}", self.topic);
+        let mut options = self.option.clone();
+        // Only the option tells a topic of the default name from the default.
+        if self.dead_letter_topic.as_ref() == Some(&default_topic) {
+            options.insert(0, (mirror::DEAD_LETTER_TOPIC.to_owned(), default_topic.clone()));
+        }
+        let dead_letters = self.dead_letter_topic.clone().unwrap_or(default_topic);
         Ok(definition::Mirror {
             topic: self.topic.clone(),
             path,
@@ -141,7 +147,7 @@ impl Mirror {
             schema: self.schema.clone(),
             partition_by: self.partition_by.iter().flat_map(|list| partition_terms(list, format)).collect(),
             dead_letter_topic: Some(dead_letters).filter(|_| !self.no_dead_letters),
-            options: self.option.clone(),
+            options,
             format,
             checkpoint: self.checkpoint.as_deref().map(for_server).transpose()?,
         })

@@ -4,6 +4,7 @@
 mod files;
 mod heartbeats;
 mod limits;
+mod lost_changes;
 pub mod pipeline;
 mod programs;
 mod requests;

@@ -107,6 +107,9 @@ async fn execute_mirror(run: &Arc<Run>, mirror: &Mirror) -> anyhow::Result<()> {
 
     mirror::start(&session, planned.query).await?;
     run.print(&planned.summary);
+    if planned.may_lose_changes {
+        return crate::lost_changes::watch(run).await;
+    }
     QueryWatch::new(run).until_all_end().await
 }
 

@@ -84,6 +84,11 @@ pub struct Mirror {
     pub checkpoint: Option<String>,
 }
 
+impl Mirror {
+    /// The beginning of a job's error after a change of a database has become a dead letter.
+    pub const LOST_CHANGES: &str = "the mirror differs from its database";
+}
+
 /// The format of a mirror's table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -26,13 +26,18 @@ const EMPTY_TOPIC_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The option of a topic's table that gives Debezium's changes as rows.
 const DEBEZIUM: &str = "debezium";
 
-/// A batch of such changes is held in memory.
+/// The keys of a batch of such changes are held in memory.
 const CHANGES_PER_BATCH_MAX: u32 = 250_000;
+
+/// The option with the topic of dead letters. It takes precedence over the definition's.
+pub const DEAD_LETTER_TOPIC: &str = "deadLetterTopic";
 
 pub struct Planned {
     pub query: WriteStreamOperationStart,
     /// The line for the user once it has started.
     pub summary: String,
+    /// Whether the table has the rows of a database, and goes on without the changes that become dead letters.
+    pub may_lose_changes: bool,
 }
 
 /// Waits for the first record of an empty topic, after a call of `on_empty`. None if the mirror is to stop at the topic's end
@@ -66,7 +71,10 @@ pub async fn plan(
 
     let is_captured = is_captured(mirror, session, &existing).await?;
     let upserts = if is_captured && existing.is_empty() { mirror.upsert != Some(false) } else { upserts };
-    let query = query(mirror, read_options(mirror, &existing, upserts, is_captured), upserts, checkpoint);
+    let options = read_options(mirror, &existing, upserts, is_captured);
+    let may_lose_changes =
+        is_captured && upserts && options.keys().any(|key| key.eq_ignore_ascii_case(DEAD_LETTER_TOPIC));
+    let query = query(mirror, options, upserts, checkpoint);
     let what = match (is_captured, upserts) {
         (true, true) => ", the rows of the table that Debezium captures",
         (true, false) => ", the changes that Debezium captures",
@@ -74,7 +82,7 @@ pub async fn plan(
         (false, false) => "",
     };
     let summary = format!("Mirroring {topic} to {path}{what}");
-    Ok(Some(Planned { query, summary }))
+    Ok(Some(Planned { query, summary, may_lose_changes }))
 }
 
 pub async fn start(
@@ -151,12 +159,19 @@ async fn upserts(mirror: &Mirror, admin: &Admin, existing: &[Column]) -> anyhow:
     }
 }
 
+/// The table of a database is wrong without one of its changes, so it has no dead letters by default.
+fn dead_letter_topic(mirror: &Mirror, is_database_table: bool) -> Option<String> {
+    let topic = mirror.dead_letter_topic.clone()?;
+    let is_default = topic == format!("{}.dead-letters", mirror.topic);
+    if is_database_table && is_default { None } else { Some(topic) }
+}
+
 fn read_options(mirror: &Mirror, existing: &[Column], upserts: bool, is_captured: bool) -> HashMap<String, String> {
     let options = [
         ("mode", Some("FAILFAST".to_owned())),
         ("includeRaw", Some((upserts && !is_captured).to_string())),
         ("maxOffsetsPerTrigger", (upserts && is_captured).then(|| CHANGES_PER_BATCH_MAX.to_string())),
-        ("deadLetterTopic", mirror.dead_letter_topic.clone()),
+        (DEAD_LETTER_TOPIC, dead_letter_topic(mirror, upserts && is_captured)),
         ("valueSchema", mirror.schema.clone()),
         ("targetSchema", Some(ddl(existing))),
         ("rescuedRecordColumn", Some("_rescued_record".to_owned())),

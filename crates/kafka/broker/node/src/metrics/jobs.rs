@@ -4,6 +4,7 @@
 use andiron_broker_context::metrics::{Exposition, Labels};
 use andiron_broker_partitions::topics::MetadataCache;
 use andiron_jobs::api::{JobStatus, State};
+use andiron_jobs::definition::Mirror;
 
 pub(super) fn write(jobs: &[JobStatus], out: &mut Exposition) {
     let jobs: Vec<_> = jobs.iter().map(|job| (Labels::of("job_name", &job.name), job)).collect();
@@ -15,6 +16,9 @@ pub(super) fn write(jobs: &[JobStatus], out: &mut Exposition) {
         .series(jobs.iter().map(|(labels, job)| (labels, job.node)));
     out.counter("andiron_job_restarts_total", "Runs of a job's current version that failed or were lost.")
         .series(jobs.iter().map(|(labels, job)| (labels, job.restarts)));
+    let has_lost = |job: &JobStatus| job.error.as_ref().is_some_and(|it| it.text.starts_with(Mirror::LOST_CHANGES));
+    out.gauge("andiron_job_lost_changes", "Whether a job's last error is a dead letter of a database's change.")
+        .series(jobs.iter().map(|(labels, job)| (labels, u8::from(has_lost(job)))));
 }
 
 pub(super) fn write_holds(snapshot: &MetadataCache, out: &mut Exposition) {
