@@ -85,6 +85,7 @@ async fn table_query(session: &dyn ConnectorSession, read: NamedRead<'_>) -> Res
     let sample = sample(session, &topic, &options).await?;
     if debezium::is_wanted(&topic, &sample, &options)? {
         options.set(debezium::OPTION, "true");
+        debezium::name_hinted_columns(&topic, &mut options)?;
         sampled::apply_to_changes(session.conf(), table, &mut options)?;
         let records = records(&topic, options.clone(), is_streaming);
         return debezium::table(session, records, &topic, &sample, &options, is_latest).await;

@@ -12,6 +12,7 @@ pub mod relations;
 pub mod results;
 pub mod rewrite;
 pub mod schema_merge;
+mod spilled;
 pub mod target;
 pub mod widening;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use andiron_connector_api::connector::{ConnectorSession, WriteInput};
-use andiron_plan::spec::{Expr, NameParts, RelationNode, SortOrder, StructField, StructType};
+use andiron_plan::spec::{Expr, NameParts, NamedExpr, RelationNode, SortOrder, StructField, StructType};
 use andiron_plan::sql;
 use andiron_planner::Resolved;
 use andiron_values::{SparkError, types};
@@ -11,6 +11,7 @@ use arrow::compute::cast;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use futures::TryStreamExt as _;
 
+use crate::changes::conversion;
 use crate::relations::{extended, projected};
 use crate::same_name;
 
@@ -76,16 +77,20 @@ pub async fn in_z_order(
 }
 
 /// Adds a column `_rescued_NAME` with the values of each column of `held` that its type in `wide` would round. Returns the
-/// rows and the added columns.
+/// rows, in which the columns of [`crate::changes::retyped`] are converted, and the added columns.
 pub async fn with_rescued(
     session: &dyn ConnectorSession,
     rows: Resolved,
     held: &StructType,
     wide: &StructType,
 ) -> Result<(Resolved, StructType), SparkError> {
-    let (mut added, mut copies) = (StructType::default(), Vec::new());
+    let mut added = StructType::default();
+    let mut copies = Vec::new();
+    let mut converted = Vec::new();
     for (old, new) in held.fields.iter().zip(&wide.fields).filter(|(old, new)| old != new) {
-        if is_rounded(session, &rows, old, new).await? {
+        if let Some(value) = conversion(&old.name, &old.data_type, &new.data_type) {
+            converted.push(NamedExpr { name: old.name.clone(), expr: sql::expression(&value)?, metadata: None });
+        } else if is_rounded(session, &rows, old, new).await? {
             let mut name = old.name.clone();
             while wide.fields.iter().chain(&added.fields).any(|field| same_name(&field.name, &name)) {
                 name.insert_str(0, "_rescued_");
@@ -94,7 +99,9 @@ pub async fn with_rescued(
             copies.push(Expr::attribute([&old.name]).alias(name));
         }
     }
-    Ok((session.resolved_over(rows, |rows| extended(rows, copies)).await?, added))
+    let changed =
+        |rows| RelationNode::WithColumns { input: Box::new(extended(rows, copies)), columns: converted }.into();
+    Ok((session.resolved_over(rows, changed).await?, added))
 }
 
 /// Whether a value of the column changes with its type, as a BIGINT beyond 2^53 does in a DOUBLE.

@@ -7,6 +7,9 @@ mod columns;
 mod fit;
 mod record;
 mod schema;
+mod source;
+#[cfg(test)]
+mod tests;
 mod value;
 
 use std::collections::HashMap;
@@ -30,13 +33,17 @@ use crate::registry::SchemaRegistry;
 /// The option of `from_json` that selects this decoder. Its value is the name of a [`Part`].
 pub const OPTION: &str = "andiron.debezium";
 
+/// The option with a JSON array of the columns whose types the user has given. Their values are converted more freely.
+pub const HINTED_COLUMNS: &str = "andiron.debezium.hinted";
+
 /// The names that a table of changes keeps for its own columns.
 pub const OWN_COLUMNS: [&str; 4] = ["_op", "_key", "_source", "_unavailable"];
 
 /// What the decoder returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
-    /// For a key, the JSON array of its values. Unlike its bytes, that stays the same when its schema changes.
+    /// For a key, `text` with the JSON array of its values, and their `form`. Unlike its bytes, both stay the same when a
+    /// number gets a wider type.
     Key,
     /// For a value without a key, a text that identifies the inserted row. Updates and deletes are rejected.
     Keyless,
@@ -69,6 +76,8 @@ pub struct Reader {
     columns: Vec<StructField>,
     /// The positions of the columns by their names in lower case.
     positions: HashMap<String, usize>,
+    /// For each column, whether it is among [`HINTED_COLUMNS`].
+    hinted: Vec<bool>,
     rules: Rules,
     registry: Option<Arc<SchemaRegistry>>,
     returns: DataType,
@@ -86,12 +95,21 @@ impl Reader {
         let columns = types::nullable_schema(row).fields;
         let positions = columns.iter().enumerate().map(|(at, column)| (column.name.to_lowercase(), at)).collect();
         let returns = match part {
-            Part::Key | Part::Keyless => DataType::Utf8View,
+            Part::Key => {
+                let fields = ["text", "form"].map(|name| StructField::new(name, SparkType::String, true));
+                types::to_arrow(&SparkType::structure(fields))?
+            }
+            Part::Keyless => DataType::Utf8View,
             Part::Row | Part::WholeRow => types::to_arrow(&SparkType::Struct(with_own_fields(&columns)))?,
         };
         let rules = Rules::parse(options)?;
-        let key = format!("debezium {part:?} {returns} {rules:?} {:?}", registry.as_ref().map(|it| it.key()));
-        Ok(Self { part, columns, positions, rules, registry, returns, key })
+        let names: Vec<String> = serde_json::from_str(options.get(HINTED_COLUMNS).unwrap_or("[]"))
+            .map_err(|_| SparkError::illegal_argument(format!("invalid use of the option `{HINTED_COLUMNS}`")))?;
+        let hinted =
+            Vec::from_iter(columns.iter().map(|it| names.iter().any(|name| name.eq_ignore_ascii_case(&it.name))));
+        let key =
+            format!("debezium {part:?} {returns} {hinted:?} {rules:?} {:?}", registry.as_ref().map(|it| it.key()));
+        Ok(Self { part, columns, positions, hinted, rules, registry, returns, key })
     }
 
     pub fn returns(&self) -> &DataType {
@@ -137,7 +155,7 @@ impl Reader {
                 unavailable.push(Value::Text(name.clone()));
                 Ok(Value::Null)
             } else {
-                self.rules.fit(value, of.as_deref(), data_type)
+                self.rules.fit(value, of.as_deref(), data_type, self.hinted[at])
             };
             let cell = match cell {
                 Ok(cell) => cell,
@@ -151,8 +169,17 @@ impl Reader {
         }
 
         let number = |number: Option<i64>| number.map_or(Value::Null, Value::Int);
-        let Change { op, position, committed_us, captured_ns, .. } = change;
-        let source = vec![number(position), number(committed_us), number(captured_ns)];
+        let text = |text: Option<String>| text.map_or(Value::Null, Value::Text);
+        let Change { op, source, captured_ns, .. } = change;
+        let source = vec![
+            number(source.position),
+            number(source.committed_us),
+            number(captured_ns),
+            text(source.origin),
+            text(source.log),
+            Value::Bool(source.is_position_shared),
+            Value::Bool(source.is_incremental),
+        ];
         let unavailable = if unavailable.is_empty() { Value::Null } else { Value::List(unavailable) };
         let own = [Value::Text(op.to_owned()), Value::List(source), unavailable];
         Ok(Value::List(cells.into_iter().map(Option::unwrap_or_default).chain(own).collect()))
@@ -165,6 +192,10 @@ fn with_own_fields(columns: &[StructField]) -> StructType {
         field("position", SparkType::Long),
         field("committed_at", SparkType::Timestamp),
         field("captured_ns", SparkType::Long),
+        field("origin", SparkType::String),
+        field("log", SparkType::String),
+        field("is_position_shared", SparkType::Boolean),
+        field("is_incremental", SparkType::Boolean),
     ];
     let own = [
         field("_op", SparkType::String),

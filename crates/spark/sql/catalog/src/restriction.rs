@@ -12,7 +12,7 @@ use crate::session::CatalogSession;
 const BOOTSTRAP_SERVERS: &str = "kafka.bootstrap.servers";
 
 /// The options of a table that name no file, server, topic or subject.
-const CONFINED_OPTIONS: [&str; 31] = [
+const CONFINED_OPTIONS: [&str; 34] = [
     "latestPerKey",
     "valueFormat",
     "keyFormat",
@@ -32,6 +32,9 @@ const CONFINED_OPTIONS: [&str; 31] = [
     "dateFormat",
     "timestampFormat",
     "debezium",
+    "singleOrigin",
+    "wholeSnapshots",
+    "skipSnapshotsFrom",
     "timestampUnit",
     "decimal.handling.mode",
     "unavailable.value.placeholder",

@@ -3,6 +3,7 @@
 
 use andiron_connector_api::connector::{ConnectorSession, WriteInput};
 use andiron_plan::spec::StructType;
+use andiron_tables::changes::retyped;
 use andiron_tables::rewrite::with_rescued;
 use andiron_tables::widening::{Growth, grown_fields};
 use andiron_values::{Options, SparkError};
@@ -25,7 +26,7 @@ pub(super) async fn widen(
 ) -> Result<(), SparkError> {
     let Some(table) = log.open().await? else { return Ok(()) };
     let mut plan = WritePlan::unchanged(table.state()?.clone())?;
-    let mut wide = grown_fields(&plan.schema, incoming, Growth::Numbers);
+    let mut wide = grown_fields(&retyped(&plan.schema, incoming), incoming, Growth::Numbers);
     if wide == plan.schema {
         return Ok(());
     }

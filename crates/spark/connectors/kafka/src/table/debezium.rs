@@ -10,7 +10,7 @@ use andiron_plan::spec::{DataType, Expr, Relation, RelationNode, StructField, St
 use andiron_plan::sql::expression;
 use andiron_plan::types::{struct_from_text, to_json};
 use andiron_streaming::kafka::options::kafka_source;
-use andiron_tables::changes;
+use andiron_tables::changes::{self, Flag, RunParts};
 use andiron_tables::widening::{Growth, grown, grown_fields};
 use andiron_values::{Options, SparkError};
 use arrow::array::AsArray as _;
@@ -30,13 +30,43 @@ const DETECTION_RECORDS: usize = 16;
 /// The fields of an envelope, with or without its schema.
 const ENVELOPE: [&str; 6] = ["before", "after", "source", "op", "schema", "payload"];
 
-const SOURCE: &str = "named_struct('position', change._source.position, 'committed_at', change._source.committed_at,
-    'captured_ns', change._source.captured_ns, 'snapshot', change._op <=> 'r',
-    'key_change', if(exists(headers, it -> it.key IN ('__debezium.newkey', '__debezium.oldkey')), change._source.position, NULL),
-    'run', CAST(get(filter(headers, it -> it.key = '__debezium.context.runId'), 0).value AS STRING),
-    'partition', `partition`, 'offset', `offset`, 'timestamp', `timestamp`) AS _source";
+/// The expression of the column `_source`.
+fn source_column(options: &Options, has_several_origins: bool) -> Result<String, SparkError> {
+    let run = RunParts {
+        id: "CAST(get(filter(headers, it -> it.key = '__debezium.context.runId'), 0).value AS STRING)",
+        origin: if options.value(topic_table::SINGLE_ORIGIN)? { "''" } else { "change._source.origin" },
+        log: "change._source.log",
+        key_form: "if(id IS NULL, '#', id.form)",
+        flags: &[
+            (Flag::Incremental, "change._source.is_incremental"),
+            (Flag::SharedPosition, "change._source.is_position_shared"),
+            (Flag::SeveralOrigins, &has_several_origins.to_string()),
+            (Flag::WholeSnapshots, &options.value(topic_table::WHOLE_SNAPSHOTS)?.to_string()),
+        ],
+    }
+    .joined();
+    Ok(format!(
+        "named_struct('position', change._source.position, 'committed_at', change._source.committed_at,
+            'captured_ns', change._source.captured_ns, 'snapshot', change._op <=> 'r', 'key_change',
+            if(exists(headers, it -> it.key IN ('__debezium.newkey', '__debezium.oldkey')), change._source.position, NULL),
+            'run', {run}, 'partition', `partition`, 'offset', `offset`, 'timestamp', `timestamp`) AS _source"
+    ))
+}
 
-/// The columns of the table that is mirrored into; none for a new one.
+/// The columns whose types the options give. A hint comes before the schema's type of the same column.
+fn hinted(value: &Column<'_>, options: &Options) -> Result<StructType, SparkError> {
+    let given = schema_option(options, topic_table::VALUE_SCHEMA.key)?;
+    Ok(StructType::new(value.hints()?.fields.into_iter().chain(given.fields)))
+}
+
+/// Tells the decoder which types are the user's. It must precede the hints that stand for the kept types of a pipeline.
+pub(super) fn name_hinted_columns(topic: &str, options: &mut Options) -> Result<(), SparkError> {
+    let columns = hinted(&Column::new(Part::Value, topic, &[], options), options)?;
+    let names = serde_json::Value::from_iter(columns.fields.into_iter().map(|column| column.name));
+    options.set(debezium::HINTED_COLUMNS, names.to_string());
+    Ok(())
+}
+
 /// The columns of a mirror's table, without the names that it cannot have.
 fn target(options: &Options) -> Result<StructType, SparkError> {
     let columns = schema_option(options, super::TARGET_SCHEMA)?.fields.into_iter();
@@ -114,7 +144,7 @@ pub(super) async fn table(
 ) -> Result<Relation, SparkError> {
     let [key, value] = [Part::Key, Part::Value].map(|part| Column::new(part, topic, &[], options));
     let is_mirror = options.has(topic_table::TARGET_SCHEMA);
-    let row = row_type(&value, sample, options, is_mirror)?;
+    let RowType { columns: row, has_several_origins } = row_type(&value, sample, options, is_mirror)?;
     let decoder = |column: &Column<'_>, input, part: debezium::Part| {
         let mut options = column.options.clone();
         let url = andiron_codecs::registry::option(&options, "url").unwrap_or_default().to_owned();
@@ -130,13 +160,19 @@ pub(super) async fn table(
         [(decoder(&value, value.bytes(), part), "change"), (decoder(&key, key.bytes(), debezium::Part::Key), "id")];
     let records = with(records, decoded.map(|(call, name)| call.alias(name)).into())?;
     let keyless = decoder(&value, expression("if(id IS NULL, value, NULL)")?, debezium::Part::Keyless);
-    let records = with(records, vec![keyless.alias("keyless")])?;
+    let mut records = with(records, vec![keyless.alias("keyless")])?;
+    if let Some(from_ms) = options.value(topic_table::SKIP_SNAPSHOTS_FROM)? {
+        let is_skipped =
+            format!("id IS NULL AND change._op = 'r' AND unix_millis(change._source.committed_at) >= {from_ms}L");
+        let condition = expression(&format!("NOT coalesce({is_skipped}, false)"))?;
+        records = RelationNode::Filter { input: Box::new(records), condition }.into();
+    }
 
     let mut columns = Vec::from_iter(row.fields.iter().map(|it| Expr::attribute(["change", &it.name]).alias(&it.name)));
     for own in [
         "if(value IS NULL, 'tombstone', change._op) AS _op",
-        "coalesce(id, concat('#', sha2(keyless, 256))) AS _key",
-        SOURCE,
+        "coalesce(id.text, concat('#', sha2(keyless, 256))) AS _key",
+        &source_column(options, has_several_origins)?,
         "change._unavailable AS _unavailable",
     ] {
         columns.push(expression(own)?);
@@ -149,22 +185,28 @@ pub(super) async fn table(
     changes::current_rows(changes, &columns)
 }
 
+pub(super) struct RowType {
+    pub(super) columns: StructType,
+    /// Whether the sample has the rows of more than one table.
+    has_several_origins: bool,
+}
+
 /// The columns that the table has, and those that are given or in the records.
 pub(super) fn row_type(
     value: &Column<'_>,
     sample: &[ConsumerRecord],
     options: &Options,
     is_mirror: bool,
-) -> Result<StructType, SparkError> {
-    let mut found = schema_option(options, topic_table::VALUE_SCHEMA.key)?;
-    if value.schema.is_none() {
-        found = schema_option(options, SEEN_COLUMNS)?;
-        let mut columns = Columns::new(value.registry()?);
-        for record in sample.iter().filter_map(|record| record.value.as_deref()) {
-            if let Some(of) = columns.of(record).map_err(with_registry_note)? {
-                found = united(&found, &of);
-            }
+) -> Result<RowType, SparkError> {
+    let mut found = schema_option(options, SEEN_COLUMNS)?;
+    let mut sampled = Columns::new(value.registry()?);
+    for record in sample.iter().filter_map(|record| record.value.as_deref()) {
+        if let Some(of) = sampled.of(record).map_err(with_registry_note)? {
+            found = united(&found, &of);
         }
+    }
+    if value.schema.is_some() {
+        found = schema_option(options, topic_table::VALUE_SCHEMA.key)?;
     }
     for hint in value.hints()?.fields {
         match found.fields.iter_mut().find(|column| column.name.eq_ignore_ascii_case(&hint.name)) {
@@ -181,10 +223,11 @@ pub(super) fn row_type(
 
     let found = found.fields.iter().filter(|column| !column.name.is_empty());
     let found = found.filter_map(|it| Some(StructField::new(&it.name, settled(&it.data_type, is_mirror)?, true)));
-    let target = target(options)?;
+    let target = changes::retyped(&target(options)?, &hinted(value, options)?);
     let held =
         changes::captured_columns(&target).map(|column| StructField::new(&column.name, column.data_type.clone(), true));
-    Ok(grown_fields(&StructType::new(held), &StructType::new(found), Growth::FieldsAndNumbers))
+    let columns = grown_fields(&StructType::new(held), &StructType::new(found), Growth::FieldsAndNumbers);
+    Ok(RowType { columns, has_several_origins: sampled.has_several_origins() })
 }
 
 /// The columns of both. A type that [`Columns`] has left open gives way to any other.
@@ -205,6 +248,8 @@ fn united_type(held: &DataType, incoming: &DataType) -> DataType {
     match (held, incoming) {
         (_, DataType::Null) => held.clone(),
         (DataType::Null | DataType::Char(_), _) => incoming.clone(),
+        // Only text holds a fraction of a microsecond.
+        (DataType::Timestamp | DataType::TimestampNtz, DataType::String) => DataType::String,
         (DataType::Struct(held), DataType::Struct(incoming)) => DataType::Struct(united(held, incoming)),
         (DataType::Array { element, .. }, DataType::Array { element: incoming, .. }) => {
             DataType::array(united_type(element, incoming), true)

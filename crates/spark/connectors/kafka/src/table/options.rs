@@ -16,6 +16,9 @@ option_table! {
         "includeRaw" as INCLUDE_RAW: Flag(false);
         "latestPerKey" as LATEST_PER_KEY: Flag(false);
         "debezium" as DEBEZIUM: Flag(false);
+        "singleOrigin" as SINGLE_ORIGIN: Flag(false);
+        "wholeSnapshots" as WHOLE_SNAPSHOTS: Flag(false);
+        "skipSnapshotsFrom" as SKIP_SNAPSHOTS_FROM: Integer;
         "targetSchema" as TARGET_SCHEMA: Text;
         "startingOffsets" as STARTING_OFFSETS: Text("earliest");
         "kafka.isolation.level" as ISOLATION_LEVEL: Text("read_committed");

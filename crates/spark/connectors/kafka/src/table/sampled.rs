@@ -84,7 +84,7 @@ pub async fn types(
         if value.schema.is_some() {
             return Ok(Some(StructType::default()));
         }
-        let mut found = debezium::row_type(&value, &sample, &options, false)?;
+        let mut found = debezium::row_type(&value, &sample, &options, false)?.columns;
         let hints = value.hints()?;
         found.fields.retain(|field| !has_field(&hints, field));
         let found = DataType::Struct(found);

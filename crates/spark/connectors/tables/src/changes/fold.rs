@@ -5,8 +5,11 @@
 
 use std::collections::{HashMap, HashSet};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use indexmap::IndexMap;
+
+use super::run::{Flag, Run, differ};
 
 /// The number of a record batch, and of a row in it.
 pub(super) type Place = (usize, usize);
@@ -31,23 +34,34 @@ pub(super) struct Source {
     pub(super) committed_us: Option<i64>,
     pub(super) captured_ns: Option<i64>,
     pub(super) is_snapshot: bool,
-    /// The run of the connector's task.
-    pub(super) run: Option<String>,
+    pub(super) run: Arc<Run>,
     pub(super) partition: i64,
     pub(super) offset: i64,
     pub(super) timestamp_us: i64,
 }
 
+/// Whether both are known, and the first is less.
+pub(super) fn less(own: Option<i64>, other: Option<i64>) -> bool {
+    own.zip(other).is_some_and(|(own, other)| own < other)
+}
+
+pub(super) fn at_most(own: Option<i64>, other: Option<i64>) -> bool {
+    own.zip(other).is_some_and(|(own, other)| own <= other)
+}
+
 impl Source {
-    /// Whether a change is older than the state of its key. The position of a snapshot does not tell: a transaction can begin
-    /// before it and commit after it.
-    fn is_before(&self, state: &Self) -> bool {
-        match (self.position, state.position) {
-            (Some(own), Some(other)) if !self.is_snapshot && !state.is_snapshot && own != other => {
-                own < other && self.committed_us <= state.committed_us
-            }
-            _ => self.partition != state.partition && self.timestamp_us < state.timestamp_us,
+    /// A record that Debezium repeats has a new time of sending, and a replayed dead letter has its old one.
+    pub(super) fn is_sent_before(&self, other: &Self) -> bool {
+        match (self.captured_ns, other.captured_ns) {
+            (Some(own), Some(other)) => own < other,
+            _ => self.timestamp_us < other.timestamp_us,
         }
+    }
+
+    /// The position decides between equal times.
+    pub(super) fn is_committed_after(&self, other: &Self) -> bool {
+        let order = |it: &Self| [it.committed_us, it.position].map(|number| number.unwrap_or(i64::MIN));
+        order(self) > order(other)
     }
 }
 
@@ -64,6 +78,10 @@ pub(super) struct Row {
 impl Row {
     pub(super) fn place_of(&self, column: usize) -> Place {
         self.others.iter().find(|(own, _)| *own == column).map_or(self.place, |(_, place)| *place)
+    }
+
+    pub(super) fn places(&self) -> impl Iterator<Item = Place> {
+        self.others.iter().map(|(_, place)| *place).chain([self.place])
     }
 
     /// Takes the unavailable values from an earlier row. Null is not a large value, and so not the one that was left out.
@@ -83,54 +101,41 @@ pub(super) struct Change {
 }
 
 impl Change {
-    fn is_keyless(&self) -> bool {
+    /// Whether it is older than the state of its key. The position of a snapshot does not tell: a transaction can begin before
+    /// it and commit after it.
+    fn is_before(&self, state: &Source) -> bool {
+        let own = &self.source;
+        let is_comparable = !own.is_snapshot && !state.is_snapshot && !differ(&own.run.log, &state.run.log);
+        if is_comparable && less(own.position, state.position) {
+            !less(state.committed_us, own.committed_us)
+        } else if is_comparable && less(state.position, own.position) {
+            // Such a change is of a log that has begun again since.
+            less(own.committed_us, state.committed_us) && own.is_sent_before(state)
+        } else if own.partition == state.partition {
+            // The offset decides, except against a replayed dead letter. A tombstone has no commit to compare.
+            let is_newer = state.committed_us.or(state.position).is_some() && own.is_committed_after(state);
+            self.op != Op::Tombstone && own.is_sent_before(state) && !is_newer
+        } else {
+            own.is_sent_before(state)
+        }
+    }
+
+    /// Whether it adds a row with the key that a row of another table has. One server can repeat the insert of a row that has
+    /// moved to that table since.
+    fn collides_with(&self, last: &Self) -> bool {
+        let [own, other] = [self, last].map(|change| &change.source.run);
+        matches!(self.op, Op::Create | Op::Snapshot)
+            && !last.is_delete()
+            && differ(&own.origin, &other.origin)
+            && (own.server() != other.server() || !self.is_before(&last.source))
+    }
+
+    pub(super) fn is_keyless(&self) -> bool {
         self.key.as_ref().is_some_and(|key| key.starts_with('#'))
     }
 
     fn is_delete(&self) -> bool {
         matches!(self.op, Op::Delete | Op::Tombstone)
-    }
-}
-
-/// The latest truncation, and the latest snapshot of a table without a key.
-#[derive(Default)]
-pub(super) struct Horizon {
-    pub(super) truncation: Option<Change>,
-    pub(super) snapshot: Option<Change>,
-}
-
-impl Horizon {
-    /// Returns whether the change has moved it.
-    pub(super) fn advance(&mut self, change: &Change) -> bool {
-        let latest = match change.op {
-            Op::Truncate => &mut self.truncation,
-            Op::Snapshot if change.key.is_none() || change.is_keyless() => &mut self.snapshot,
-            _ => return false,
-        };
-        let order = |change: &Change| (change.source.committed_us, change.source.position);
-        let is_later = latest.as_ref().is_none_or(|latest| order(change) > order(latest));
-        if is_later {
-            *latest = Some(change.clone());
-        }
-        is_later
-    }
-
-    /// The rule of [`super::is_superseded`].
-    pub(super) fn supersedes(&self, change: &Change) -> bool {
-        let own = &change.source;
-        let less = |a: Option<i64>, b: Option<i64>| a.zip(b).is_some_and(|(a, b)| a < b);
-        let is_truncated = self.truncation.as_ref().is_some_and(|Change { source: last, .. }| match own.position {
-            None => less(own.committed_us, last.committed_us),
-            Some(_) => {
-                let is_earlier = own.committed_us.zip(last.committed_us).is_some_and(|(own, last)| own <= last);
-                less(own.position, last.position) && (is_earlier || own.timestamp_us <= last.timestamp_us)
-            }
-        });
-        let is_replaced = self.snapshot.as_ref().is_some_and(|Change { source: last, .. }| match own.is_snapshot {
-            true => less(own.committed_us, last.committed_us),
-            false => less(Some(own.timestamp_us), last.committed_us) && !less(last.position, own.position),
-        });
-        is_truncated || is_replaced && change.is_keyless()
     }
 }
 
@@ -165,6 +170,10 @@ pub(super) struct Fold {
     pub(super) keyless: IndexMap<String, Copies>,
     /// By position.
     pub(super) moves: HashMap<i64, Move>,
+    /// The runs of the changes, other than inserts, whose key had no state.
+    pub(super) unmatched: Vec<Arc<Run>>,
+    /// Two origins that have a row with the same key.
+    pub(super) sharing_origins: Option<[String; 2]>,
 }
 
 impl Fold {
@@ -201,20 +210,26 @@ impl Fold {
         }
         let mut earlier = None;
         if let Some(state) = self.keys.get_mut(&key) {
-            let is_skipped = change.source.is_before(&state.last.source)
+            if change.collides_with(&state.last) {
+                self.sharing_origins = Some([&state.last, &change].map(|it| it.source.run.origin.clone()));
+            }
+            let is_skipped = change.is_before(&state.last.source)
                 || change.op == Op::Tombstone && (state.skips_tombstone || state.last.is_delete());
             state.skips_tombstone = is_skipped && change.op == Op::Delete;
             if is_skipped {
                 return;
             }
             earlier = Some(&state.last).filter(|last| !last.is_delete());
+        } else if !matches!(change.op, Op::Create | Op::Tombstone) && !change.source.run.key_form.is_empty() {
+            self.unmatched.push(Arc::clone(&change.source.run));
         }
 
-        let position = change.source.position;
+        let position = if change.source.run.has(Flag::SharedPosition) { None } else { change.source.position };
         let is_key_change = change.row.key_change.take().is_some();
         // An insert continues a row only if it is repeated.
-        let is_continued =
-            |it: &&Change| change.op != Op::Create || it.source.is_snapshot || it.source.position == position;
+        let is_continued = |it: &&Change| {
+            change.op != Op::Create || it.source.is_snapshot || it.source.position == change.source.position
+        };
         if change.is_delete() {
             if let (Some(earlier), Some(position)) = (earlier, position) {
                 let row = earlier.row.clone();
@@ -233,8 +248,9 @@ impl Fold {
     fn insert(&mut self, key: String, Change { source, row, .. }: Change) {
         let is_first = !self.keyless.contains_key(&key);
         let copies = self.copies(key, &source);
-        let is_same_run = source.run.is_some() && source.run == copies.last.run;
-        if !(is_first || is_same_run || source.is_snapshot || source.position.is_none()) {
+        let is_same_run = !source.run.id.is_empty() && source.run.id == copies.last.run.id;
+        let is_unidentified = source.position.is_none() && source.run.id.is_empty();
+        if !(is_first || is_same_run || source.is_snapshot || is_unidentified) {
             if source.timestamp_us < copies.last.timestamp_us {
                 return;
             }
@@ -245,18 +261,26 @@ impl Fold {
         }
     }
 
+    /// The runs of all rows that it has.
+    pub(super) fn runs_of_rows(&self) -> impl Iterator<Item = &Run> {
+        let keyed = self.keys.values().filter(|state| !state.last.is_delete()).map(|state| &*state.last.source.run);
+        keyed.chain(self.keyless.values().map(|copies| &*copies.last.run))
+    }
+
     /// Gives rows the values that their old keys had. Returns the range of the positions whose deletes are missing.
     pub(super) fn follow_key_changes(&mut self, is_null: IsNull<'_>) -> Option<RangeInclusive<i64>> {
         let mut missing = Vec::new();
         for state in self.keys.values_mut().filter(|state| !state.last.is_delete()) {
             let row = &mut state.last.row;
+            let mut followed = HashSet::new();
             while let Some(position) = row.key_change {
                 let Some(old) = self.moves.get(&position) else {
                     missing.push(position);
                     break;
                 };
                 row.fill(&old.row, is_null);
-                row.key_change = row.key_change.filter(|earlier| *earlier < position);
+                followed.insert(position);
+                row.key_change = row.key_change.filter(|earlier| !followed.contains(earlier));
                 state.is_changed = true;
             }
         }

@@ -15,9 +15,11 @@ use andiron_planner::Resolved;
 use andiron_values::SparkError;
 use datafusion::execution::memory_pool::MemoryReservation;
 
-use super::fold::{Change, Fold, Horizon, Op, Row};
-use super::rows::Rows;
-use super::{KEY, OP, SOURCE, filtered, is_superseded, literal, may_be_unavailable, projected, quoted};
+use super::checks::Checks;
+use super::fold::{Change, Fold, Op};
+use super::horizon::{Horizon, ended_by};
+use super::rows::{Output, Rows};
+use super::{KEY, OP, SOURCE, literal, may_be_unavailable, quoted, selected};
 
 /// A deleted key is not kept itself.
 const KEY_HASH: &str = "unhex(sha2(_key, 256))";
@@ -46,18 +48,26 @@ impl Upserts {
         if changes.is_empty() {
             return Ok(None);
         }
-        let keys = selected(session, rows.all()?, "true", &[KEY]).await?;
+        let keys = rows.keys(&changes)?;
         let deleted = match deleted {
             Some(all) => Some(selected(session, all, &format!("batch <> {tag}"), &["*"]).await?),
             None => None,
         };
-        let mut stored = Stored { session, table, deleted, keys, rows };
+        let mut stored = Stored { session, table: table.clone(), deleted, keys, rows };
 
         let mut horizon = stored.horizon().await?;
-        let marks: Vec<_> = changes.iter().filter(|change| horizon.advance(change)).cloned().collect();
-        changes.retain(|change| !horizon.supersedes(change));
+        let mut moved = Horizon::default();
+        for mark in changes.iter().filter(|change| horizon.advance(change)) {
+            moved.advance(mark);
+        }
+        let checks = Checks { session, table: &table, moved: &moved };
+        checks.snapshots(&changes, &horizon).await?;
+        checks.origins(&changes).await?;
+        changes.retain(|change| horizon.end_of(change).is_none());
         let fold = stored.folded(changes, &horizon).await?;
+        checks.keys(&fold).await?;
 
+        let marks = Vec::from_iter(moved.marks().cloned());
         let rows = stored.rows;
         let (merged, deleted) = outcome(fold, &marks, rows.position(SOURCE)?);
         if merged.is_empty() && deleted.is_empty() {
@@ -68,14 +78,15 @@ impl Upserts {
         });
         let columns =
             [&format!("if(_op = 'd', {KEY_HASH}, NULL) AS key_hash"), OP, SOURCE, &old_row, &format!("{tag} AS batch")];
-        let deleted = match deleted.is_empty() {
-            true => None,
-            false => Some(selected(session, rows.assembled(&deleted)?, "true", &columns).await?),
+        let deleted = if deleted.is_empty() {
+            None
+        } else {
+            Some(selected(session, rows.assembled(&deleted).await?, "true", &columns).await?)
         };
-        let statement = statement(&rows.columns, Some(&horizon).filter(|_| !marks.is_empty()))?;
-        let mut source = rows.assembled(&merged)?;
+        let statement = statement(&rows.columns, &marks)?;
+        let mut source = rows.assembled(&merged).await?;
         source.columns.iter_mut().for_each(|column| column.qualifiers = vec!["s".to_owned()]);
-        Ok(Some(Self { statement, rows: source, deleted, _memory: rows.memory }))
+        Ok(Some(Self { statement, rows: source, deleted, _memory: rows.into_memory() }))
     }
 }
 
@@ -107,7 +118,7 @@ impl Stored<'_> {
         let mut fold = Fold::default();
         for relation in self.states(has_large_values).await? {
             let states = self.rows.read(relation).await?;
-            states.into_iter().filter(|state| !horizon.supersedes(state)).for_each(|state| fold.restore(state));
+            states.into_iter().filter(|state| horizon.end_of(state).is_none()).for_each(|state| fold.restore(state));
         }
 
         // Within a partition the offset decides, whatever the timestamps are.
@@ -168,17 +179,6 @@ fn large_columns(columns: &StructType) -> StructType {
     StructType::new(columns.fields.iter().filter(|it| may_be_unavailable(it) && is_kept(&it.name)).cloned())
 }
 
-async fn selected(
-    session: &dyn ConnectorSession,
-    rows: Resolved,
-    condition: &str,
-    columns: &[&str],
-) -> Result<Resolved, SparkError> {
-    let (condition, columns) =
-        (expression(condition)?, columns.iter().map(|sql| expression(sql)).collect::<Result<_, _>>()?);
-    session.resolved_over(rows, |rows| projected(filtered(rows, condition), columns)).await
-}
-
 async fn join(
     session: &dyn ConnectorSession,
     sides: [Resolved; 2],
@@ -193,10 +193,8 @@ async fn join(
     session.resolved_over_all(sides, joined).await
 }
 
-type Output = Vec<(&'static str, Row)>;
-
 /// The source of the MERGE, in which `c` adds a row whatever its key, and the rows for the table of deleted keys.
-fn outcome(fold: Fold, marks: &[Change], source_column: usize) -> (Output, Output) {
+fn outcome(fold: Fold, marks: &[Change], source_column: usize) -> (Vec<Output>, Vec<Output>) {
     let mark = |it: &Change| (if it.op == Op::Truncate { "t" } else { "r" }, it.row.clone());
     let mut merged = Vec::new();
     let mut deleted = Vec::from_iter(marks.iter().map(mark));
@@ -219,26 +217,13 @@ fn outcome(fold: Fold, marks: &[Change], source_column: usize) -> (Output, Outpu
     (merged, deleted)
 }
 
-/// With a horizon it also deletes the rows before that.
-fn statement(columns: &StructType, horizon: Option<&Horizon>) -> Result<MergeIntoTable, SparkError> {
+/// It also deletes the rows that the marks end.
+fn statement(columns: &StructType, marks: &[Change]) -> Result<MergeIntoTable, SparkError> {
     let stored = columns.fields.iter().filter(|column| column.name != OP);
     let assignments: Vec<_> =
         stored.map(|it| ["t", "s"].map(|side| Expr::attribute([side, &it.name])).into()).collect();
     let when = |condition: &str, kind| expression(condition).map(|it| MergeAction { condition: Some(it), kind });
-    let mark = |change: &Option<Change>| {
-        let source = change.as_ref().map(|change| &change.source);
-        let [committed, position, timestamp] = [
-            source.and_then(|it| it.committed_us),
-            source.and_then(|it| it.position),
-            source.map(|it| it.timestamp_us),
-        ]
-        .map(|number| number.map_or_else(|| "CAST(NULL AS BIGINT)".to_owned(), |number| format!("{number}L")));
-        format!(
-            "named_struct('committed_at', timestamp_micros({committed}), 'position', {position}, \
-            'timestamp', timestamp_micros({timestamp}))"
-        )
-    };
-    let is_gone = horizon.map(|horizon| is_superseded(&mark(&horizon.truncation), &mark(&horizon.snapshot)));
+    let is_gone = (!marks.is_empty()).then(|| ended_by(marks));
     Ok(MergeIntoTable {
         target: ChangedTable::default(),
         source: RelationNode::CachedRemoteRelation { relation_id: String::new() }.into(),

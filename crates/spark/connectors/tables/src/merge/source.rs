@@ -1,28 +1,21 @@
 //! The source of a MERGE. It is joined with the table several times and must have the same rows each time, so it is
 //! computed once and kept: in memory if it is small, else in a spill file.
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use andiron_connector_api::connector::ConnectorSession;
 use andiron_planner::Resolved;
-use andiron_planner::resolved::BatchStream;
 use andiron_values::limits::MERGE_SOURCE_KEPT_BYTES_MAX;
 use andiron_values::{SparkError, types};
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::catalog::TableProvider;
-use datafusion::catalog::streaming::StreamingTable;
 use datafusion::common::utils::memory::RecordBatchMemoryCounter;
 use datafusion::datasource::MemTable;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryReservation};
-use datafusion::execution::spill_file::SpillFile;
-use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::physical_plan::SpillManager;
-use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, SpillMetrics};
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::streaming::PartitionStream;
 use futures::{StreamExt, TryStreamExt};
+
+use crate::spilled::Spilled;
 
 /// The computed source.
 pub struct StoredSource {
@@ -62,7 +55,7 @@ pub async fn store(session: &dyn ConnectorSession, source: &Resolved) -> Result<
         if memory.size() + bytes > bytes_max || memory.try_grow(bytes).is_err() {
             let all = futures::stream::iter(batches.into_iter().map(Ok)).chain(rows).boxed();
             memory.free();
-            let table = spilled(session, schema, all).await?;
+            let table = Spilled::write(session, schema, all).await?.into_table()?;
             return Ok(StoredSource {
                 rows: with_columns_of(session, table, source)?,
                 count: count.load(Ordering::Relaxed),
@@ -97,46 +90,4 @@ fn with_columns_of(
         *column = andiron_planner::resolved::OutputColumn { internal, ..original.clone() };
     }
     Ok(rows)
-}
-
-async fn spilled(
-    session: &dyn ConnectorSession,
-    schema: SchemaRef,
-    mut rows: BatchStream,
-) -> Result<Arc<dyn TableProvider>, SparkError> {
-    let metrics = SpillMetrics::new(&ExecutionPlanMetricsSet::new(), 0);
-    let manager = SpillManager::new(session.context().runtime_env(), metrics, Arc::clone(&schema));
-    let mut file = manager.create_in_progress_file("storing the source of a MERGE")?;
-    while let Some(batch) = rows.try_next().await? {
-        file.append_batch(&batch)?;
-    }
-
-    let file = file.finish()?.ok_or_else(|| SparkError::internal("the spill file of a MERGE's source is empty"))?;
-    let rows = Arc::new(Spilled { schema: Arc::clone(&schema), manager, file });
-    Ok(Arc::new(StreamingTable::try_new(schema, vec![rows])?))
-}
-
-/// Rows in a spill file, which is deleted when this is dropped.
-struct Spilled {
-    schema: SchemaRef,
-    manager: SpillManager,
-    file: Arc<dyn SpillFile>,
-}
-
-impl fmt::Debug for Spilled {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Spilled").field("schema", &self.schema).finish_non_exhaustive()
-    }
-}
-
-impl PartitionStream for Spilled {
-    fn schema(&self) -> &SchemaRef {
-        &self.schema
-    }
-
-    fn execute(&self, _context: Arc<TaskContext>) -> SendableRecordBatchStream {
-        let opened = self.manager.read_spill_as_stream(Arc::clone(&self.file), None);
-        let batches = futures::stream::iter([opened]).try_flatten();
-        Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), batches))
-    }
 }

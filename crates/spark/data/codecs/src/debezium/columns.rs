@@ -1,5 +1,6 @@
 //! Finds the columns of the captured table in its records.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
@@ -17,11 +18,17 @@ pub struct Columns {
     parser: Parser,
     /// The schema of the last record.
     last: Option<Arc<Schema>>,
+    origins: HashSet<String>,
 }
 
 impl Columns {
     pub fn new(registry: Option<Arc<SchemaRegistry>>) -> Self {
-        Self { parser: Parser::new(registry), last: None }
+        Self { parser: Parser::new(registry), last: None, origins: HashSet::new() }
+    }
+
+    /// Whether the records so far are of more than one table.
+    pub fn has_several_origins(&self) -> bool {
+        self.origins.len() > 1
     }
 
     /// None for a record that is no change, and no columns for one with the schema of the last. Without a schema, a value
@@ -32,16 +39,23 @@ impl Columns {
             Err(Rejection::Record(..)) => return Ok(None),
             Err(Rejection::Registry(error)) => return Err(error),
         };
+        self.origins.extend(change.source.origin.take());
         let column = |name: &str, of| StructField::new(column_name(name), of, true);
         let Some(schema) = change.schema.clone() else {
             let fields = change.take_fields().into_iter();
             return Ok(Some(StructType::new(fields.map(|(name, value, _)| column(&name, inferred(&value))))));
         };
-        if self.last.replace(Arc::clone(&schema)).is_some_and(|last| Arc::ptr_eq(&last, &schema)) {
+        let mut as_text = change.take_fields();
+        as_text.retain(|(_, value, of)| of.as_ref().is_some_and(|of| of.has_nanoseconds(value)));
+        if self.last.replace(Arc::clone(&schema)).is_some_and(|last| Arc::ptr_eq(&last, &schema)) && as_text.is_empty()
+        {
             return Ok(Some(StructType::default()));
         }
         let fields = schema.fields().iter().filter(|(name, _)| name != "__deleted");
-        Ok(Some(StructType::new(fields.map(|(name, of)| column(name, of.spark_type())))))
+        let is_text = |name: &str| as_text.iter().any(|(own, ..)| own == name);
+        let columns =
+            fields.map(|(name, of)| column(name, if is_text(name) { SparkType::String } else { of.spark_type() }));
+        Ok(Some(StructType::new(columns)))
     }
 }
 

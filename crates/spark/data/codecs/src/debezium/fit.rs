@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 
 use super::schema::{Schema, date, timestamp, variable_decimal};
-use super::value::{Value, decimal_text, significand, unscaled};
+use super::value::{DAY_NS, Value, decimal_text, significand, unscaled};
 use crate::options::change_records;
 
 /// In an array of UUIDs the placeholder is the UUID of its default text.
@@ -72,16 +72,22 @@ impl Rules {
     }
 
     /// The error continues a sentence about the column.
-    pub(super) fn fit(&self, value: Value, schema: Option<&Schema>, to: &SparkType) -> Result<Value, String> {
+    pub(super) fn fit(
+        &self,
+        value: Value,
+        schema: Option<&Schema>,
+        to: &SparkType,
+        is_hinted: bool,
+    ) -> Result<Value, String> {
         let value = match schema {
             Some(schema) => schema.meaning(value).ok_or("has a value that does not match its schema")?,
             None => value,
         };
-        self.converted(value, schema.is_some(), to)
+        self.converted(value, schema.is_some(), to, is_hinted)
     }
 
-    fn converted(&self, value: Value, has_schema: bool, to: &SparkType) -> Result<Value, String> {
-        let inner = |value, to: &SparkType| self.converted(value, has_schema, to);
+    fn converted(&self, value: Value, has_schema: bool, to: &SparkType, is_hinted: bool) -> Result<Value, String> {
+        let inner = |value, to: &SparkType| self.converted(value, has_schema, to, is_hinted);
         match (value, to) {
             (value @ Value::Null, _) | (value @ Value::Text(_), SparkType::String) => Ok(value),
             (Value::List(values), SparkType::Array { element, .. }) => {
@@ -101,6 +107,7 @@ impl Rules {
                 }
                 Ok(Value::List(cells))
             }
+            (value, _) if !is_hinted && needs_hint(&value, has_schema, to) => Err(misfit(&value, to)),
             (Value::Int(_), SparkType::Timestamp | SparkType::TimestampNtz) if self.unit_ns.is_none() => {
                 Err("has a number for a timestamp; give its unit in the option `timestampUnit`".to_owned())
             }
@@ -165,12 +172,41 @@ impl Rules {
                 let is_kept = ns % 1000 == 0 && (!has_zone || *to == SparkType::Timestamp);
                 if is_kept { i64::try_from(ns / 1000).ok().map(Value::Int) } else { None }
             }
+            (SparkType::Timestamp | SparkType::TimestampNtz, Value::Date(days)) => {
+                self.scalar(&Value::Timestamp { ns: i128::from(*days) * DAY_NS, has_zone: false }, has_schema, to)
+            }
             (SparkType::Timestamp | SparkType::TimestampNtz, _) => {
                 let time = timestamp(value, self.unit_ns.unwrap_or(1), *to == SparkType::Timestamp)?;
                 self.scalar(&time, has_schema, to)
             }
             _ => None,
         }
+    }
+}
+
+/// Whether the column would show the value otherwise than the database does, as a column of numbers would the text `00501`.
+/// Without a schema only a hint can have made a column DECIMAL, DATE or a timestamp.
+fn needs_hint(value: &Value, has_schema: bool, to: &SparkType) -> bool {
+    use SparkType::{Byte, Date, Decimal, Double, Float, Integer, Long, Short, Timestamp, TimestampNtz};
+    match (value, to) {
+        (Value::Text(text), Byte | Short | Integer | Long) => {
+            !text.parse::<i64>().is_ok_and(|it| it.to_string() == *text)
+        }
+        (Value::Text(text), Float | Double) => {
+            !NOT_FINITE.contains(&text.as_str()) && !text.parse::<f64>().is_ok_and(|it| format!("{it:?}") == *text)
+        }
+        _ if !has_schema => false,
+        (Value::Text(text), Decimal { precision, scale }) => {
+            let shown =
+                unscaled(text, *precision, *scale).and_then(|it| decimal_text(&it.to_be_bytes(), (*scale).into()));
+            shown.is_none_or(|shown| shown != *text)
+        }
+        (Value::Text(text), Date) => date(value).is_none_or(|day| day.to_json() != text.as_str()),
+        (Value::Number(text), Float | Double) => {
+            double(value).is_none_or(|it| significand(&it.to_string()) != significand(text))
+        }
+        (Value::Text(_) | Value::Int(_), Date | Timestamp | TimestampNtz) => true,
+        _ => false,
     }
 }
 
@@ -190,5 +226,5 @@ fn double(value: &Value) -> Option<f64> {
 fn misfit(value: &Value, to: &SparkType) -> String {
     let name = types::to_arrow(to).map(|of| types::type_name(&of)).unwrap_or_default();
     let shown = if let Value::Number(text) = value { text.clone() } else { value.to_json().to_string() };
-    format!("has the type {name}, which cannot hold {shown:.100}")
+    format!("has the type {name}, which cannot hold {shown:.100}; give its type in the option `schemaHints`")
 }

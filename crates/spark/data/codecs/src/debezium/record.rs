@@ -9,6 +9,7 @@ use andiron_values::SparkError;
 
 use super::avro;
 use super::schema::Schema;
+use super::source::Source;
 use super::value::Value;
 use crate::input::{DecodeError, Input};
 use crate::registry::{SchemaRegistry, framed_id};
@@ -48,9 +49,7 @@ pub(super) struct Change {
     /// The row after the change, or before a delete.
     row: Value,
     pub(super) schema: Option<Arc<Schema>>,
-    /// The place in the database's log.
-    pub(super) position: Option<i64>,
-    pub(super) committed_us: Option<i64>,
+    pub(super) source: Source,
     pub(super) captured_ns: Option<i64>,
 }
 
@@ -59,6 +58,7 @@ impl Parser {
         Self { registry, by_id: HashMap::new(), last: None }
     }
 
+    /// A list of the key's text and its form.
     pub(super) fn key(&mut self, record: &[u8]) -> Result<Value, Rejection> {
         let (key, schema) = match (self.payload(record), str::from_utf8(record)) {
             // Connect's converter of strings writes `Struct{id=1}`.
@@ -69,12 +69,13 @@ impl Parser {
             Some(schema) => schema.meaning(key).ok_or_else(|| malformed("the key does not match its schema"))?,
             None => key,
         };
-        let values = match key {
+        let values: Vec<_> = match key {
             Value::Null => return Ok(Value::Null),
             Value::Object(fields) => fields.into_iter().map(|(_, value)| value).collect(),
             single => vec![single],
         };
-        Ok(Value::Text(Value::List(values).to_json().to_string()))
+        let form = values.iter().map(key_letter).collect::<Option<String>>().map_or(Value::Null, Value::Text);
+        Ok(Value::List(vec![Value::Text(Value::List(values).to_json().to_string()), form]))
     }
 
     pub(super) fn change(&mut self, record: &[u8]) -> Result<Change, Rejection> {
@@ -85,17 +86,23 @@ impl Parser {
                 "false" => "u",
                 _ => return Err(malformed("the field __deleted is neither true nor false")),
             };
-            return Ok(Change { op, row: value, schema, position: None, committed_us: None, captured_ns: None });
+            return Ok(Change { op, row: value, schema, source: Source::default(), captured_ns: None });
         }
 
         let op = ["r", "c", "u", "d", "t"].into_iter().find(|op| value.text("op") == Some(op));
         let (Some(op), Some(source)) = (op, value.remove("source").filter(|it| it.text("connector").is_some())) else {
             return Err(malformed("the record is no change of Debezium with `op` and `source`, or with `__deleted`"));
         };
+        if source.text("connector") == Some("mongodb") {
+            return Err(malformed("the changes of MongoDB are documents, not the rows of a table"));
+        }
         let side = if op == "d" { "before" } else { "after" };
-        let (row, position) = (value.remove(side).unwrap_or_default(), position(&source));
+        let row = value.remove(side).unwrap_or_default();
+        let source = Source::of(&source);
         match (op, &row) {
-            ("t", _) if position.is_none() => return Err(malformed("the truncation has no position in the log")),
+            ("t", _) if source.position.is_none() => {
+                return Err(malformed("the truncation has no position in the log"));
+            }
             ("t", _) | ("d", Value::Null) | (_, Value::Object(_)) => {}
             _ => return Err(malformed(&format!("the field `{side}` is not a row"))),
         }
@@ -103,8 +110,7 @@ impl Parser {
             op,
             row,
             schema: schema.and_then(|schema| schema.field(side).cloned()),
-            position,
-            committed_us: source.integer("ts_us").or_else(|| source.integer("ts_ms")?.checked_mul(1000)),
+            source,
             captured_ns: value.integer("ts_ns"),
         })
     }
@@ -159,13 +165,16 @@ impl Parser {
     }
 }
 
-/// PostgreSQL's LSN, or the number of MySQL's binlog file before the offset in it.
-fn position(source: &Value) -> Option<i64> {
-    if let Some(Value::Int(lsn)) = source.get("lsn") {
-        return Some(*lsn);
+/// The form of a key has a letter for each value. Keys of different forms have different texts for the same row.
+fn key_letter(value: &Value) -> Option<char> {
+    match value {
+        Value::Bool(_) => Some('b'),
+        Value::Int(_) | Value::Float(_) | Value::Number(_) | Value::Unscaled(_) => Some('n'),
+        Value::Text(_) | Value::Bytes(_) => Some('t'),
+        Value::Date(_) => Some('d'),
+        Value::Timestamp { has_zone, .. } => Some(if *has_zone { 'z' } else { 'l' }),
+        Value::Null | Value::List(_) | Value::Object(_) => None,
     }
-    let file: i64 = source.text("file")?.rsplit_once('.')?.1.parse().ok()?;
-    file.checked_mul(1 << 38)?.checked_add(source.integer("pos")?)
 }
 
 impl Change {
@@ -186,10 +195,11 @@ impl Change {
 
     /// What a repeated record of a table without a key has in common with the first.
     pub(super) fn identity(&self) -> Result<Value, Rejection> {
-        let position = self.position.unwrap_or_default();
+        let position = self.source.position.unwrap_or_default();
+        let event = self.source.event.as_deref().unwrap_or_default();
         match self.op {
             "t" => Ok(Value::Null),
-            "r" | "c" => Ok(Value::Text(format!("{} {position} {}", self.op, self.row.to_json()))),
+            "r" | "c" => Ok(Value::Text(format!("{} {position} {}{event}", self.op, self.row.to_json()))),
             _ => Err(malformed(
                 "an update, a delete or an unwrapped row needs a key; set Debezium's message.key.columns",
             )),

@@ -34,7 +34,7 @@ pub(super) enum Kind {
     Null,
     Scalar(SparkType),
     Array(Arc<Schema>),
-    /// Its keys are strings.
+    /// Its keys become strings.
     Map(Arc<Schema>),
     Struct(Vec<(String, Arc<Schema>)>),
     /// Avro's union of null and another type.
@@ -199,6 +199,17 @@ impl Schema {
         }
     }
 
+    /// Whether the value is a timestamp with a fraction of a microsecond, which only text can hold.
+    pub(super) fn has_nanoseconds(&self, value: &Value) -> bool {
+        match (self.logical, &self.kind) {
+            (_, Kind::Optional { of, .. }) => of.has_nanoseconds(value),
+            (Some(Logical::Timestamp { unit_ns, has_zone }), _) => {
+                matches!(timestamp(value, unit_ns, has_zone), Some(Value::Timestamp { ns, .. }) if ns % 1000 != 0)
+            }
+            _ => false,
+        }
+    }
+
     /// What a value of JSON or Avro stands for. None if it is not of this schema.
     pub(super) fn meaning(&self, value: Value) -> Option<Value> {
         use SparkType::{Binary, Boolean, Byte, Double, Float, Integer, Long, Short};
@@ -225,6 +236,15 @@ impl Schema {
             (None, Kind::Scalar(Binary), value) => Value::Bytes(value.bytes()?),
             (None, Kind::Array(of), Value::List(values)) => {
                 Value::List(values.into_iter().map(|value| of.meaning(value)).collect::<Option<_>>()?)
+            }
+            // JSON has a list of pairs for a map whose keys are no strings, as in a sparse vector.
+            (None, Kind::Map(of), Value::List(pairs)) => {
+                let entry = |pair| {
+                    let Value::List(pair) = pair else { return None };
+                    let [Value::Int(key), value] = <[Value; 2]>::try_from(pair).ok()? else { return None };
+                    Some((key.to_string(), of.meaning(value)?))
+                };
+                Value::Object(pairs.into_iter().map(entry).collect::<Option<_>>()?)
             }
             (None, kind @ (Kind::Map(_) | Kind::Struct(_)), Value::Object(entries)) => {
                 let entry = |(name, value): (String, Value)| {

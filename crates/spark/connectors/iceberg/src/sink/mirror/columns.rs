@@ -18,6 +18,7 @@ use andiron_iceberg_metadata::snapshot::Operation;
 use andiron_iceberg_metadata::transform::Transform;
 use andiron_plan::spec::{DataType, StructField, StructType};
 use andiron_plan::types::catalog_string;
+use andiron_tables::changes::retyped;
 use andiron_tables::rewrite::with_rescued;
 use andiron_tables::same_name;
 use andiron_tables::widening::{Growth, grown, grown_fields};
@@ -82,6 +83,7 @@ pub(super) async fn fit(
 
 /// The columns that the table needs.
 fn wanted(held: &StructType, incoming: &StructType, growth: Option<Growth>) -> Result<StructType, SparkError> {
+    let held = &if growth == Some(Growth::FieldsAndNumbers) { retyped(held, incoming) } else { held.clone() };
     let mut wanted =
         growth.map_or_else(|| held.clone(), |growth| grown_fields(held, &nullable_schema(incoming), growth));
     for new in &incoming.fields {
@@ -217,7 +219,7 @@ async fn rewrite(
     mut wanted: StructType,
 ) -> Result<Table, SparkError> {
     // The new columns come last, and have no values yet.
-    let mut wide = grown_fields(held, &wanted, Growth::Numbers);
+    let mut wide = grown_fields(&retyped(held, &wanted), &wanted, Growth::Numbers);
     wide.fields.extend_from_slice(&wanted.fields[held.fields.len()..]);
     let (rows, mut rescued) = with_rescued(session, all_rows(session, table).await?, held, &wide).await?;
     wanted.fields.append(&mut rescued.fields);

@@ -1,0 +1,121 @@
+//! The rows that changes leave, as one query. It has the rules of [`super::fold`] and [`super::checks`] in SQL.
+
+use andiron_plan::spec::{Expr, NamedExpr, Relation, RelationNode, StructType};
+use andiron_plan::sql::expression;
+use andiron_values::SparkError;
+
+use super::checks::{CHANGED_KEY, NEW_SNAPSHOT, SHARED_KEY};
+use super::horizon::{own_mark, replaced_by, truncated_by};
+use super::run::{Flag, ID, KEY_FORM, ORIGIN};
+use super::{OP, UNAVAILABLE, captured_columns, filtered, literal, may_be_unavailable, projected, quoted};
+
+const IN_OFFSET_ORDER: &str = "PARTITION BY _key, _source.partition ORDER BY _source.offset";
+
+/// The rows that all changes of a topic leave. A large value is not followed through a change of its row's key.
+pub fn current_rows(changes: Relation, columns: &StructType) -> Result<Relation, SparkError> {
+    let unique = uuid::Uuid::new_v4().simple().to_string();
+    let [place, is_kept] = ["p", "k"].map(|name| format!("{name}_{unique}"));
+    let changes = without_replays(after_marks(changes, &unique)?, &unique)?;
+
+    // Within a partition the offset decides, whatever the timestamps are.
+    let so_far = format!("OVER ({IN_OFFSET_ORDER})");
+    let order = format!(
+        "struct(max(_source.timestamp) {so_far}, max(_source.position) {so_far}, _source.partition, _source.offset)"
+    );
+    let changes = with_columns(changes, [(&*place, order)])?;
+
+    let is_delete = "_op IN ('d', 'tombstone')";
+    let of_key = "OVER (PARTITION BY _key)";
+    let is_inserted_once = format!(
+        "(_source.captured_ns IS NULL OR {place} = max({place}) OVER (PARTITION BY _key, _source.captured_ns)) \
+        AND (_source.snapshot OR _source.position IS NULL AND {ID} = '' OR {place} = max({place}) {of_key} \
+            OR nullif({ID}, '') = max_by({ID}, {place}) {of_key})"
+    );
+    let mut computed = vec![(
+        &*is_kept,
+        format!("if(startswith(_key, '#'), {is_inserted_once}, {place} = max({place}) {of_key} AND NOT {is_delete})"),
+    )];
+    let mut unknown = vec!["CAST(NULL AS STRING)".to_owned()];
+    for column in captured_columns(columns).filter(|column| may_be_unavailable(column)) {
+        let name = quoted(&column.name);
+        let text = literal(&column.name);
+        let is_left_out = format!("array_contains(_unavailable, {text})");
+        let last = format!(
+            "max_by(if({is_delete}, NULL, {name}), if({is_left_out} AND NOT {is_delete}, NULL, {place})) {of_key}"
+        );
+        computed.push((&column.name, last));
+        unknown.push(format!("if({is_left_out} AND {name} IS NULL, {text}, NULL)"));
+    }
+    let rows = filtered(with_columns(changes, computed)?, Expr::attribute([&is_kept]));
+
+    let unknown = format!("array_compact(array({}))", unknown.join(", "));
+    let rows = with_columns(rows, [(UNAVAILABLE, format!("if(size({unknown}) > 0, {unknown}, NULL)"))])?;
+    let kept = columns.fields.iter().filter(|column| column.name != OP);
+    Ok(projected(rows, kept.map(|column| Expr::attribute([&column.name])).collect()))
+}
+
+/// Leaves out the changes that a mark of their origin ends.
+fn after_marks(changes: Relation, unique: &str) -> Result<Relation, SparkError> {
+    let [truncation, snapshot, incremental] = ["t", "s", "i"].map(|name| format!("{name}_{unique}"));
+    let of_origin = format!("OVER (PARTITION BY {ORIGIN})");
+    let is_snapshot = "_op = 'r' AND startswith(_key, '#')";
+    let time = format!("if({is_snapshot} AND {}, _source.committed_at, NULL)", Flag::Incremental.condition());
+    let mark = own_mark();
+    let marks = [
+        (&*truncation, format!("max(if(_op = 't', {mark}, NULL)) {of_origin}")),
+        (&*snapshot, format!("max(if({is_snapshot}, {mark}, NULL)) {of_origin}")),
+        (&*incremental, format!("named_struct('first', min({time}) {of_origin}, 'last', max({time}) {of_origin})")),
+    ];
+    let is_truncated = truncated_by(&truncation);
+    let is_replaced = replaced_by(&snapshot);
+    let is_whole = Flag::WholeSnapshots.condition();
+    let message = literal(NEW_SNAPSHOT);
+    let remains = format!(
+        "CASE WHEN _key IS NULL OR {is_truncated} THEN false WHEN NOT {is_replaced} THEN true
+            WHEN {is_whole} AND NOT {incremental}.last <=> {snapshot}.committed_at THEN false
+            ELSE raise_error({message} || unix_millis(least({incremental}.first, {snapshot}.committed_at))) END"
+    );
+    Ok(filtered(with_columns(changes, marks)?, expression(&remains)?))
+}
+
+/// Leaves out the replayed dead letters that are older than their row. Fails if a key does not name one row.
+fn without_replays(changes: Relation, unique: &str) -> Result<Relation, SparkError> {
+    let [is_replayed, holder, is_unmatched] = ["r", "h", "u"].map(|name| format!("{name}_{unique}"));
+    let so_far = format!("OVER ({IN_OFFSET_ORDER})");
+    let commit = "struct(_source.committed_at, _source.position)";
+    // Of equal commits the first is the greatest.
+    let first_commit = "struct(_source.committed_at, _source.position, -_source.offset)";
+    let replayed = format!(
+        "{first_commit} < max({first_commit}) {so_far} AND coalesce(_source.captured_ns < max(_source.captured_ns) {so_far},
+            _source.timestamp < max(_source.timestamp) {so_far})"
+    );
+    let earlier_row = format!(
+        "lag(named_struct('origin', if(_op IN ('d', 'tombstone'), '', {ORIGIN}), 'committed', {commit})) {so_far}"
+    );
+    let form = format!("if(_op = 'tombstone', NULL, nullif({KEY_FORM}, ''))");
+    let first_form = format!("min_by({form}, if({form} IS NULL, NULL, struct(_source.timestamp, _source.offset)))");
+    let unmatched =
+        format!("_op <> 'c' AND row_number() {so_far} = 1 AND {form} <> {first_form} OVER (PARTITION BY {ORIGIN})");
+    let columns = [(&*is_replayed, replayed), (&*holder, earlier_row), (&*is_unmatched, unmatched)];
+
+    let [changed_key, shared_key] = [CHANGED_KEY, SHARED_KEY].map(literal);
+    let remains = format!(
+        "CASE WHEN _op = 'tombstone' OR startswith(_key, '#') THEN true WHEN {is_replayed} THEN false
+            WHEN {is_unmatched} THEN raise_error({changed_key})
+            WHEN _op IN ('c', 'r') AND {ORIGIN} <> '' AND {holder}.origin NOT IN ('', {ORIGIN})
+                AND ({commit} >= {holder}.committed OR split_part({ORIGIN}, '/', 1) <> split_part({holder}.origin, '/', 1))
+                THEN raise_error({shared_key} || {holder}.origin || ' and ' || {ORIGIN})
+            ELSE true END"
+    );
+    Ok(filtered(with_columns(changes, columns)?, expression(&remains)?))
+}
+
+fn with_columns<'a>(
+    input: Relation,
+    columns: impl IntoIterator<Item = (&'a str, String)>,
+) -> Result<Relation, SparkError> {
+    let named =
+        |(name, sql): (&str, String)| Ok(NamedExpr { name: name.to_owned(), expr: expression(&sql)?, metadata: None });
+    let columns = columns.into_iter().map(named).collect::<Result<_, SparkError>>()?;
+    Ok(RelationNode::WithColumns { input: Box::new(input), columns }.into())
+}

@@ -1,0 +1,91 @@
+//! The field `_source.run`: which task of Debezium has read a change, from where, and how.
+//!
+//! It is one text, `ID|ORIGIN|LOG|KEY FORM|FLAGS`, because tables, checkpoints and the statements of users depend on the type
+//! of `_source`. An unknown part is empty. Rows of earlier builds have only the id.
+
+/// The parts in SQL.
+pub(super) const ID: &str = "split_part(coalesce(_source.run, ''), '|', 1)";
+pub(super) const ORIGIN: &str = "split_part(coalesce(_source.run, ''), '|', 2)";
+pub(super) const LOG: &str = "split_part(coalesce(_source.run, ''), '|', 3)";
+pub(super) const KEY_FORM: &str = "split_part(coalesce(_source.run, ''), '|', 4)";
+
+#[derive(Debug, Clone, Copy)]
+pub enum Flag {
+    /// The change is a row of an incremental snapshot.
+    Incremental,
+    /// Other rows can have its position, which so does not link the two records of a changed key.
+    SharedPosition,
+    /// The topic's sample has had more than one origin.
+    SeveralOrigins,
+    /// It was read with the option `wholeSnapshots`.
+    WholeSnapshots,
+}
+
+impl Flag {
+    fn letter(self) -> char {
+        match self {
+            Self::Incremental => 'i',
+            Self::SharedPosition => 'p',
+            Self::SeveralOrigins => 'o',
+            Self::WholeSnapshots => 'w',
+        }
+    }
+
+    pub(super) fn condition(self) -> String {
+        format!("contains(split_part(_source.run, '|', 5), '{}')", self.letter())
+    }
+}
+
+/// The SQL that computes each part.
+pub struct RunParts<'a> {
+    pub id: &'a str,
+    pub origin: &'a str,
+    pub log: &'a str,
+    pub key_form: &'a str,
+    /// Each flag has the condition under which it is set.
+    pub flags: &'a [(Flag, &'a str)],
+}
+
+impl RunParts<'_> {
+    /// The SQL of the whole field.
+    pub fn joined(&self) -> String {
+        let texts = [self.id, self.origin, self.log, self.key_form];
+        let texts = texts.map(|sql| format!("replace(coalesce({sql}, ''), '|', '%7C'), '|'"));
+        let flags = self.flags.iter().map(|(flag, condition)| format!("if({condition}, '{}', '')", flag.letter()));
+        format!("concat({})", Vec::from_iter(texts.into_iter().chain(flags)).join(", "))
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Run {
+    pub(super) id: String,
+    /// The server, the database, the schema and the table, with slashes between them.
+    pub(super) origin: String,
+    pub(super) log: String,
+    /// A letter for the type of each value of the key, or `#` without a key.
+    pub(super) key_form: String,
+    flags: String,
+}
+
+impl Run {
+    pub(super) fn parse(text: &str) -> Self {
+        let mut parts = text.split('|').map(str::to_owned);
+        let [id, origin, log, key_form] = std::array::from_fn(|_| parts.next().unwrap_or_default());
+        // Earlier builds have taken every snapshot for a whole one.
+        let flags = parts.next().unwrap_or_else(|| Flag::WholeSnapshots.letter().into());
+        Self { id, origin, log, key_form, flags }
+    }
+
+    pub(super) fn has(&self, flag: Flag) -> bool {
+        self.flags.contains(flag.letter())
+    }
+
+    pub(super) fn server(&self) -> &str {
+        self.origin.split('/').next().unwrap_or_default()
+    }
+}
+
+/// Whether two parts are known and not the same.
+pub(super) fn differ(own: &str, other: &str) -> bool {
+    !own.is_empty() && !other.is_empty() && own != other
+}

@@ -1,0 +1,70 @@
+//! The field `source` of a change: its table, and its place in the log, which each connector names in its own way.
+
+use super::value::Value;
+
+#[derive(Debug, Default)]
+pub(super) struct Source {
+    /// The server's logical name, the database, the schema and the table, with slashes between them.
+    pub(super) origin: Option<String>,
+    /// Positions of different logs cannot be compared. Most connectors do not name their log.
+    pub(super) log: Option<String>,
+    pub(super) position: Option<i64>,
+    /// Whether the changes of a whole transaction can have this position.
+    pub(super) is_position_shared: bool,
+    /// What tells the changes of one position apart, as far as the connector says.
+    pub(super) event: Option<String>,
+    pub(super) committed_us: Option<i64>,
+    pub(super) is_incremental: bool,
+}
+
+impl Source {
+    pub(super) fn of(source: &Value) -> Self {
+        let names = ["name", "db", "schema", "table"].map(|name| source.text(name).unwrap_or_default());
+        let mut own = Self {
+            origin: (!names[3].is_empty()).then(|| names.join("/")),
+            committed_us: source.integer("ts_us").or_else(|| source.integer("ts_ms")?.checked_mul(1000)),
+            is_incremental: source.text("snapshot") == Some("incremental"),
+            ..Self::default()
+        };
+        match (source.text("connector"), source.get("lsn"), source.text("file")) {
+            (_, Some(Value::Int(lsn)), _) => own.position = Some(*lsn),
+            (_, _, Some(file)) => own.read_binlog(source, file),
+            (Some("sqlserver"), ..) => own.read_sql_server(source),
+            (Some("oracle"), ..) => {
+                own.position = source.integer("scn");
+                own.is_position_shared = true;
+            }
+            _ => {}
+        }
+        if own.position.is_none() {
+            // A repeated record has the same fields, whichever of them name its place.
+            let mut fields = source.clone();
+            fields.remove("version");
+            own.event = Some(fields.to_json().to_string());
+        }
+        own
+    }
+
+    /// The position of MySQL and MariaDB has the number of the file before the offset in it.
+    fn read_binlog(&mut self, source: &Value, file: &str) {
+        // A truncation has the table's name as its statement spells it.
+        self.origin = self.origin.as_deref().map(str::to_lowercase);
+        let Some((name, number)) = file.rsplit_once('.') else { return };
+        let start = number.parse::<i64>().ok().and_then(|number| number.checked_mul(1 << 38));
+        self.position = start.and_then(|start| start.checked_add(source.integer("pos")?));
+        // The rows of a snapshot have the id 0.
+        self.log = source.integer("server_id").filter(|id| *id != 0).map(|id| format!("{id} {name}"));
+        self.event = source.integer("row").filter(|row| *row > 0).map(|row| row.to_string());
+    }
+
+    /// The position is that of the commit. An LSN has 80 bits, of which those beyond a BIGINT name the log.
+    fn read_sql_server(&mut self, source: &Value) {
+        let digits = source.text("commit_lsn").unwrap_or_default().replace(':', "");
+        let Ok(lsn) = u128::from_str_radix(&digits, 16) else { return };
+        self.position = i64::try_from(lsn % (1 << 63)).ok();
+        self.log = Some((lsn >> 63).to_string());
+        self.is_position_shared = true;
+        let number = source.integer("event_serial_no").unwrap_or_default();
+        self.event = source.text("change_lsn").map(|change| format!("{change} {number}"));
+    }
+}

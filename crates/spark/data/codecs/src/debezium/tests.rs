@@ -1,0 +1,54 @@
+use andiron_plan::types::from_ddl;
+use andiron_values::Options;
+
+use super::Columns;
+use super::fit::Rules;
+use super::schema::Schema;
+use super::source::Source;
+use super::value::Value;
+
+fn json(text: &str) -> Value {
+    Value::parse(text.as_bytes()).unwrap()
+}
+
+#[test]
+fn a_value_of_another_type_needs_a_hint_unless_its_column_shows_it_unchanged() {
+    let rules = Rules::parse(&Options::default()).unwrap();
+    let text = r#"{"type": "string"}"#;
+    let decimal = r#"{"type": "bytes", "name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": "0"}}"#;
+    for (schema, value, column, fits) in [
+        (text, r#""501""#, "int", true),
+        (text, r#""00501""#, "int", false),
+        (text, r#""1e3""#, "bigint", false),
+        (text, r#""1.50""#, "double", false),
+        (text, r#""1.50""#, "decimal(4,2)", true),
+        (text, r#""1.5""#, "decimal(4,2)", false),
+        (text, r#""2024-01-02""#, "date", true),
+        (text, r#""2024-1-2""#, "date", false),
+        (text, r#""2024-01-02 03:04:05""#, "timestamp_ntz", false),
+        (r#"{"type": "int32"}"#, "20240", "date", false),
+        (decimal, "0.100000000000000001", "double", false),
+        (r#"{"type": "array", "items": {"type": "string"}}"#, r#"["01"]"#, "array<int>", false),
+        (r#"{"type": "map", "values": {"type": "double"}}"#, "[[1, 0.5]]", "map<string,double>", true),
+    ] {
+        let schema = Schema::of_json(&json(schema)).unwrap();
+        let fit = |is_hinted| rules.fit(json(value), Some(&schema), &from_ddl(column).unwrap(), is_hinted).is_ok();
+        assert_eq!([fit(false), fit(true)], [fits, true], "{value} as {column}");
+    }
+}
+
+#[test]
+fn positions_of_sql_server_ascend_within_one_log() {
+    let source = |lsn: &str| Source::of(&json(&format!(r#"{{"connector": "sqlserver", "commit_lsn": "{lsn}"}}"#)));
+    let [first, last, next] =
+        ["00000027:ffffffff:ffff", "00007fff:00000000:0001", "00008000:00000000:0001"].map(source);
+    assert!(first.position.unwrap() < last.position.unwrap());
+    assert_eq!(first.log, last.log);
+    assert_ne!(last.log, next.log);
+}
+
+#[test]
+fn a_delete_of_mongodb_is_no_change_of_a_table() {
+    let record = br#"{"op": "d", "before": null, "source": {"connector": "mongodb"}}"#;
+    assert_eq!(Columns::new(None).of(record).unwrap(), None);
+}
