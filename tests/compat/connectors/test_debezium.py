@@ -127,12 +127,12 @@ def test_a_mirror_equals_the_model_in_whatever_order_the_partitions_arrive(andir
         table.change(30)
         for partition in table.draw.sample(range(PARTITIONS), PARTITIONS):
             flush(topic, table, [partition])
-            mirror(topic, tmp_path, "--no-dead-letters")
+            mirror(topic, tmp_path, "--option", "wholeSnapshots=true")
         assert rows(mirrored(spark, tmp_path)) == ordered(table.rows)
     assert mirrored(spark, tmp_path).where("_unavailable IS NOT NULL").count() == 0
 
     # Without a mirror a value that stayed with the old key is named as missing.
-    found = [row.asDict() for row in current(spark, topic).drop("_key", "_source").collect()]
+    found = [row.asDict() for row in current(spark, topic, wholeSnapshots=True).drop("_key", "_source").collect()]
     missing = {row["id"]: dict.fromkeys(row.pop("_unavailable") or []) for row in found}
     moved = {json.loads(row._key)[0] for row in spark.read.option("debezium", True).table(f"kafka.`{topic.name}`")
              .where("_op = 'c' AND _unavailable IS NOT NULL").collect()}
@@ -213,12 +213,13 @@ def test_records_that_do_not_fit_are_dead_letters(andiron, spark, tmp_path):
            "only in case": ('{"id": 1}', change("u", 7, id=1, ID=2)),
            "does not know the schema id": ('{"id": 1}', bytes(5))}
     topic.send([*good, *bad.values()])
-    assert "10 records, 8 of them to" in mirror(topic, tmp_path / "table", "--option", "schemaHints=price DECIMAL(6,2)")
+    words = ["--dead-letter-topic", topic.dead, "--option", "schemaHints=price DECIMAL(6,2)"]
+    assert "10 records, 8 of them to" in mirror(topic, tmp_path / "table", *words)
     assert sorted(map(tuple, mirrored(spark, tmp_path / "table").select("id", "price", "value__key", "note", "_unavailable").collect())) == [
         (1, Decimal("12.50"), "own", None, None), (2, Decimal("12.50"), None, None, ["note"])]
     letters = sorted(map(origin, topic.read(topic.dead)), key=lambda letter: int(letter["offset"]))
     assert [(text, letter["message"]) for text, letter in zip(bad, letters, strict=True) if text not in letter["message"]] == []
-    assert "A record cannot be decoded" in mirror(topic, tmp_path / "strict", "--no-dead-letters", code=1)
+    assert "A record cannot be decoded" in mirror(topic, tmp_path / "strict", code=1)
 
 
 def test_envelopes_stay_for_queries_and_tables_that_have_them(andiron, spark, tmp_path):

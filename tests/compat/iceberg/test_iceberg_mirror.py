@@ -124,7 +124,7 @@ def test_a_mirror_equals_the_captured_table_in_whatever_order_the_partitions_arr
         table.change(25)
     for partition in table.draw.sample(range(PARTITIONS), PARTITIONS):
         flush(topic, table, [partition])
-        lake.mirror(topic, "--no-dead-letters", "--partition-by", "bucket(2, id)")
+        lake.mirror(topic, "--option", "wholeSnapshots=true", "--partition-by", "bucket(2, id)")
     assert captured_rows(lake.spark.table(lake.name)) == ordered(table.rows)
 
 

@@ -69,14 +69,14 @@ def expected_rows(form, table):
     }[table.replace("whole", "toasted")])
 
 
-def generated(server, form, seed, has_key=True):
+def generated(server, form, seed, has_key=True, **options):
     topic = Topic(server, PARTITIONS)
 
     def avro(part, fields, value):
         schema = avro_schema(part, fields)
         return framed(register(topic, part, json.dumps(schema)), schema, value)
 
-    return topic, Table(seed, {"avro": avro, "schemas": json_with_schema, "plain": plain_json}[form], has_key)
+    return topic, Table(seed, {"avro": avro, "schemas": json_with_schema, "plain": plain_json}[form], has_key, **options)
 
 
 def flush(topic, table, partitions=range(PARTITIONS)):

@@ -1,0 +1,180 @@
+"""A mirror of Debezium's records equals its database, or fails and names the cause. SEED and HISTORIES choose the histories."""
+import itertools
+import json
+import os
+import re
+import subprocess
+
+import pytest
+from debezium_changes import CONNECTORS, PARTITIONS, TYPES
+from debezium_topics import flush, generated, ordered
+from job_commands import Jobs
+from samples import sample
+
+pytestmark = pytest.mark.spark
+
+FORMATS = ["delta", "iceberg"]
+SEEDS = [int(os.environ.get("SEED", 0)) + n for n in range(int(os.environ.get("HISTORIES", 48)))]
+PAIRS = list(itertools.permutations(TYPES, 2))
+
+
+class Mirror:
+    def __init__(self, server, folder, format="delta", form="schemas", seed=1, **options):
+        self.topic, self.table = generated(server, form, seed, **options)
+        self.jobs = Jobs(server.binary, server.remote, folder)
+        self.name = f"delta.`{folder}/t`" if format == "delta" else f"iceberg.kafka.`{self.topic.name}`"
+        self.words = ["mirror", self.topic.name, *([folder / "t"] if format == "delta" else ["--format", format])]
+
+    def run(self, partitions=range(PARTITIONS), **options):
+        """Sends the records and catches up. Returns the error, or an empty text."""
+        flush(self.topic, self.table, partitions)
+        words = [word for name, value in options.items() for word in ("--option", f"{name}={value}")]
+        command = self.topic.command(*self.words, "--available-now", "--conf", "spark.sql.session.timeZone=Asia/Tokyo", *words)
+        done = subprocess.run(command, capture_output=True, text=True, timeout=600, check=False)
+        return f"{done.returncode} {done.stderr}" if done.returncode else ""
+
+    def current(self, options=""):
+        return f"kafka.`{self.topic.name}` WITH (debezium = true, latestPerKey = true{options})"
+
+    def select(self, columns, table=None):
+        lines = self.jobs.ok("sql", "--json", "--conf", "spark.sql.session.timeZone=UTC", f"SELECT {columns} FROM {table or self.name}")
+        return ordered(map(json.loads, lines.splitlines()))
+
+    def check(self, columns="id, n", table=None):
+        assert self.select(columns, table) == ordered({name: row[name] for name in columns.split(", ")} for row in self.table.rows)
+
+    def query_error(self):
+        return self.jobs.error("sql", f"SELECT id FROM {self.current()}")
+
+    def forget_origins(self):
+        """Gives the rows the form in which e9cffc57 stores them."""
+        self.jobs.ok("sql", f"UPDATE {self.name} SET _source.run = split_part(_source.run, '|', 1)")
+
+
+@pytest.mark.parametrize("seed", sample(SEEDS, SEEDS[:4]))
+def test_a_mirror_follows_routed_tables_through_failovers_and_replays(andiron, tmp_path, seed):
+    mirror = Mirror(andiron, tmp_path, FORMATS[seed % 7 % 2], ["schemas", "avro", "plain"][seed // 4 % 3], seed,
+                    has_key=seed % 5 not in (2, 4), connector=CONNECTORS[seed % 4], origins=3 - seed % 11 % 3)
+    for first in [range(PARTITIONS), [seed % PARTITIONS]]:
+        mirror.table.history()
+        assert not mirror.run(first, wholeSnapshots=True)
+    assert not mirror.run(wholeSnapshots=True)
+    mirror.check("id, n, note, tags")
+    mirror.check(table=mirror.current(", wholeSnapshots = true"))
+
+
+@pytest.mark.parametrize("is_in_one_batch", sample([False, True], [False]))
+def test_a_second_snapshot_of_a_table_without_a_key_needs_an_option(andiron, tmp_path, is_in_one_batch):
+    mirror = Mirror(andiron, tmp_path, has_key=False)
+    mirror.table.change(8)
+    assert is_in_one_batch or not mirror.run()
+    mirror.table.snapshot(3)
+    mirror.table.change(3)
+    [time] = set(re.findall(r"skipSnapshotsFrom=(\d+)", mirror.run()))
+    assert f"skipSnapshotsFrom={time}" in mirror.query_error()
+    assert not mirror.run(skipSnapshotsFrom=time)
+    mirror.check()
+
+
+def test_an_incremental_snapshot_is_never_whole(andiron, tmp_path):
+    mirror = Mirror(andiron, tmp_path)
+    source = {"connector": "postgresql", "table": "t", "snapshot": "incremental"}
+    mirror.topic.send(json.dumps({"op": "r", "after": {"id": n}, "source": {**source, "ts_ms": n}}) for n in (5, 6, 7))
+    assert "skipSnapshotsFrom=5" in mirror.run(wholeSnapshots=True)
+    assert "skipSnapshotsFrom=5" in mirror.jobs.error("sql", f"SELECT id FROM {mirror.current(', wholeSnapshots = true')}")
+
+
+def test_two_tables_with_one_key_are_refused_unless_they_are_declared_one(andiron, tmp_path):
+    mirror = Mirror(andiron, tmp_path)
+    mirror.topic.send(("1", json.dumps({"op": "c", "after": {"id": 1, "n": n}, "source": {"connector": "postgresql", "table": f"t{n}", "lsn": n}}))
+                      for n in (1, 2))
+    assert "/t1 and ///t2" in mirror.run() and "/t1 and ///t2" in mirror.query_error()
+    assert not mirror.run(singleOrigin=True)
+    assert mirror.select("n") == [{"n": 2}]
+
+
+@pytest.mark.parametrize("format", sample(FORMATS, FORMATS[:1]))
+@pytest.mark.parametrize("origins", [1, 2])
+def test_rows_without_an_origin_are_truncated_only_in_a_topic_of_one_table(andiron, tmp_path, format, origins):
+    mirror = Mirror(andiron, tmp_path, format, origins=origins)
+    mirror.table.change(20)
+    assert not mirror.run()
+    mirror.forget_origins()
+    mirror.table.truncate()
+    if origins == 1:
+        assert not mirror.run()
+        mirror.check()
+    else:
+        assert "stored without their origin" in mirror.run()
+
+
+@pytest.mark.parametrize("pair", sample(PAIRS, [("int", "varchar"), ("timestamptz", "varchar"), ("timestamp", "datetime2")]), ids="-".join)
+def test_a_column_of_another_type_has_its_values_at_the_latest_with_a_hint(andiron, tmp_path, pair):
+    mirror = Mirror(andiron, tmp_path, FORMATS[PAIRS.index(pair) % 2])
+    types = [TYPES[name] for name in pair]
+    for id, of in enumerate(types):
+        mirror.table.put("c", {"id": id, "v": of.value}, v=of.schema)
+        if error := mirror.run():
+            assert id == 1 and "the column v has the type" in error
+            assert not mirror.run(schemaHints="v STRING")
+    found = mirror.select("id, string(v) AS v")
+    assert all(of.is_shown_as(row["v"]) for of, row in zip(types, found, strict=True)), found
+
+
+@pytest.mark.parametrize("format", sample(FORMATS, FORMATS[:1]))
+def test_hints_give_a_date_a_time_and_then_a_zone(andiron, tmp_path, format):
+    mirror = Mirror(andiron, tmp_path, format)
+    for id, (name, hint) in enumerate({"date": "DATE", "timestamp": "TIMESTAMP_NTZ", "timestamptz": "TIMESTAMP"}.items()):
+        mirror.table.put("c", {"id": id, "v": TYPES[name].key}, v=TYPES[name].schema)
+        assert not mirror.run(schemaHints=f"v {hint}")
+    assert mirror.select("typeof(v) AS type, string(v) AS v") == [{"type": "timestamp", "v": "2024-01-02 00:00:00"}] * 3
+
+
+@pytest.mark.parametrize("pair", sample(PAIRS, [("int", "varchar"), ("date", "timestamp"), ("int", "numeric")]), ids="-".join)
+def test_a_key_of_another_type_finds_its_row_or_fails(andiron, tmp_path, pair):
+    mirror = Mirror(andiron, tmp_path)
+    old, new = (TYPES[name] for name in pair)
+    mirror.table.put("c", {"id": old.key}, id=old.schema)
+    assert not mirror.run()
+    if PAIRS.index(pair) % 2 == 0 and old.family != "time":
+        mirror.forget_origins()
+    mirror.table.put("d", {"id": new.key}, id=new.schema)
+    if old.family == new.family == "number" or set(pair) == {"timestamp", "datetime2"}:
+        assert not mirror.run()
+        assert mirror.select("id") == []
+    else:
+        assert "key have changed" in mirror.run() and "key have changed" in mirror.query_error()
+
+
+def test_a_change_that_does_not_fit_is_the_error_of_its_job(andiron, tmp_path):
+    mirror = Mirror(andiron, tmp_path)
+    words = [*mirror.words, "--name", "captured", "--interval", "100ms"]
+    mirror.table.put("c", {"id": 1, "v": 1})
+    flush(mirror.topic, mirror.table)
+    mirror.jobs.ok(*words)
+    mirror.table.put("u", {"id": 1, "v": "01"}, v="string")
+    flush(mirror.topic, mirror.table)
+    mirror.jobs.wait("captured", lambda job: "the column v has the type INT" in str(job["error"]))
+
+    mirror.jobs.ok(*words, "--dead-letter-topic", mirror.topic.dead)
+    mirror.jobs.wait("captured", lambda job: "differs from its database" in str(job["error"]), state="running")
+
+    mirror.jobs.ok(*words, "--option", "schemaHints=v STRING")
+    mirror.topic.run("dead-letters", "replay", mirror.topic.dead)
+    mirror.jobs.wait_for_rows(f"SELECT v FROM {mirror.name}", [{"v": "01"}])
+    mirror.jobs.wait("captured", state="running", error=None)
+    mirror.jobs.remove_all()
+
+
+@pytest.mark.parametrize("format", sample(FORMATS, FORMATS[:1]))
+def test_a_batch_beyond_memory_keeps_the_values_that_updates_leave_out(start, tmp_path, format):
+    mirror = Mirror(start(overrides=["andiron.query.memory.bytes=20000000"], cwd=tmp_path), tmp_path, format)
+    table = mirror.table
+    table.values = lambda: {"n": 0, "note": "large " + table.draw.randbytes(20_000).hex(), "tags": None}
+    for id in range(600):
+        table.insert(id)
+    for n in (1, 2):
+        for row in table.rows[::3 - n]:
+            table.update(row, {"n": n, **({"id": row["id"] + 1000} if row["id"] % 50 == 0 else {})})
+        assert not mirror.run()
+    assert mirror.select("id, n, right(note, 16) AS note") == ordered({"id": row["id"], "n": 2, "note": row["note"][-16:]} for row in table.rows)
