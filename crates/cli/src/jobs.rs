@@ -2,20 +2,20 @@
 
 pub(crate) mod client;
 pub(crate) mod output;
+mod rewind;
 mod time;
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use andiron_jobs::api::{JobError, JobStatus, Request, Response, State};
-use andiron_jobs::job::Rewind;
 use andiron_tools::print::{print_json, print_line};
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
 use crate::status::Server;
-use client::{JobsClient, new_id, unexpected};
+use client::{JobsClient, unexpected};
 
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -49,20 +49,8 @@ enum Command {
     Stop(Named),
     /// Start a job that is stopped, done or set aside
     Start(Named),
-    /// Move a job's offsets, state and Delta tables back to a time, and leave it stopped
-    Rewind {
-        #[command(flatten)]
-        job: Named,
-        /// A time such as 2026-01-31T08:00:00Z, without a zone in this machine's; a duration before now, such as 2h; or start
-        #[arg(long, value_name = "TIME", value_parser = time::parse, allow_hyphen_values = true)]
-        to: i64,
-        /// Only show what would happen (default)
-        #[arg(long, conflicts_with = "execute")]
-        dry_run: bool,
-        /// Carry it out
-        #[arg(long)]
-        execute: bool,
-    },
+    /// Move the offsets, state and tables of jobs back to a time, or start them over, and leave them stopped
+    Rewind(rewind::RewindJobs),
     /// Stop a job and forget it; its tables and checkpoints stay
     Remove(Named),
 }
@@ -89,7 +77,7 @@ impl Jobs {
                 Command::Logs { job, follow } => self.print_log(client, &job.name, *follow).await?,
                 Command::Stop(Named { name }) => self.stop(client, name).await?,
                 Command::Start(Named { name }) => self.start(client, name).await?,
-                Command::Rewind { job, to, execute, .. } => self.rewind(client, &job.name, *to, *execute).await?,
+                Command::Rewind(rewind) => rewind.run(client, self.json).await?,
                 Command::Remove(Named { name }) => {
                     client.call(&Request::Remove { name: name.clone() }).await?;
                     client.wait(name, |job| job.state != State::Stopping && job.state != State::Waiting).await?;
@@ -149,30 +137,6 @@ impl Jobs {
             bail!("{name} has failed, and keeps trying: {}", error.text);
         }
         self.print_state(&job);
-        Ok(())
-    }
-
-    async fn rewind(&self, client: &mut JobsClient, name: &str, to_ms: i64, executes: bool) -> anyhow::Result<()> {
-        let Response::Plan(plan) = client.call(&Request::PlanRewind { name: name.to_owned(), to_ms }).await? else {
-            return Err(unexpected());
-        };
-        if !self.json {
-            output::print_plan(&plan);
-        }
-        if executes {
-            let id = new_id();
-            client.call(&Request::Rewind { name: name.to_owned(), rewind: Rewind { id: id.clone(), to_ms } }).await?;
-            client.outcome(name, &id).await?;
-        }
-        match (self.json, executes) {
-            (true, _) => {
-                print_json(&json!({"name": name, "toMs": to_ms, "executed": executes, "queries": plan.queries}))
-            }
-            (false, true) => print_line(format_args!(
-                "Rewound {name}. It is stopped; submit it again, or run `andiron jobs start {name}`"
-            )),
-            (false, false) => print_line("This was a dry run; add --execute to rewind"),
-        }
         Ok(())
     }
 }

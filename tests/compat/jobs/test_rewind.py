@@ -334,6 +334,58 @@ def test_records_that_are_gone_are_refused_with_the_earliest_time(jobs):
     assert "the topic gone was deleted and created again" in jobs.refusal("gone", times[1])
     assert jobs.values("gone") == [1, 2, 3]
 
+    assert "it was deleted and created again" in jobs.ok("jobs", "rewind", "gone", "--full-refresh", "--execute")
+    jobs.finish("gone", "copy.sql", copy(jobs, "gone"), *ONCE)
+    assert jobs.values("gone") == [7, 8, 9]
+
+
+def test_a_full_refresh_reads_what_retention_has_left_with_new_types(jobs):
+    def run():
+        jobs.finish("fresh", "fresh.sql", "CREATE STREAMING TABLE amounts AS SELECT n AS v FROM STREAM kafka.amounts;", *ONCE, *INTERRUPTS)
+        return jobs.values("amounts")
+
+    jobs.create("amounts")
+    jobs.send("amounts", [1, 2])
+    assert run() == [1, 2]
+    jobs.send("amounts", [1.5])
+    [deleted] = jobs.admin.delete_records([TopicPartition("amounts", 0, 1)]).values()
+    deleted.result(60)
+    assert "--full-refresh" in jobs.refusal("fresh", "start")
+    assert "the job writes no table other" in jobs.error("jobs", "rewind", "fresh", "--full-refresh", "--table", "other")
+    assert "it has lost 1 offset at its start" in jobs.ok("jobs", "rewind", "fresh", "--full-refresh")
+    assert jobs.values("amounts") == [1, 2]
+
+    jobs.ok("jobs", "rewind", "fresh", "--full-refresh", "--table", "amounts", "--execute")
+    assert run() == [1.5, 2]
+    jobs.rewind("fresh", "start")
+    assert run() == [1.5, 2]
+
+
+def test_a_running_reader_goes_back_with_its_writer_to_a_point_that_the_default_keeps(jobs):
+    few = ("--conf", "spark.sql.streaming.minBatchesToRetain=1", *ONE_POINT)
+    times = three_runs(jobs, "upper", *few)
+    jobs.submit("lower", "lower.sql", "CREATE STREAMING TABLE lower AS SELECT v FROM STREAM upper;")
+    wait_for("the rows", lambda: jobs.values("lower") == [1, 2, 3])
+    assert "NOT UNDONE: The job lower streams from the table" in jobs.ok("jobs", "rewind", "upper", "--to", times[0])
+    assert "named twice" in jobs.error("jobs", "rewind", "upper", "upper", "--to", "start")
+
+    plans = json.loads(jobs.ok("jobs", "rewind", "lower", "upper", "--to", times[0], "--execute", "--json"))
+    targets = [(plan["name"], query["batch"], query["warnings"]) for plan in plans for query in plan["queries"]]
+    assert targets == [("upper", 0, []), ("lower", None, [])]
+    jobs.ok("jobs", "start", "lower")
+    jobs.finish("upper", "copy.sql", copy(jobs, "upper", 10), *ONCE)
+    wait_for("the corrected rows", lambda: jobs.values("lower") == [1, 20, 30])
+    assert jobs.all()["lower"]["restarts"] == 0
+
+
+def test_replayed_dead_letters_are_named_also_if_the_query_no_longer_writes_any(jobs):
+    jobs.send("letters", [1, "x"])
+    for options in "valueSchema = 'n INT', deadLetterTopic = 'rejected'", "valueSchema = 'n STRING'":
+        text = f"CREATE STREAMING TABLE letters AS SELECT string(n) AS v FROM STREAM kafka.letters WITH ({options});"
+        jobs.finish("letters", "letters.sql", text, *ONCE)
+    [warning] = jobs.plan("letters", "start")["letters"]["warnings"]
+    assert "replayed from the topic rejected" in warning
+
 
 def test_tables_that_cannot_go_back_are_refused_with_the_earliest_time(jobs):
     times, table = three_runs(jobs, "tables"), f"delta.`{jobs.folder}/tables`"
@@ -349,7 +401,7 @@ def test_tables_that_cannot_go_back_are_refused_with_the_earliest_time(jobs):
 
 
 def test_a_time_before_the_retained_batches_is_refused_and_the_start_is_not(jobs):
-    times = three_runs(jobs, "pruned", "--conf", "spark.sql.streaming.minBatchesToRetain=1")
+    times = three_runs(jobs, "pruned", "--conf", "spark.sql.streaming.minBatchesToRetain=1", "--conf", "spark.andiron.rewind.hours=0")
     error = jobs.refusal("pruned", times[0])
     assert "spark.andiron.rewind.hours" in error and earliest(jobs, "pruned", error) == times[1]
     [query] = jobs.rewind("pruned", times[0] - 1).values()

@@ -240,7 +240,7 @@ pub(super) async fn rewind(call: &Call<'_>, NewRewind { job, to, execute }: NewR
 
     let id = execute.then(|| Uuid::random().to_kafka());
     if let Some(id) = id.clone() {
-        change(call, "rewind job", &job, Request::Rewind { name, rewind: Rewind { id, to_ms } }).await?;
+        change(call, "rewind job", &job, Request::Rewind { name, rewind: Rewind::new(id, to_ms) }).await?;
     }
     let row = |QueryRewind { query, checkpoint, batch, time_ms, changes, warnings }| json!({"query": query, "checkpoint": checkpoint, "batch": batch.map(Exact), "time": time_ms, "changes": changes, "warnings": warnings});
     object! {"id": id, "queries": plan.queries.into_iter().map(row).collect::<Vec<_>>()}

@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use andiron_engine::conf::Conf;
 use andiron_engine::job::JobRun as _;
 use andiron_engine::without_panic;
-use andiron_jobs::api::{Answer, JobError, Request, Response};
+use andiron_jobs::api::{Answer, JobError, JobStatus, Request, Response, RewindPlan};
 use andiron_jobs::definition::{Definition, Program, check_name};
 use andiron_jobs::heartbeat::RunId;
+use andiron_jobs::job::RewindMode;
 
 use crate::pipeline;
-use crate::rewind;
+use crate::rewind::{self, NamedJob, OtherJob};
 use crate::run::Run;
 use crate::script;
 use crate::secrets;
@@ -33,7 +34,13 @@ fn failed(error: impl ToString) -> JobError {
 async fn handle(shared: Arc<Shared>, mut request: Request) -> Answer {
     match &mut request {
         Request::Heartbeat(_) => return Err(JobError::Invalid("only a node sends heartbeats".to_owned())),
-        Request::PlanRewind { name, to_ms } => return plan_rewind(&shared, name, *to_ms).await,
+        Request::PlanRewind { name, to_ms } => {
+            let mut plans = plan_rewinds(&shared, std::slice::from_ref(name), *to_ms, &RewindMode::Lossless).await?;
+            return Ok(Response::Plan(plans.pop().unwrap_or_default()));
+        }
+        Request::PlanRewinds { names, to_ms, mode } => {
+            return plan_rewinds(&shared, names, *to_ms, mode).await.map(Response::Plans);
+        }
         Request::Submit { name, node, definition, .. } => {
             *node = shared.options.member.node;
             definition.check()?;
@@ -73,7 +80,8 @@ async fn check(shared: &Arc<Shared>, name: &str, definition: &Definition) -> Res
     }
 }
 
-async fn plan_rewind(shared: &Arc<Shared>, name: &str, to_ms: i64) -> Answer {
+/// The job, and a run in which to plan its rewind.
+async fn rewindable(shared: &Arc<Shared>, name: &str) -> Result<(JobStatus, Arc<Run>), JobError> {
     let described = shared.options.server.coordinator(Request::Describe { name: name.to_owned() }).await?;
     let Response::Job { job, definition } = described else { return Err(failed("the coordinator sent no job")) };
     if job.queries.is_empty() {
@@ -86,9 +94,40 @@ async fn plan_rewind(shared: &Arc<Shared>, name: &str, to_ms: i64) -> Answer {
         )));
     }
 
-    let run = unassigned(shared, name, *definition).await?;
-    run.open();
-    let plan = without_panic(async { rewind::plan(&run.session()?, &job.queries, to_ms).await }).await;
-    run.close().await;
-    plan.map(Response::Plan).map_err(|error| failed(run.without_secrets(error.to_string())))
+    Ok((*job, unassigned(shared, name, *definition).await?))
+}
+
+async fn plan_rewinds(
+    shared: &Arc<Shared>,
+    names: &[String],
+    to_ms: i64,
+    mode: &RewindMode,
+) -> Result<Vec<RewindPlan>, JobError> {
+    let mut runs = Vec::new();
+    for (index, name) in names.iter().enumerate() {
+        if names[..index].contains(name) {
+            return Err(JobError::Invalid(format!("the job {name} is named twice")));
+        }
+        runs.push(rewindable(shared, name).await?);
+    }
+    let Response::Jobs(mut all) = shared.options.server.coordinator(Request::List).await? else {
+        return Err(failed("the coordinator sent no jobs"));
+    };
+    all.retain(|job| !names.contains(&job.name));
+    let others = Vec::from_iter(all.into_iter().map(|job| OtherJob { name: job.name, queries: job.queries }));
+
+    let plans = without_panic(async {
+        let mut jobs = Vec::new();
+        for (job, run) in &runs {
+            run.open();
+            jobs.push(NamedJob { name: job.name.clone(), session: run.session()?, queries: job.queries.clone() });
+        }
+        rewind::plan(&jobs, &others, to_ms, mode).await
+    });
+    let mut plans = plans.await.map_err(|error| error.to_string());
+    for (_, run) in &runs {
+        run.close().await;
+        plans = plans.map_err(|text| run.without_secrets(text));
+    }
+    plans.map_err(failed)
 }

@@ -5,14 +5,18 @@
 //! 2. Each checkpoint has the whole decision before the first change, and every later attempt follows that decision.
 //! 3. A rewind only adds entries to logs and lowers no number. A run that has lost its lease fails at its next write.
 //! 4. Each step can be repeated, and no query starts from a checkpoint whose rewind has begun and not ended.
-//! 5. No query keeps a batch that has read what another query of the job takes back.
+//! 5. No query keeps a batch that has read what another query takes back, in this job or in another.
+//! 6. Unless its mode says otherwise, it undoes only batches whose input can be read again.
 
 mod apply;
 mod decide;
 mod folder;
 mod history;
+mod jobs;
 mod recorder;
+mod refresh;
 mod sources;
+mod static_tables;
 mod tables;
 
 use std::sync::Arc;
@@ -20,15 +24,16 @@ use std::sync::Arc;
 use andiron_connector_api::checkpoint::CheckpointStore;
 use andiron_connector_api::connector::Pending;
 use andiron_connector_api::connector::rewind::{RewindableFormat, obstacle};
-use andiron_jobs::api::RewindPlan;
 use andiron_jobs::job::{Query, Rewind};
 use andiron_values::SparkError;
 use andiron_values::settings::{REWIND_COMPLETE, REWIND_INTERRUPTS};
 use futures::future::BoxFuture;
 
 use self::apply::Steps;
-use self::folder::{Decision, Folder};
+use self::decide::{Decided, Scope, Undone};
+use self::folder::Folder;
 use self::history::History;
+pub use self::jobs::{NamedJob, OtherJob, plan};
 use self::recorder::Recorder;
 use andiron_engine::{NewQuery, Recording, Session, StartHook};
 
@@ -56,11 +61,6 @@ fn stored_format(session: &Session, name: &str) -> Result<&'static dyn Rewindabl
 fn time_text(time_ms: i64) -> String {
     let time = chrono::DateTime::from_timestamp_millis(time_ms);
     time.map_or_else(|| time_ms.to_string(), |time| time.to_rfc3339_opts(chrono::SecondsFormat::Millis, true))
-}
-
-/// What a rewind would do, or why it is not possible. It changes nothing, and the queries may be running.
-pub fn plan<'a>(session: &'a Arc<Session>, queries: &'a [Query], to_ms: i64) -> Pending<'a, RewindPlan> {
-    Box::pin(async move { Ok(decision(session, queries, to_ms).await?.1) })
 }
 
 /// Carries out or completes a rewind of stopped queries. Returns them with their new positions.
@@ -97,7 +97,11 @@ async fn attempt(steps: &mut Steps<'_>, queries: &[Query], rewind: &Rewind) -> R
     }
     let decided = match stored {
         Some(decided) => decided,
-        None => decision(session, queries, rewind.to_ms).await.map_err(RewindError::Refused)?.0,
+        None => {
+            let scope = Scope { to_ms: rewind.to_ms, mode: &rewind.mode, undone_by_others: &Undone::new() };
+            let histories = refresh::histories(session, queries, scope.mode).await.map_err(RewindError::Refused)?;
+            decision(session, &histories, scope).await.map_err(RewindError::Refused)?.decision
+        }
     };
     let decided = steps.apply(decided).await.map_err(RewindError::Interrupted)?;
 
@@ -108,22 +112,22 @@ async fn attempt(steps: &mut Steps<'_>, queries: &[Query], rewind: &Rewind) -> R
     Ok(queries.iter().map(moved).collect())
 }
 
-async fn decision(session: &Session, queries: &[Query], to_ms: i64) -> Result<(Decision, RewindPlan), SparkError> {
-    let mut histories = Vec::new();
-    for query in queries {
-        histories.push(History::read(session, query).await?);
+async fn decision(session: &Session, histories: &[History<'_>], scope: Scope<'_>) -> Result<Decided, SparkError> {
+    if scope.mode.is_full_refresh() {
+        return decide::decide(session, histories, Scope { to_ms: 0, ..scope }).await;
     }
-    match decide::decide(session, &histories, to_ms).await {
+    match decide::decide(session, histories, scope).await {
         // Each further try would wait as long.
         Err(error) if error.is_timeout() => Err(error),
-        Err(error) => Err(error.with_note(&alternatives(session, &histories, to_ms).await)),
+        Err(error) => Err(error.with_note(&alternatives(session, histories, scope).await)),
         decided => decided,
     }
 }
 
-/// Names the earliest time after `to_ms` to which the queries can go back. What is gone for one time is mostly gone for
+/// Names the earliest later time to which the queries can go back. What is gone for one time is mostly gone for
 /// all earlier ones.
-async fn alternatives(session: &Session, histories: &[History<'_>], to_ms: i64) -> String {
+async fn alternatives(session: &Session, histories: &[History<'_>], scope: Scope<'_>) -> String {
+    let to_ms = scope.to_ms;
     let points = histories.iter().flat_map(|history| &history.points);
     let mut times = Vec::from_iter(points.map(|point| point.time_ms).filter(|time_ms| *time_ms > to_ms));
     times.sort_unstable();
@@ -131,7 +135,7 @@ async fn alternatives(session: &Session, histories: &[History<'_>], to_ms: i64) 
     let mut high = times.len();
     while low < high {
         let middle = low.midpoint(high);
-        match decide::decide(session, histories, times[middle]).await {
+        match decide::decide(session, histories, Scope { to_ms: times[middle], ..scope }).await {
             Ok(_) => high = middle,
             Err(_) => low = middle + 1,
         }
@@ -140,7 +144,7 @@ async fn alternatives(session: &Session, histories: &[History<'_>], to_ms: i64) 
         Some(time_ms) => format!("The earliest possible time is {}.", time_text(*time_ms)),
         None => "No later time is possible either.".to_owned(),
     };
-    let has_start = to_ms > 0 && decide::decide(session, histories, 0).await.is_ok();
+    let has_start = to_ms > 0 && decide::decide(session, histories, Scope { to_ms: 0, ..scope }).await.is_ok();
     format!("{earliest}{}", if has_start { " The job can also go back to its start." } else { "" })
 }
 
@@ -156,6 +160,15 @@ impl StartHook for Rewinds {
             Recorder::open(session, job.settings(), query).await.map(Some)
         })
     }
+}
+
+/// Whether a full refresh has started the query of this checkpoint over, and no batch was planned since.
+pub(crate) async fn is_refreshed(checkpoint: &CheckpointStore) -> Result<bool, SparkError> {
+    let rewinds = Folder::new(checkpoint.root().clone()).rewinds().await?;
+    let refreshes = rewinds.iter().filter(|rewound| rewound.is_full_refresh);
+    let Some(closing_batch) = refreshes.map(|rewound| rewound.closing_batch).max() else { return Ok(false) };
+    let (next, is_planned) = checkpoint.next_batch().await?;
+    Ok(next == closing_batch + 1 && !is_planned)
 }
 
 /// Fails if a rewind of the checkpoint has begun and not ended, since its offsets, state and tables may not fit together.

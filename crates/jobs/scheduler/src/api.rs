@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::definition::{Definition, Kind};
 pub use crate::error::JobError;
 use crate::heartbeat::{Assignment, Heartbeat};
-use crate::job::{Line, Position, Query, Rewind};
+use crate::job::{Line, Position, Query, Rewind, RewindMode};
 
 /// All requests may be repeated after a lost response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +36,12 @@ pub enum Request {
         name: String,
         to_ms: i64,
     },
+    /// The same for several jobs, or with a mode.
+    PlanRewinds {
+        names: Vec<String>,
+        to_ms: i64,
+        mode: RewindMode,
+    },
     /// How the submission or rewind with this id has ended.
     Outcome {
         name: String,
@@ -60,6 +66,8 @@ pub enum Response {
     /// A change is stored. Nodes carry it out later.
     Accepted,
     Plan(RewindPlan),
+    /// In the order in which the jobs must be rewound.
+    Plans(Vec<RewindPlan>),
     /// The outcome so far. A failure is [`JobError::Failed`].
     Outcome {
         is_complete: bool,
@@ -154,6 +162,9 @@ pub struct Hold {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RewindPlan {
+    /// The name of the job.
+    #[serde(default)]
+    pub name: String,
     pub queries: Vec<QueryRewind>,
 }
 

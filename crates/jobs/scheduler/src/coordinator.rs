@@ -204,7 +204,9 @@ impl Draft<'_> {
             Request::Start { name } => self.start(&name),
             Request::Remove { name } => self.remove(&name),
             Request::Rewind { name, rewind } => self.rewind(&name, rewind),
-            Request::PlanRewind { .. } => Err(JobError::Invalid("only an engine can plan a rewind".to_owned())),
+            Request::PlanRewind { .. } | Request::PlanRewinds { .. } => {
+                Err(JobError::Invalid("only an engine can plan a rewind".to_owned()))
+            }
             Request::Outcome { name, id } => return self.outcome(&name, &id),
             Request::List => return Ok(Response::Jobs(self.statuses())),
             Request::Describe { name } => return self.describe(&name),

@@ -65,6 +65,32 @@ pub struct Rewind {
     /// The same in all attempts.
     pub id: String,
     pub to_ms: i64,
+    #[serde(default)]
+    pub mode: RewindMode,
+}
+
+impl Rewind {
+    pub fn new(id: String, to_ms: i64) -> Self {
+        Self { id, to_ms, mode: RewindMode::Lossless }
+    }
+}
+
+/// Which rows a rewind may remove although the job cannot compute them again.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum RewindMode {
+    #[default]
+    Lossless,
+    /// Those that depend on rows which a static table has lost.
+    AllowDeletedRows,
+    /// Any. These tables, or all if none is named, start over with the data that exists now. The time has no effect.
+    FullRefresh { tables: Vec<String> },
+}
+
+impl RewindMode {
+    pub fn is_full_refresh(&self) -> bool {
+        matches!(self, Self::FullRefresh { .. })
+    }
 }
 
 /// One attempt of one engine process to run or rewind the job.

@@ -2,6 +2,9 @@
 
 use andiron_backoff::Backoff;
 
+/// The names of the tables of a full refresh, as JSON. They are part of the job's record.
+pub(crate) const REFRESHED_TABLES_BYTES_MAX: usize = 16 << 10;
+
 /// The jobs of a cluster.
 pub const JOBS_MAX: usize = 1_000;
 

@@ -18,6 +18,7 @@ use super::graph::Node;
 use super::statements::Flow;
 use super::table::Table;
 use super::topic;
+use crate::rewind::is_refreshed;
 
 /// VACUUM skips names that begin with an underscore.
 const FOLDER: &str = "_checkpoint";
@@ -114,6 +115,14 @@ impl History {
             let record = catalog::read(&file).await?.and_then(|bytes| FlowRecord::decode(&bytes));
             let damaged = || SparkError::illegal_argument(format!("the file {} is damaged", file.plain()));
             records.insert(flow.to_owned(), record.ok_or_else(damaged)?);
+        }
+
+        // After a full refresh, a new sample gives the types of a flow's topics.
+        let checkpoints = configured_folder(session, job, node)?.unwrap_or_else(|| folder.clone());
+        for (flow, record) in &mut records {
+            if !record.topics.is_empty() && is_refreshed(&CheckpointStore::new(checkpoints.join(flow))).await? {
+                record.topics.clear();
+            }
         }
         Ok(Self { folder, records })
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use andiron_connector_api::checkpoint::concurrent;
 use andiron_connector_api::connector::Pending;
-use andiron_connector_api::connector::rewind::skip_versions;
+use andiron_connector_api::connector::rewind::{forget_skipped, skip_versions, write_restart_offset};
 use andiron_stateful::rewind as state;
 use andiron_store::Location;
 use andiron_streaming::checkpoint::{CommitMetadata, OffsetSeq, OffsetSeqMetadata};
@@ -99,6 +99,14 @@ impl<'a> Steps<'a> {
             }
         }
 
+        for (source, offset) in &query.restart_offsets {
+            self.step(format!("the start of source {source} in {}", folder.root())).await?;
+            if query.is_full_refresh {
+                forget_skipped(&folder.checkpoint, *source, closing_batch).await?;
+            }
+            write_restart_offset(&folder.checkpoint, *source, closing_batch, offset).await?;
+        }
+
         let target = query.target.as_ref();
         if folder.logged_point(closing_batch).await?.is_none() {
             self.step(format!("the state in {}", folder.root())).await?;
@@ -109,7 +117,7 @@ impl<'a> Steps<'a> {
             let commit = target.map(|point| point.commit()).transpose()?.unwrap_or_default();
             allow_existing(folder.checkpoint.write_commit(closing_batch, &commit).await)?;
         }
-        Ok(Rewound { batch: target.map(|point| point.batch), closing_batch })
+        Ok(Rewound { batch: target.map(|point| point.batch), closing_batch, is_full_refresh: query.is_full_refresh })
     }
 
     /// Commits an unfinished batch and adds the target's offsets after it. Returns their number.

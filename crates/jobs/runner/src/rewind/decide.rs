@@ -1,16 +1,44 @@
 //! Chooses the target of each query, so that none has read what another takes back, and checks that all can go there.
 
+use std::collections::BTreeMap;
+
+use andiron_connector_api::connector::Pending;
 use andiron_connector_api::connector::rewind::{RewindableSource, TableChange, obstacle};
-use andiron_jobs::api::{QueryRewind, RewindPlan};
+use andiron_jobs::api::QueryRewind;
 use andiron_jobs::endpoint::Endpoint;
+use andiron_jobs::job::RewindMode;
 use andiron_streaming::machine::OffsetText;
 use andiron_values::SparkError;
 
 use super::folder::{Decision, QueryDecision, TableDecision};
 use super::history::{History, Target};
+use super::sources::SourceMove;
 use super::stored_format;
 use super::tables::Tables;
 use andiron_engine::Session;
+
+/// Ascending versions, by the URL of their table.
+pub(super) type Undone = BTreeMap<String, Vec<u64>>;
+
+/// What is asked of one job.
+#[derive(Clone, Copy)]
+pub(super) struct Scope<'a> {
+    pub to_ms: i64,
+    pub mode: &'a RewindMode,
+    /// In a dry run of several jobs, what those before it will undo.
+    pub undone_by_others: &'a Undone,
+}
+
+pub(super) struct Decided {
+    pub decision: Decision,
+    /// In the order of the histories.
+    pub shown: Vec<QueryRewind>,
+    pub tables: Tables,
+    /// In the order of the tables.
+    pub changes: Vec<TableChange>,
+    /// What this job and those before it undo.
+    pub undone: Undone,
+}
 
 /// A source must not have read this version of its table or a later one.
 struct Limit<'a> {
@@ -32,76 +60,92 @@ fn is_within(limits: &[Limit<'_>], query: usize, offsets: &[OffsetText]) -> Resu
     Ok(true)
 }
 
-/// The target of each query, and what that means for each table.
-async fn consistent_targets(
-    session: &Session,
-    histories: &[History<'_>],
-    tables: &Tables,
-    to_ms: i64,
-) -> Result<(Vec<Target>, Vec<TableChange>), SparkError> {
-    let mut limits = Vec::new();
-    // Each further round moves a query back, so the loop ends.
-    loop {
-        let mut targets = Vec::new();
-        let mut changes = Vec::new();
-        for (query, history) in histories.iter().enumerate() {
-            targets.push(history.target(to_ms, &|offsets| is_within(&limits, query, offsets)).await?);
-        }
-        for table in &tables.all {
-            let rewind = table.rewind(histories, &targets);
-            let change = stored_format(session, &table.format)?.plan(session.for_connectors(), &rewind).await?;
-            if let Some((found, &version)) = table.found.as_ref().zip(change.undone.first()) {
-                for &(query, source) in &table.readers {
-                    let Some((connector, _)) = histories[query].description.sources[source].connector(session) else {
-                        continue;
-                    };
-                    limits.push(Limit { query, source, connector, table_id: &found.id, version });
-                }
-            }
-            changes.push(change);
-        }
-
-        let within = targets.iter().enumerate().map(|(query, target)| is_within(&limits, query, &target.offsets));
-        if !within.collect::<Result<Vec<_>, _>>()?.contains(&false) {
-            return Ok((targets, changes));
-        }
-    }
+/// The targets of all queries, and what they mean for each table.
+struct Candidate<'a> {
+    session: &'a Session,
+    histories: &'a [History<'a>],
+    tables: &'a Tables,
+    scope: Scope<'a>,
+    targets: Vec<Target>,
+    changes: Vec<TableChange>,
 }
 
-/// Changes nothing.
-pub(super) async fn decide(
-    session: &Session,
-    histories: &[History<'_>],
-    to_ms: i64,
-) -> Result<(Decision, RewindPlan), SparkError> {
-    let tables = Tables::find(session, histories).await?;
-    let (targets, changes) = consistent_targets(session, histories, &tables, to_ms).await?;
-    tables.check_present(&targets)?;
+impl<'a> Candidate<'a> {
+    /// Moves queries further back until none has read what is undone.
+    async fn settle(&mut self) -> Result<(), SparkError> {
+        let Self { session, histories, tables, scope, .. } = *self;
+        let mut limits = Vec::new();
+        // Each further round moves a query back, so the loop ends.
+        loop {
+            self.targets.clear();
+            self.changes.clear();
+            for (query, history) in histories.iter().enumerate() {
+                self.targets.push(history.target(scope.to_ms, &|offsets| is_within(&limits, query, offsets)).await?);
+            }
+            for table in &tables.all {
+                let rewind = table.rewind(histories, &self.targets, scope.mode);
+                self.changes
+                    .push(stored_format(session, &table.format)?.plan(session.for_connectors(), &rewind).await?);
+            }
+            limits.extend(self.limits().await?);
 
-    let mut queries = Vec::new();
-    let mut plan = RewindPlan::default();
-    for (query, (history, target)) in histories.iter().zip(&targets).enumerate() {
-        let mut shown = outline(history, target)?;
-        let mut positions = Vec::new();
-        for (index, source) in history.description.sources.iter().enumerate() {
-            let read = tables.all.iter().position(|table| table.readers.contains(&(query, index)));
-            let undone = read.map_or(&[][..], |table| &changes[table].undone);
-            let moved = source.go_back(session, history, index, target, undone).await?;
-            shown.changes.extend(moved.changes);
-            positions.extend(moved.positions);
-        }
-        for (table, change) in tables.all.iter().zip(&changes) {
-            if table.writers.iter().any(|writer| writer.query == query) {
-                shown.changes.extend(table.describe(change));
+            let mut is_settled = true;
+            for (query, target) in self.targets.iter().enumerate() {
+                is_settled &= is_within(&limits, query, &target.offsets)?;
+            }
+            if is_settled {
+                return Ok(());
             }
         }
-        let left = tables.left.iter().filter(|(writer, _)| *writer == query);
-        shown
-            .warnings
-            .extend(left.map(|(_, path)| format!("The table {path}, which the query wrote earlier, stays as it is")));
+    }
 
-        plan.queries.push(shown);
-        queries.push(QueryDecision {
+    async fn limits(&self) -> Result<Vec<Limit<'a>>, SparkError> {
+        let mut limits = Vec::new();
+        for (&(query, source), table) in &self.tables.streamed {
+            let moved = self.source(query, source);
+            let revoked = moved.first_revoked().await?;
+            if let Some(version) = revoked.into_iter().chain(moved.undone.first().copied()).min()
+                && let Some((connector, _)) = self.histories[query].description.sources[source].connector(self.session)
+            {
+                limits.push(Limit { query, source, connector, table_id: &table.id, version });
+            }
+        }
+        Ok(limits)
+    }
+
+    fn source(&self, query: usize, index: usize) -> SourceMove<'_> {
+        let mut moved = SourceMove::new(self.session, &self.histories[query], index, &self.targets[query]);
+        moved.is_full_refresh = self.scope.mode.is_full_refresh();
+        if let Some(table) = self.tables.all.iter().position(|table| table.readers.contains(&(query, index))) {
+            moved.undone = &self.changes[table].undone;
+        }
+        if let Some(table) = self.tables.streamed.get(&(query, index))
+            && let Some(undone) = self.scope.undone_by_others.get(&table.url)
+        {
+            moved.undone_by_others = undone;
+        }
+        moved
+    }
+
+    /// See [`Decided::undone`].
+    fn undone(&self) -> Undone {
+        let mut undone = self.scope.undone_by_others.clone();
+        for (table, change) in self.tables.all.iter().zip(&self.changes) {
+            let Some(found) = &table.found else { continue };
+            let versions = undone.entry(found.url.clone()).or_default();
+            versions.extend(&change.undone);
+            versions.sort_unstable();
+            versions.dedup();
+        }
+        undone
+    }
+
+    /// Fails unless the query can read its input again.
+    async fn query(&self, query: usize, undone: &Undone) -> Result<(QueryDecision, QueryRewind), SparkError> {
+        let history = &self.histories[query];
+        let target = &self.targets[query];
+        let mut shown = outline(history, target)?;
+        let mut decision = QueryDecision {
             checkpoint: history.query.checkpoint.clone(),
             target: target.point.clone(),
             sources: history.description.sources.len(),
@@ -109,14 +153,60 @@ pub(super) async fn decide(
                 Endpoint::Folder { location } => Some(location.clone()),
                 _ => None,
             },
-            positions,
-        });
+            positions: Vec::new(),
+            restart_offsets: BTreeMap::new(),
+            is_full_refresh: self.scope.mode.is_full_refresh(),
+        };
+        for index in 0..decision.sources {
+            let moved = self.source(query, index).plan().await?;
+            shown.changes.extend(moved.changes);
+            shown.warnings.extend(moved.warnings);
+            decision.positions.extend(moved.positions);
+            decision.restart_offsets.extend(moved.restart_offset.map(|offset| (index, offset)));
+        }
+        if history.is_beyond(target) && !decision.is_full_refresh {
+            let since_ms = history.undone_since_ms(target);
+            for table in &history.description.static_tables {
+                shown.warnings.extend(table.check(self.session, since_ms, self.scope.mode, undone).await?);
+            }
+        }
+
+        for (table, change) in self.tables.all.iter().zip(&self.changes) {
+            if table.is_written_by(query) {
+                shown.changes.extend(table.describe(change));
+            }
+        }
+        for (_, path) in self.tables.left.iter().filter(|(writer, _)| *writer == query) {
+            shown.warnings.push(format!("The table {path}, which the query wrote earlier, stays as it is"));
+        }
+        Ok((decision, shown))
     }
-    let tables = tables
-        .all
-        .iter()
-        .map(|it| TableDecision { table: it.rewind(histories, &targets), readers: it.readers.clone() });
-    Ok((Decision { queries, tables: tables.collect() }, plan))
+}
+
+/// Changes nothing.
+pub(super) fn decide<'a>(session: &'a Session, histories: &'a [History<'a>], scope: Scope<'a>) -> Pending<'a, Decided> {
+    Box::pin(async move {
+        let tables = Tables::find(session, histories).await?;
+        let mut candidate =
+            Candidate { session, histories, tables: &tables, scope, targets: Vec::new(), changes: Vec::new() };
+        candidate.settle().await?;
+        tables.check_present(&candidate.targets)?;
+
+        let undone = candidate.undone();
+        let mut decision = Decision { queries: Vec::new(), tables: Vec::new() };
+        let mut shown = Vec::new();
+        for query in 0..histories.len() {
+            let (decided, sentences) = candidate.query(query, &undone).await?;
+            decision.queries.push(decided);
+            shown.push(sentences);
+        }
+        let Candidate { targets, changes, .. } = candidate;
+        for table in &tables.all {
+            let rewind = table.rewind(histories, &targets, scope.mode);
+            decision.tables.push(TableDecision { table: rewind, readers: table.readers.clone() });
+        }
+        Ok(Decided { decision, shown, tables, changes, undone })
+    })
 }
 
 /// The part of a query's plan that concerns neither its sources nor its tables.

@@ -1,16 +1,20 @@
 //! The folder `rewind` of a checkpoint, which Spark ignores. Its files are JSON, so fields may be added but not renamed.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use andiron_connector_api::checkpoint::{CheckpointStore, unreadable};
 use andiron_connector_api::connector::rewind::TableRewind;
 use andiron_jobs::job::Position;
 use andiron_store::{Location, Store, catalog};
 use andiron_streaming::checkpoint::{CheckpointError, CommitMetadata, OffsetSeq};
+use andiron_streaming::machine::OffsetText;
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::sources::Source;
+use super::static_tables::StaticTable;
 
 const FOLDER: &str = "rewind";
 const DESCRIPTION: &str = "rewind/query.json";
@@ -33,6 +37,8 @@ pub(super) struct Description {
     /// The table format of its sink, if it has one.
     #[serde(default)]
     pub sink_format: Option<String>,
+    #[serde(default)]
+    pub static_tables: BTreeSet<StaticTable>,
 }
 
 /// The first batch since the query's start, or since the last rewind to it.
@@ -41,6 +47,9 @@ pub(super) struct Description {
 pub(super) struct FirstBatch {
     pub batch: i64,
     pub time_ms: i64,
+    /// The end of each source, once the batch is committed.
+    #[serde(default)]
+    pub ends: Vec<OffsetText>,
 }
 
 /// The end of a batch, to which a query can go back.
@@ -83,6 +92,11 @@ pub(super) struct QueryDecision {
     /// The folder of a sink of files.
     pub file_sink: Option<String>,
     pub positions: Vec<Position>,
+    /// Where sources begin from now on, by their indexes.
+    #[serde(default)]
+    pub restart_offsets: BTreeMap<usize, String>,
+    #[serde(default)]
+    pub is_full_refresh: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -100,6 +114,8 @@ pub(super) struct Rewound {
     pub batch: Option<i64>,
     /// It has the offsets, watermark and state of `batch`.
     pub closing_batch: i64,
+    #[serde(default)]
+    pub is_full_refresh: bool,
 }
 
 impl Rewound {

@@ -31,7 +31,9 @@ pub(super) struct History<'a> {
     pub end: Vec<OffsetText>,
     first_batch: i64,
     /// When the first batch was planned, if that is known.
-    first_batch_ms: Option<i64>,
+    pub first_batch_ms: Option<i64>,
+    /// Its offsets, or none.
+    pub first_ends: Vec<OffsetText>,
 }
 
 /// Where a query goes.
@@ -66,13 +68,7 @@ impl<'a> History<'a> {
             let Query { checkpoint, .. } = query;
             obstacle(format!("the checkpoint {checkpoint} is gone, or the job has not run with it yet"))
         })?;
-        description.sources.iter().try_for_each(|source| source.check_kind(session))?;
         let sink = query.endpoints().sink;
-        if let Some(format) = &description.sink_format
-            && rewindable_format(session, format).is_none()
-        {
-            return Err(SparkError::unsupported(format!("rewinding the sink {} of the format {format}", query.sink)));
-        }
         if folder.incomplete(false).await?.is_some() {
             return Err(incomplete(&folder));
         }
@@ -95,7 +91,10 @@ impl<'a> History<'a> {
         let end = folder.offsets(last_entry).await?.map(|seq| seq.sources).unwrap_or_default();
         let last_batch = batch_of_entry(last_entry, &rewinds).filter(|batch| *batch >= 0);
         let first_batch = first_batch(&rewinds);
-        let first_batch_ms = folder.first_batch().await?.filter(|it| it.batch == first_batch).map(|it| it.time_ms);
+        let first = folder.first_batch().await?.filter(|it| it.batch == first_batch);
+        let first_batch_ms = first.as_ref().map(|it| it.time_ms);
+        let logged_ends = folder.offsets(first_batch).await?.map(|seq| seq.sources);
+        let first_ends = logged_ends.or(first.map(|it| it.ends)).unwrap_or_default();
         let tables = QueryWrites::stored_tables(&folder.store).await?;
         Ok(Self {
             query,
@@ -109,7 +108,26 @@ impl<'a> History<'a> {
             end,
             first_batch,
             first_batch_ms,
+            first_ends,
         })
+    }
+
+    /// Fails if a source or the sink is of a kind that cannot go back.
+    pub fn check_kinds(&self, session: &Session) -> Result<(), SparkError> {
+        self.description.sources.iter().try_for_each(|source| source.check_kind(session))?;
+        if let Some(format) = &self.description.sink_format
+            && rewindable_format(session, format).is_none()
+        {
+            let sink = &self.query.sink;
+            return Err(SparkError::unsupported(format!("rewinding the sink {sink} of the format {format}")));
+        }
+        Ok(())
+    }
+
+    /// A time before which no batch after the target was planned.
+    pub fn undone_since_ms(&self, target: &Target) -> i64 {
+        let Some(kept) = &target.point else { return self.first_batch_ms.unwrap_or(0) };
+        self.points.iter().find(|point| point.batch == kept.stored_batch + 1).unwrap_or(kept).time_ms
     }
 
     /// Whether it has a batch that going to the target undoes.

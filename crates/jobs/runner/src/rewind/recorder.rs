@@ -11,6 +11,7 @@ use andiron_values::settings::{REWIND_HOUR_MS, REWIND_HOURS, Setting};
 
 use super::folder::{Description, FirstBatch, Folder, Rewound, batch_of_entry, first_batch};
 use super::sources::Source;
+use super::static_tables::StaticTable;
 use andiron_engine::hooks::{QueryObserver, Recovered};
 use andiron_engine::{NewQuery, Recording, Session};
 
@@ -49,10 +50,16 @@ impl Recorder {
         let (batch, is_planned) = query.checkpoint.next_batch().await?;
         let rewinds = folder.rewinds().await?;
         let earlier = folder.description().await?.filter(|earlier| earlier.id == query.id);
+        let mut sources =
+            Vec::from_iter(query.sources.iter().map(|planned| Source::new(session, job_settings, planned)));
+        for (source, earlier) in sources.iter_mut().zip(earlier.iter().flat_map(|earlier| &earlier.sources)) {
+            source.inherit(earlier);
+        }
         let description = Description {
             id: query.id.to_owned(),
             tracked_from: earlier.map_or(batch + i64::from(is_planned), |earlier| earlier.tracked_from),
-            sources: query.sources.iter().map(|planned| Source::new(session, job_settings, planned)).collect(),
+            sources,
+            static_tables: StaticTable::all_of(query.rows)?,
             upserts: query.sink_options.value(LATEST_PER_KEY).unwrap_or(false),
             sink_format: query.sink.table_format().map(|_| query.sink.name().to_owned()),
         };
@@ -67,6 +74,13 @@ impl Recorder {
         let last_hour = last.map(|(_, time_ms)| time_ms / hour_ms);
         let recorder = Self { folder, description, first_batch, rewinds, hours, hour_ms, last_hour, is_new: true };
         Ok(Recording { writes, observer: Box::new(recorder) })
+    }
+
+    /// A source that begins with all rows of a table tells by its first offset which version that was.
+    async fn keep_first_ends(&self, time_ms: i64) -> Result<(), SparkError> {
+        let batch = self.first_batch;
+        let ends = self.folder.offsets(batch).await?.map(|seq| seq.sources).unwrap_or_default();
+        self.folder.write_first_batch(&FirstBatch { batch, time_ms, ends }).await
     }
 
     async fn add_point(&self, batch: i64) -> Result<(), SparkError> {
@@ -95,7 +109,7 @@ impl QueryObserver for Recorder {
     fn planned(&mut self, batch: i64, time_ms: i64) -> Pending<'_, ()> {
         Box::pin(async move {
             if batch == self.first_batch {
-                Box::pin(self.folder.write_first_batch(&FirstBatch { batch, time_ms })).await?;
+                Box::pin(self.folder.write_first_batch(&FirstBatch { batch, time_ms, ends: Vec::new() })).await?;
             }
             Ok(())
         })
@@ -104,6 +118,9 @@ impl QueryObserver for Recorder {
     /// Keeps the first batch of each hour.
     fn committed(&mut self, batch: i64, time_ms: i64) -> Pending<'_, ()> {
         Box::pin(async move {
+            if batch == self.first_batch {
+                Box::pin(self.keep_first_ends(time_ms)).await?;
+            }
             let hour = time_ms / self.hour_ms;
             let is_due = self.hours > 0 && self.last_hour.is_none_or(|last| last < hour);
             if is_due {

@@ -1,6 +1,6 @@
 //! The sources that can go back, and whether they still have their data.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use andiron_connector_api::connector::rewind::{RewindableSource, SourceChange, SourceRewind, StartedSource};
 use andiron_connector_api::connector::{Capability, Endpoint};
@@ -22,6 +22,9 @@ pub(super) struct Source {
     #[serde(default)]
     endpoint: Option<Endpoint>,
     pub dead_letter_topics: Vec<String>,
+    /// Those of earlier runs. A corrected query may have none, and still read what was replayed from them.
+    #[serde(default)]
+    earlier_dead_letter_topics: BTreeSet<String>,
     /// What its connector has described, under the connector's name. Other names may be there with a null.
     #[serde(flatten)]
     by_connector: BTreeMap<String, Value>,
@@ -42,8 +45,18 @@ impl Source {
             description: source.description(),
             endpoint: Some(endpoint),
             dead_letter_topics: source.written_topics(),
+            earlier_dead_letter_topics: BTreeSet::new(),
             by_connector,
         }
+    }
+
+    /// Keeps what must be known of the same source in the run before.
+    pub fn inherit(&mut self, earlier: &Self) {
+        self.earlier_dead_letter_topics = earlier.all_dead_letter_topics();
+    }
+
+    fn all_dead_letter_topics(&self) -> BTreeSet<String> {
+        self.dead_letter_topics.iter().chain(&self.earlier_dead_letter_topics).cloned().collect()
     }
 
     pub fn endpoint(&self) -> Endpoint {
@@ -64,38 +77,80 @@ impl Source {
         }
         Err(SparkError::unsupported(format!("rewinding the source {}", self.description)))
     }
+}
 
-    /// Fails if it cannot read its data again. `undone` are the versions of its table that it will pass over.
-    pub async fn go_back(
-        &self,
-        session: &Session,
-        history: &History<'_>,
-        index: usize,
-        target: &Target,
-        undone: &[u64],
-    ) -> Result<SourceChange, SparkError> {
-        let from = target.offset(index);
-        let until = history.end.get(index).and_then(Option::as_deref);
-        let Some((connector, description)) = self.connector(session) else {
-            let mut generated = SourceChange::default();
-            if from != until {
-                generated.changes.push(format!("{} goes back to {}", self.description, from.unwrap_or("its start")));
-            }
-            return Ok(generated);
-        };
+/// A source on its way to a target.
+pub(super) struct SourceMove<'a> {
+    session: &'a Session,
+    history: &'a History<'a>,
+    index: usize,
+    target: &'a Target,
+    endpoint: Endpoint,
+    dead_letter_topics: Vec<String>,
+    /// These are passed on as the fields of [`SourceRewind`].
+    pub undone: &'a [u64],
+    pub undone_by_others: &'a [u64],
+    pub is_full_refresh: bool,
+}
 
-        let rewind = SourceRewind {
+impl<'a> SourceMove<'a> {
+    pub fn new(session: &'a Session, history: &'a History<'a>, index: usize, target: &'a Target) -> Self {
+        let source = &history.description.sources[index];
+        Self {
+            session,
+            history,
+            index,
+            target,
+            endpoint: source.endpoint(),
+            dead_letter_topics: Vec::from_iter(source.all_dead_letter_topics()),
+            undone: &[],
+            undone_by_others: &[],
+            is_full_refresh: false,
+        }
+    }
+
+    fn source(&self) -> &Source {
+        &self.history.description.sources[self.index]
+    }
+
+    fn request<'r>(&'r self, description: &'r Value) -> SourceRewind<'r> {
+        let Self { history, index, target, .. } = *self;
+        SourceRewind {
             description,
-            endpoint: &self.endpoint(),
-            defaults: &session.shared().table_options,
+            endpoint: &self.endpoint,
+            defaults: &self.session.shared().table_options,
             checkpoint: &history.folder.checkpoint,
             index,
-            from,
-            until,
-            undone,
+            from: target.offset(index),
+            until: history.end.get(index).and_then(Option::as_deref),
+            undone: self.undone,
+            undone_by_others: self.undone_by_others,
+            first_end: history.first_ends.get(index).and_then(Option::as_deref),
+            first_batch_ms: history.first_batch_ms,
+            dead_letter_topics: &self.dead_letter_topics,
+            is_full_refresh: self.is_full_refresh,
             // The last record of each key makes the same table, unless that has keys whose tombstones are gone.
             allows_compaction: history.description.upserts && target.point.is_none(),
-        };
-        connector.plan(session.for_connectors(), &rewind).await
+        }
+    }
+
+    /// See [`RewindableSource::first_revoked`].
+    pub async fn first_revoked(&self) -> Result<Option<u64>, SparkError> {
+        let Some((connector, description)) = self.source().connector(self.session) else { return Ok(None) };
+        connector.first_revoked(self.session.for_connectors(), &self.request(description)).await
+    }
+
+    /// Fails if it cannot read its data again.
+    pub async fn plan(&self) -> Result<SourceChange, SparkError> {
+        let source = self.source();
+        if let Some((connector, description)) = source.connector(self.session) {
+            return connector.plan(self.session.for_connectors(), &self.request(description)).await;
+        }
+        let SourceRewind { from, until, .. } = self.request(&Value::Null);
+        let mut generated = SourceChange::default();
+        if from != until {
+            generated.changes.push(format!("{} goes back to {}", source.description, from.unwrap_or("its start")));
+        }
+        Ok(generated)
     }
 }

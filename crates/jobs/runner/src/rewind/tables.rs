@@ -1,8 +1,11 @@
 //! The tables that the queries of a job write and read.
 
+use std::collections::BTreeMap;
+
 use andiron_connector_api::connector::WrittenTable;
 use andiron_connector_api::connector::rewind::{Cut, FoundTable, TableChange, TableRewind, counted, obstacle};
 use andiron_jobs::endpoint::Endpoint;
+use andiron_jobs::job::RewindMode;
 use andiron_values::SparkError;
 
 use super::history::{History, Target};
@@ -15,7 +18,7 @@ pub(super) struct Table {
     pub format: String,
     /// None if its first commit is under way.
     pub found: Option<FoundTable>,
-    path: String,
+    pub path: String,
     definition: Option<serde_json::Value>,
     pub writers: Vec<Writer>,
     /// The indexes of each query and source that streams from it.
@@ -33,6 +36,8 @@ pub(super) struct Writer {
 pub(super) struct Tables {
     pub all: Vec<Table>,
     pub left: Vec<(usize, String)>,
+    /// The table of each source that has one, by the indexes of its query and itself.
+    pub streamed: BTreeMap<(usize, usize), FoundTable>,
     /// A sink's table that was deleted or replaced, with the query and the first batch that it had.
     lost: Vec<(usize, i64, String)>,
 }
@@ -49,6 +54,7 @@ impl Tables {
                 let Some(found) = read.and_then(|table| table.found) else { continue };
                 let is_read = |table: &&mut Table| table.url() == Some(&found.url);
                 tables.all.iter_mut().filter(is_read).for_each(|table| table.readers.push((query, index)));
+                tables.streamed.insert((query, index), found);
             }
         }
         Ok(tables)
@@ -115,6 +121,10 @@ fn pending_definition(history: &History<'_>, records: &[WrittenTable]) -> Option
     records.iter().filter(|record| record.batch == last_batch).find_map(|record| record.definition.clone())
 }
 
+fn last_name(path: &str) -> &str {
+    path.rsplit(['/', '.', '`']).find(|part| !part.is_empty()).unwrap_or(path)
+}
+
 impl Table {
     async fn find(session: &Session, format: &str, path: &str) -> Result<Self, SparkError> {
         Ok(Self {
@@ -146,12 +156,39 @@ impl Table {
         self.url().zip(other.url()).map_or(self.path == other.path, |(own, other)| own == other)
     }
 
+    /// Whether an endpoint of another job is this table. Only one whose last name is the same is opened.
+    pub async fn is_at(&self, session: &Session, endpoint: &Endpoint) -> bool {
+        let Endpoint::Table { name, locations, .. } = endpoint else { return false };
+        let own = last_name(&self.path);
+        if !name.iter().chain(locations).any(|other| last_name(other) == own) {
+            return false;
+        }
+        matches!(Self::of_endpoint(session, endpoint).await, Ok(Some(other)) if self.is_same(&other))
+    }
+
+    /// Whether a path leads to this table.
+    pub async fn has_path(&self, session: &Session, path: &str) -> bool {
+        Self::find(session, &self.format, path).await.is_ok_and(|other| self.is_same(&other))
+    }
+
+    pub fn is_written_by(&self, query: usize) -> bool {
+        self.writers.iter().any(|writer| writer.query == query)
+    }
+
+    /// Whether it is a sink, or a function has created it. A function may also write a few rows to a table of others.
+    fn is_owned(&self, histories: &[History<'_>]) -> bool {
+        let owns = |writer: &Writer| {
+            histories[writer.query].sink != Endpoint::Function || writer.first_version.is_some_and(|first| first == 0)
+        };
+        self.writers.iter().any(owns)
+    }
+
     /// Whether both exist, and the other is this one or in its directory.
     fn contains(&self, other: &Self) -> bool {
         self.url().zip(other.url()).is_some_and(|(own, other)| other.starts_with(own))
     }
 
-    pub fn rewind(&self, histories: &[History<'_>], targets: &[Target]) -> TableRewind {
+    pub fn rewind(&self, histories: &[History<'_>], targets: &[Target], mode: &RewindMode) -> TableRewind {
         let cut = |writer: &Writer| {
             let history = &histories[writer.query];
             let target = &targets[writer.query];
@@ -169,16 +206,22 @@ impl Table {
             version: self.found.as_ref().map(|found| found.version),
             definition: self.definition.clone(),
             cuts: self.writers.iter().map(cut).collect(),
+            empties: mode.is_full_refresh() && self.is_owned(histories),
         }
     }
 
     /// None if no row or column changes.
     pub fn describe(&self, change: &TableChange) -> Option<String> {
-        let TableChange { undone, kept_commits, removed_files, restored_files, changes_columns } = change;
+        let TableChange { undone, kept_commits, removed_files, restored_files, changes_columns, is_emptied } = change;
         let path = &self.path;
         let first = undone.first()?;
         let commits = counted(undone.len(), "commit");
         let removed = counted(*removed_files, "file");
+        if *is_emptied {
+            return Some(format!(
+                "The table {path} loses all its rows, also those of other writers: {removed} removed"
+            ));
+        }
         let restored = counted(*restored_files, "file");
         let mut text =
             format!("The table {path} loses {commits} from version {first} on: {removed} removed, {restored} restored");

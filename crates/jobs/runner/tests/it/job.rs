@@ -2,14 +2,16 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use andiron_connector_api::connector::Pending;
 use andiron_engine::conf::Settings;
 use andiron_engine::job::{JobLease, JobRun};
 use andiron_engine::{CommandOutcome, Engine, EngineOptions, Session, SparkError};
 use andiron_job_runner::pipeline;
-use andiron_job_runner::rewind::{self, RewindError, Rewinds};
-use andiron_jobs::job::{Position, Query, Rewind};
+use andiron_job_runner::rewind::{self, NamedJob, RewindError, Rewinds};
+use andiron_jobs::api::RewindPlan;
+use andiron_jobs::job::{Position, Query, Rewind, RewindMode};
 use andiron_plan::spec::{Command, Relation};
 use andiron_plan::sql::{Parameters, statement};
 use andiron_values::datetime::now_ms;
@@ -65,9 +67,10 @@ impl JobRun for Coordinator {
 }
 
 pub struct Job {
+    pub name: String,
     pub coordinator: Arc<Coordinator>,
     engine: Arc<Engine>,
-    folder: tempfile::TempDir,
+    folder: Arc<tempfile::TempDir>,
 }
 
 impl Job {
@@ -81,7 +84,14 @@ impl Job {
         let engine = Engine::new(EngineOptions { warehouse_dir, start_hook: Some(&Rewinds), ..options });
         let coordinator = Arc::<Coordinator>::default();
         engine.set_job("job", Some(Arc::clone(&coordinator) as _));
-        Self { coordinator, engine, folder }
+        Self { name: "job".to_owned(), coordinator, engine, folder: Arc::new(folder) }
+    }
+
+    /// Another job with the same engine and tables.
+    pub fn sibling(&self, name: &str) -> Self {
+        let coordinator = Arc::<Coordinator>::default();
+        self.engine.set_job(name, Some(Arc::clone(&coordinator) as _));
+        Self { name: name.to_owned(), coordinator, engine: Arc::clone(&self.engine), folder: Arc::clone(&self.folder) }
     }
 
     pub fn path(&self, name: &str) -> String {
@@ -90,8 +100,8 @@ impl Job {
 
     /// The session of a new run.
     pub fn session(&self) -> Arc<Session> {
-        self.engine.release_session("job", "run");
-        self.engine.session("job", "run")
+        self.engine.release_session(&self.name, "run");
+        self.engine.session(&self.name, "run")
     }
 
     pub fn queries(&self) -> Vec<Query> {
@@ -133,15 +143,50 @@ impl Job {
         Ok(())
     }
 
+    /// Deletes the files that the newest version of a table does not have.
+    pub async fn vacuum(&self, table: &str) {
+        self.sql("SET spark.databricks.delta.retentionDurationCheck.enabled = false").await;
+        time_between_batches();
+        self.sql(&format!("VACUUM {table} RETAIN 0 HOURS")).await;
+    }
+
+    pub fn named(&self) -> NamedJob {
+        NamedJob { name: self.name.clone(), session: self.session(), queries: self.queries() }
+    }
+
     /// The sentences of a dry run.
     pub async fn plan_rewind(&self, to_ms: i64) -> Result<Vec<String>, SparkError> {
-        let plan = rewind::plan(&self.session(), &self.queries(), to_ms).await?;
-        Ok(plan.queries.into_iter().flat_map(|query| query.changes).collect())
+        let plans = rewind::plan(&[self.named()], &[], to_ms, &RewindMode::Lossless).await?;
+        let queries = plans.into_iter().flat_map(|plan| plan.queries);
+        Ok(queries.flat_map(|query| [query.changes, query.warnings].concat()).collect())
     }
 
     pub async fn rewind(&self, id: &str, to_ms: i64) -> Result<(), RewindError> {
-        rewind::execute(&self.session(), &self.queries(), &Rewind { id: id.to_owned(), to_ms }).await.map(drop)
+        rewind::execute(&self.session(), &self.queries(), &Rewind::new(id.to_owned(), to_ms)).await.map(drop)
     }
+}
+
+/// Does what `andiron jobs rewind --execute` does. What the dry run accepts must succeed.
+pub async fn rewind_all(jobs: &[&Job], to_ms: i64, mode: &RewindMode) -> Result<Vec<RewindPlan>, SparkError> {
+    static COUNT: AtomicU32 = AtomicU32::new(0);
+    let plans = rewind::plan(&Vec::from_iter(jobs.iter().map(|job| job.named())), &[], to_ms, mode).await?;
+    for plan in &plans {
+        let job = jobs.iter().find(|job| job.name == plan.name).unwrap();
+        let rewind = Rewind { id: COUNT.fetch_add(1, Ordering::Relaxed).to_string(), to_ms, mode: mode.clone() };
+        rewind::execute(&job.session(), &job.queries(), &rewind).await.unwrap();
+    }
+    Ok(plans)
+}
+
+pub fn full_refresh(tables: &[&str]) -> RewindMode {
+    RewindMode::FullRefresh { tables: tables.iter().map(|table| (*table).to_owned()).collect() }
+}
+
+/// The time that the error of a reader names.
+pub fn advised_time(error: &SparkError) -> i64 {
+    let text = error.to_string();
+    let (_, rest) = text.split_once("rewind JOB --to ").unwrap_or_else(|| panic!("{text}"));
+    chrono::DateTime::parse_from_rfc3339(&rest[..=rest.find('Z').unwrap()]).unwrap().timestamp_millis()
 }
 
 /// Runs a statement. Returns the relation of its rows, if it has any.

@@ -3,6 +3,9 @@
 
 mod job;
 mod pipelines;
+mod rewind_graphs;
+mod rewind_inputs;
+mod rewind_readers;
 mod rewinds;
 mod secrets;
 mod toy_format;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::{Draft, JobEventKind};
 use crate::api::JobError;
-use crate::definition::{Definition, check_name};
+use crate::definition::{Definition, check_name, json_bytes};
 use crate::job::{Goal, Job, Rewind, Trial, Version};
-use crate::limits::{DEFINITIONS_BYTES_MAX, JOBS_MAX, NAME_CHARS_MAX};
+use crate::limits::{DEFINITIONS_BYTES_MAX, JOBS_MAX, NAME_CHARS_MAX, REFRESHED_TABLES_BYTES_MAX};
 use crate::record::Record;
 
 impl Draft<'_> {
@@ -129,6 +129,10 @@ impl Draft<'_> {
     }
 
     pub(super) fn rewind(&mut self, name: &str, rewind: Rewind) -> Result<(), JobError> {
+        if json_bytes(&rewind.mode) > REFRESHED_TABLES_BYTES_MAX {
+            let kib = REFRESHED_TABLES_BYTES_MAX >> 10;
+            return Err(JobError::Invalid(format!("the names of the tables may have at most {kib} KiB together")));
+        }
         if self.is_repeated(name, &rewind.id)? {
             return Ok(());
         }

@@ -198,7 +198,7 @@ impl Model {
         let request = match self.random.below(12) {
             0 => Request::Stop { name },
             1 => Request::Remove { name },
-            2 => Request::Rewind { name, rewind: Rewind { id, to_ms: 0 } },
+            2 => Request::Rewind { name, rewind: Rewind::new(id, 0) },
             3 | 4 => Request::List,
             5..=7 => Request::Start { name },
             _ => Request::Submit { name, definition: definition(&id), id, node: node as i32 },

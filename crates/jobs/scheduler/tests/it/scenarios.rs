@@ -52,9 +52,7 @@ impl Scenario {
             ["stop", _] => describe(stage.call(Request::Stop { name })),
             ["start", _] => describe(stage.call(Request::Start { name })),
             ["remove", _] => describe(stage.call(Request::Remove { name })),
-            ["rewind", _, id] => {
-                describe(stage.call(Request::Rewind { name, rewind: Rewind { id: id.to_owned(), to_ms: 0 } }))
-            }
+            ["rewind", _, id] => describe(stage.call(Request::Rewind { name, rewind: Rewind::new(id.to_owned(), 0) })),
             ["outcome", _, id] => describe(stage.call(Request::Outcome { name, id: id.to_owned() })),
             ["log", _, from] => describe(stage.call(Request::Log { name, from: from.parse().unwrap() })),
             ["list"] => describe(stage.call(Request::List)),

@@ -92,7 +92,7 @@ fn without_a_culprit_all_jobs_run_again() {
 #[test]
 fn a_rewind_that_ends_the_engine_pauses() {
     let mut stage = start(2, "/");
-    let rewind = andiron_jobs::job::Rewind { id: "r".to_owned(), to_ms: 0 };
+    let rewind = andiron_jobs::job::Rewind::new("r".to_owned(), 0);
     stage.call(Request::Rewind { name: "0".to_owned(), rewind }).unwrap();
     assert_eq!(run(&mut stage, 1, &["0"], 1_000, 300), 5);
     assert_eq!(without_run(&mut stage), [("0".to_owned(), State::Rewinding)]);

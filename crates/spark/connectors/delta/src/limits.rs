@@ -2,3 +2,6 @@
 
 /// How often an UPDATE, DELETE or MERGE runs again after a conflict with another writer.
 pub(crate) const RERUNS_MAX: u32 = 31;
+
+/// The commits that a stream keeps in memory between its search for rewinds and the planning of a batch.
+pub(crate) const STREAM_LOOKAHEAD_COMMITS_MAX: usize = 16;

@@ -1,12 +1,13 @@
 //! Undoes the commits that the queries of a job have made after some batch, by one new commit.
 
+pub(crate) mod summary;
 mod undo;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use andiron_connector_api::connector::rewind::{
-    FoundTable, RewindableFormat, TableChange, TableRewind, Versions, obstacle,
+    Drift, FoundTable, RewindableFormat, TableChange, TableRewind, Versions, obstacle,
 };
 use andiron_connector_api::connector::{ConnectorSession, Pending};
 use andiron_store::Location;
@@ -15,6 +16,8 @@ use andiron_values::limits::TABLE_REQUESTS_CONCURRENT_MAX;
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::json;
 
+use self::summary::{FULL_REFRESH, Summary, UNDONE_VERSIONS, contains};
+pub(crate) use self::undo::ranges;
 use self::undo::{Commit, Contents, Scan};
 use crate::commit::{Operation, TableState};
 use crate::data_file::DataFile;
@@ -63,6 +66,40 @@ impl RewindableFormat for Delta {
             rerun_after_conflict(session, || Box::pin(rewind.commit(id))).await
         })
     }
+
+    fn drift<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        path: &'a str,
+        since_ms: i64,
+        undone: &'a [u64],
+    ) -> Pending<'a, Drift> {
+        Box::pin(async move {
+            let Some(table) = log::open(path, session.conf()).await? else { return Ok(Drift::Possible) };
+            let mut void = ranges(undone);
+            let mut drift = if undone.is_empty() { Drift::Unchanged } else { Drift::Possible };
+            let mut commits = Summary::newest_first(&table.log, 0..table.version().unwrap_or(0) + 1);
+            while let Some(commit) = commits.try_next().await?
+                && commit.time_ms.is_none_or(|time_ms| time_ms > since_ms)
+            {
+                // Version 0 shows that the query has read another table at this path.
+                if commit.is_expired || commit.version == 0 {
+                    return Ok(Drift::Possible);
+                }
+                // The rows that a rewind has removed are computed again. Those of a full refresh may not be.
+                if !commit.is_full_refresh {
+                    void.extend(commit.void_versions());
+                }
+                if commit.deletes_rows && !contains(&void, commit.version) {
+                    return Ok(Drift::Deleted(commit.version));
+                }
+                if commit.changes_rows {
+                    drift = Drift::Possible;
+                }
+            }
+            Ok(drift)
+        })
+    }
 }
 
 struct Rewind<'a> {
@@ -82,13 +119,14 @@ impl Rewind<'_> {
         transaction.record_read(Predicate::All, ReadFiles::Selected);
         transaction.exclude(self.wanted.cuts.iter().map(|cut| cut.query_id.clone()).collect());
 
-        let mut versions = undo::ranges(&change.undone);
+        let mut versions = ranges(&change.undone);
         let batches: BTreeMap<_, _> = self.wanted.cuts.iter().map(|cut| (&cut.query_id, cut.batch)).collect();
         let undone = Vec::from_iter(versions.iter().map(|range| [*range.start(), *range.end()]));
         let parameters = [
             ("rewindId", id.to_owned()),
             ("batches", json!(batches).to_string()),
-            ("undoneVersions", json!(undone).to_string()),
+            (UNDONE_VERSIONS, json!(undone).to_string()),
+            (FULL_REFRESH, self.wanted.empties.to_string()),
         ];
         let metrics = [("numRemovedFiles", files.removed.len() as u64), ("numRestoredFiles", files.added.len() as u64)];
         let committed = transaction.commit(&plan, &Operation::new(REWIND, parameters, metrics), &files).await?;
@@ -130,6 +168,9 @@ impl Rewind<'_> {
         }
         let mut plan = WritePlan::unchanged(table.state()?.clone())?;
         features::check_writable(&self.wanted.path, &plan.after.protocol, &plan.schema)?;
+        if self.wanted.empties {
+            return self.emptied(table, plan);
+        }
         let scan = self.scan(&table).await?;
         let Some(first) = scan.first_replayed() else { return Ok(Prepared { table, plan, files, change }) };
 
@@ -146,9 +187,7 @@ impl Rewind<'_> {
         if let Some(path) = missing_file(self.session, &table, &restored).await? {
             return Err(self.refusal(&format!("its file {path} is gone, as after VACUUM")));
         }
-        if !removed.is_empty() {
-            Properties::of(&plan.after).check_removable().map_err(|_| self.refusal("it has delta.appendOnly"))?;
-        }
+        self.check_removable(&plan, &removed)?;
         if let Some(earlier) = remaining.state {
             for field in undo::LAYOUT {
                 plan.after.metadata[field] = earlier.metadata[field].clone();
@@ -164,9 +203,26 @@ impl Rewind<'_> {
             removed_files: removed.len(),
             restored_files: restored.len(),
             changes_columns: !plan.actions().is_empty(),
+            is_emptied: false,
         };
         let added = restored.into_iter().map(Arc::unwrap_or_clone).collect();
         Ok(Prepared { table, plan, files: FileChanges { removed, added, ..files }, change })
+    }
+
+    /// A full refresh undoes all versions, and leaves the table's definition as it is.
+    fn emptied(&self, table: Table, plan: WritePlan) -> Result<Prepared, SparkError> {
+        let removed = table.files()?.to_vec();
+        self.check_removable(&plan, &removed)?;
+        let undone = Vec::from_iter(0..=table.version().unwrap_or(0));
+        let change = TableChange { undone, removed_files: removed.len(), is_emptied: true, ..TableChange::default() };
+        Ok(Prepared { table, plan, files: FileChanges { removed, ..FileChanges::default() }, change })
+    }
+
+    fn check_removable(&self, plan: &WritePlan, removed: &[Arc<DataFile>]) -> Result<(), SparkError> {
+        if removed.is_empty() {
+            return Ok(());
+        }
+        Properties::of(&plan.after).check_removable().map_err(|_| self.refusal("it has delta.appendOnly"))
     }
 
     /// Reads the log backwards, as far as it may have commits to undo.

@@ -3,8 +3,10 @@
 
 mod changes;
 mod expected;
+mod lookahead;
 mod offset;
 mod options;
+mod restart;
 mod rewound;
 
 use std::collections::BTreeMap;
@@ -12,7 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use andiron_connector_api::checkpoint::CheckpointStore;
-use andiron_connector_api::connector::rewind::{Versions, skipped_versions};
+use andiron_connector_api::connector::rewind::{Versions, restart_offset, skipped_versions};
 use andiron_connector_api::connector::{
     BoundedRows, ConnectorSession, Endpoint, FileProperty, MicroBatchSource, Pending, SourceRead, StreamingSource,
     path_missing,
@@ -23,16 +25,19 @@ use andiron_values::limits::DELTA_STREAM_RELOAD_MS;
 use andiron_values::{Exception, Options, SparkError, types};
 use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
+use serde_json::Value;
 use tokio::sync::broadcast;
 
 use self::changes::Changes;
 use self::expected::Expected;
+use self::lookahead::Lookahead;
 use self::offset::{Offset, check_table};
 use self::options::{Limit, StreamOptions};
 use crate::commit::TableState;
 use crate::history::{History, allows_late_start, definition_at, parse_timestamp_ms};
 use crate::log::{CommitDigest, Log, Table};
 use crate::options::reading;
+use crate::rewind::summary::contains;
 use crate::scan::{self, FileRows, FileScan, Reader};
 use crate::transaction::COMMITS;
 use crate::{change_feed, feed_reader, not_a_table};
@@ -91,8 +96,13 @@ pub(super) struct DeltaSource {
     end_version: Option<u64>,
     /// The versions that were read and that no batch has passed yet.
     versions: BTreeMap<(u64, bool), Arc<Changes>>,
-    /// The commits that a rewind of the query has undone or made.
+    /// The commits that rewinds have undone or made, and that the stream passes over.
     skipped: Versions,
+    /// Only a job can go back, so only its streams look for the rewinds of other jobs.
+    is_of_job: bool,
+    lookahead: Option<Lookahead>,
+    /// After a rewind to the start: a version that has all rows which the stream had read until then.
+    restart_version: Option<u64>,
 }
 
 impl DeltaSource {
@@ -124,6 +134,9 @@ impl DeltaSource {
             end_version: None,
             versions: BTreeMap::new(),
             skipped: Versions::new(),
+            is_of_job: session.conf().job().is_some(),
+            lookahead: None,
+            restart_version: None,
         })
     }
 
@@ -134,14 +147,15 @@ impl DeltaSource {
     /// The files of the offset's version; none if that is not committed yet.
     async fn changes(&mut self, at: Offset) -> Result<Option<Arc<Changes>>, SparkError> {
         let Offset { version, is_snapshot, .. } = at;
+        if !is_snapshot && contains(&self.skipped, version) {
+            return Ok(Some(Arc::default()));
+        }
         if let Some(known) = self.versions.get(&(version, is_snapshot)) {
             return Ok(Some(Arc::clone(known)));
         }
         let changes = if is_snapshot {
             Changes::of_snapshot(&self.table_at(version).await?)?
-        } else if self.skipped.iter().any(|range| range.contains(&version)) {
-            Changes::default()
-        } else if let Some(actions) = self.log.read_commit(version).await? {
+        } else if let Some(actions) = self.read_commit(version).await? {
             let table = self.log.root().plain();
             self.expected.check_commit(&actions, version, &table)?;
             Changes::of_commit(&actions, version, &table, &self.options)?
@@ -159,6 +173,23 @@ impl DeltaSource {
         Ok(Some(Arc::clone(self.versions.entry((version, is_snapshot)).or_insert(Arc::new(changes)))))
     }
 
+    async fn read_commit(&mut self, version: u64) -> Result<Option<Vec<Value>>, SparkError> {
+        match self.lookahead.as_mut().and_then(|lookahead| lookahead.fetched.remove(&version)) {
+            Some(actions) => Ok(Some(actions)),
+            None => self.log.read_commit(version).await,
+        }
+    }
+
+    /// Where the first batch begins.
+    async fn first_offset(&mut self) -> Result<Offset, SparkError> {
+        let mut start = self.start.clone()?;
+        if let Some(stored) = self.restart_version {
+            let found = restart::snapshot_version(&self.log, stored, start.version, &self.skipped, &self.options);
+            start.version = Box::pin(found).await?;
+        }
+        Ok(start)
+    }
+
     async fn table_at(&self, version: u64) -> Result<Table, SparkError> {
         let table = match &self.initial {
             Some(table) => table.at_version(version).await?,
@@ -174,6 +205,7 @@ impl DeltaSource {
         let mut end = None;
         let mut is_empty = true;
         while self.end_version.is_none_or(|end_version| at.version < end_version)
+            && self.lookahead.as_ref().is_none_or(|lookahead| at.version < lookahead.next)
             && let Some(changes) = self.changes(at).await?
         {
             // Only a stream of added rows passes commits without files when its batch is full.
@@ -332,6 +364,15 @@ impl MicroBatchSource for DeltaSource {
             Some(text) => self.start = self.offset(&text),
             None => self.start_log = starts_at_latest(&self.stream.read.options).then(|| (checkpoint.clone(), index)),
         }
+        if self.is_of_job && self.options.follows_rewinds {
+            self.lookahead = Some(Lookahead::new(checkpoint, index));
+        }
+        // The query may have got a starting version or another table since its rewind.
+        if self.start.as_ref().is_ok_and(|start| start.is_snapshot)
+            && let Some(text) = restart_offset(checkpoint, index).await?
+        {
+            self.restart_version = self.offset(&text).ok().map(|offset| offset.version);
+        }
         Ok(())
     }
 
@@ -345,17 +386,28 @@ impl MicroBatchSource for DeltaSource {
     }
 
     async fn latest(&mut self, from: Option<&str>, now: i64) -> Result<Option<String>, SparkError> {
-        let start = from.map_or_else(|| self.start.clone(), |text| self.offset(text))?;
+        let start = match from {
+            Some(text) => self.offset(text)?,
+            None => self.first_offset().await?,
+        };
         self.versions = self.versions.split_off(&(start.version, false));
         self.initial.take_if(|table| table.version() < Some(start.version));
         self.commits = COMMITS.subscribe();
         self.reload(now).await?;
+        if let Some(lookahead) = &mut self.lookahead {
+            let read = self.start.as_ref().map_or(0, |first| first.first_included())..start.first_unread();
+            Box::pin(lookahead.advance(&self.log, read, self.known_version, &mut self.skipped)).await?;
+        }
         if self.is_available_now && self.end_version.is_none() {
             let end = self.end_of_batch(start, Limit::NONE).await?.unwrap_or(start);
             self.end_version = Some(end.version + u64::from(end.files_read() > 0));
         }
 
-        let end = self.end_of_batch(start, self.options.limit).await?;
+        let mut end = self.end_of_batch(start, self.options.limit).await?;
+        // A first batch reads the version before its end as a whole, and a later version may lack rows.
+        if from.is_none() && self.restart_version.is_some() && end.is_some_and(|end| !end.is_snapshot) {
+            end = Some(Offset::before(start.version + 1, false));
+        }
         if let Some((checkpoint, index)) = self.start_log.take_if(|_| from.is_none() && end.is_some()) {
             checkpoint
                 .write_initial_offset(index, format!("v1\n{}", start.text(self.expected.id())).into_bytes())
@@ -386,9 +438,7 @@ impl MicroBatchSource for DeltaSource {
         let is_first = start.is_none();
         let start = match start.map_or_else(|| self.start.clone(), |text| self.offset(text))? {
             // The first batch may run again when the table is newer, so its end tells which version it reads whole.
-            Offset { is_snapshot: true, .. } if is_first => {
-                Offset::before(if end.is_snapshot { end.version } else { end.version.saturating_sub(1) }, true)
-            }
+            Offset { is_snapshot: true, .. } if is_first => Offset::before(end.snapshot_version(), true),
             start => start,
         };
         // A column may have been renamed or dropped right after the last version that an earlier run has read.

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
 
-use andiron_client::{Client, Isolation, MetadataError, ReadRange, TopicPartition};
+use andiron_client::{Client, Isolation, MetadataError, ReadRange, TopicInfo, TopicPartition};
 use andiron_connector_api::checkpoint::unreadable;
 use andiron_connector_api::connector::rewind::{
-    RewindableSource, SourceChange, SourceRewind, StartedSource, counted, obstacle,
+    REFRESH_ADVICE, RewindableSource, SourceChange, SourceRewind, StartedSource, counted, obstacle, restart_offset,
 };
 use andiron_connector_api::connector::{ConnectorSession, Endpoint, Pending, TopicPosition};
 use andiron_protocol::KafkaUuid as _;
@@ -60,10 +61,7 @@ impl RewindableSource for Kafka {
     ) -> Pending<'a, SourceChange> {
         Box::pin(async move {
             let connection: Connection = rewind.described()?;
-            let from = position(rewind, rewind.from).await?;
-            let until = position(rewind, rewind.until).await?;
-            connection.check(session, rewind, &from, &until).await?;
-            Ok(change(rewind.endpoint, &from, &until))
+            connection.plan(session, rewind).await
         })
     }
 
@@ -76,7 +74,8 @@ impl RewindableSource for Kafka {
 /// The offsets of a source (`None` for its initial ones), with the ids of their topics as far as they are known.
 async fn position(rewind: &SourceRewind<'_>, offset: Option<&str>) -> Result<Position, SparkError> {
     let parse = |text: Option<&str>| text.map(Position::parse).transpose().map_err(|error| unreadable(&error));
-    let initial = rewind.checkpoint.initial_offset(rewind.index).await?;
+    let restart = restart_offset(rewind.checkpoint, rewind.index).await?;
+    let initial = restart.or(rewind.checkpoint.initial_offset(rewind.index).await?);
     let position = parse(offset.or(initial.as_deref()))?.unwrap_or_default();
     let identified = parse(rewind.checkpoint.identified_offset(rewind.index).await?.as_deref())?;
     Ok(identified.filter(|it| position.topic_ids.is_empty() && it.offsets == position.offsets).unwrap_or(position))
@@ -120,14 +119,11 @@ impl Connection {
         Self { properties, settings: secrets.iter().map(|(name, value)| (name.clone(), setting(value))).collect() }
     }
 
-    /// Fails unless the records between two positions exist.
-    async fn check(
+    async fn plan(
         &self,
         session: &dyn ConnectorSession,
         rewind: &SourceRewind<'_>,
-        from: &Position,
-        until: &Position,
-    ) -> Result<(), SparkError> {
+    ) -> Result<SourceChange, SparkError> {
         let mut properties: IndexMap<_, _> = self.properties.clone().into_iter().collect();
         let mut unknown = None;
         for (name, setting) in &self.settings {
@@ -144,7 +140,7 @@ impl Connection {
         session.kafka().access(&properties)?;
         let network = session.kafka().network_client(&properties);
         let client = network.ok_or_else(|| SparkError::unsupported("a rewind without a network client"))?.client;
-        check_records(&client, from, until, rewind.allows_compaction).await.map_err(|error| match unknown {
+        plan(&client, rewind).await.map_err(|error| match unknown {
             Some(name) => error.with_note(&format!(
                 "The option kafka.{name} of the source is no setting of the job, so the topic was looked for with the \
                      job's own login. Give the job a setting with that value, and let it run once."
@@ -154,6 +150,111 @@ impl Connection {
     }
 }
 
+async fn plan(client: &Client, rewind: &SourceRewind<'_>) -> Result<SourceChange, SparkError> {
+    let from = position(rewind, rewind.from).await?;
+    let until = position(rewind, rewind.until).await?;
+    let mut planned = if rewind.is_full_refresh {
+        refresh(client, rewind.endpoint, &from, &until).await?
+    } else {
+        check_records(client, &from, &until, rewind.allows_compaction).await?;
+        change(rewind.endpoint, &from, &until)
+    };
+    if from.offsets == until.offsets {
+        return Ok(planned);
+    }
+
+    for topic in topics(&from).difference(&topics(&until)) {
+        if is_pattern(rewind.endpoint) && !rewind.is_full_refresh && find(client, topic).await?.is_none() {
+            return Err(deleted(topic));
+        }
+        planned
+            .warnings
+            .push(format!("The query no longer reads the topic {topic}, so its rows are not computed again"));
+    }
+    for topic in rewind.dead_letter_topics {
+        // The groups that remember replays expire, so any letter may have been replayed.
+        if has_had_records(client, topic).await.unwrap_or(true) {
+            planned.warnings.push(format!(
+                "A dead letter that was replayed from the topic {topic} is in its own topic twice, and the query may \
+                 accept both copies"
+            ));
+        }
+    }
+    Ok(planned)
+}
+
+fn topics(position: &Position) -> BTreeSet<Arc<str>> {
+    position.offsets.keys().map(|at| Arc::clone(&at.topic)).collect()
+}
+
+fn is_pattern(endpoint: &Endpoint) -> bool {
+    matches!(endpoint, Endpoint::Topics { names, is_assigned: false } if names.is_empty())
+}
+
+fn deleted(topic: &str) -> SparkError {
+    obstacle(format!("the topic {topic} was deleted"))
+}
+
+async fn find(client: &Client, topic: &str) -> Result<Option<Arc<TopicInfo>>, SparkError> {
+    match client.topics(&andiron_client::Topics::Names(vec![topic.to_owned()])).await {
+        Err(MetadataError::UnknownTopic { .. }) => Ok(None),
+        found => Ok(found.map_err(|error| topics_failed(client, &error))?.pop()),
+    }
+}
+
+/// The offsets that each partition has, in the order of their numbers.
+async fn stored_offsets(client: &Client, topic: &TopicInfo) -> Result<Vec<Range<i64>>, SparkError> {
+    let all = Vec::from_iter(topic.partitions.iter().map(|it| TopicPartition::new(topic.name.clone(), it.partition)));
+    client.offset_ranges(&all, Isolation::ReadUncommitted).await.map_err(|error| offsets_failed(client, &error))
+}
+
+async fn has_had_records(client: &Client, topic: &str) -> Result<bool, SparkError> {
+    let Some(found) = find(client, topic).await? else { return Ok(false) };
+    Ok(stored_offsets(client, &found).await?.iter().any(|offsets| offsets.end > 0))
+}
+
+/// Starts each partition at its initial offset, or at its first record if that offset is gone.
+async fn refresh(
+    client: &Client,
+    endpoint: &Endpoint,
+    initial: &Position,
+    until: &Position,
+) -> Result<SourceChange, SparkError> {
+    reach(client).await?;
+    let is_assigned = matches!(endpoint, Endpoint::Topics { is_assigned: true, .. });
+    let mut start = Position::default();
+    let mut changes = Vec::new();
+    for topic in topics(until) {
+        let found = match find(client, &topic).await? {
+            Some(found) => found,
+            None if is_pattern(endpoint) => continue,
+            None => return Err(deleted(&topic)),
+        };
+        if !found.id.is_nil() {
+            start.topic_ids.insert(Arc::clone(&topic), found.id);
+        }
+        let is_recreated = [initial, until].iter().any(|it| it.recreated(&start.topic_ids).contains(&topic));
+        let mut gone = 0;
+        for (partition, stored) in (0..).zip(stored_offsets(client, &found).await?) {
+            let at = andiron_streaming::kafka::TopicPartition::new(Arc::clone(&topic), partition);
+            if is_assigned && !until.offsets.contains_key(&at) {
+                continue;
+            }
+            let first = if is_recreated { 0 } else { initial.offsets.get(&at).copied().unwrap_or(0) };
+            gone += usize::try_from(stored.start - first).unwrap_or(0);
+            start.offsets.insert(at, first.max(stored.start));
+        }
+        let loss = if is_recreated {
+            "it was deleted and created again".to_owned()
+        } else {
+            format!("it has lost {} at its start", counted(gone, "offset"))
+        };
+        changes.push(format!("The topic {topic} is read with the records that it has now; {loss}"));
+    }
+    Ok(SourceChange { changes, restart_offset: Some(start.to_text()), ..change(endpoint, &start, &start) })
+}
+
+/// Fails unless the records between two positions exist.
 async fn check_records(
     client: &Client,
     from: &Position,
@@ -173,11 +274,8 @@ async fn check_records(
         reach(client).await?;
     }
     for topic in BTreeSet::from_iter(ranges.iter().map(|range| &*range.partition.topic)) {
-        let found = match client.topics(&andiron_client::Topics::Names(vec![topic.to_owned()])).await {
-            Err(MetadataError::UnknownTopic { .. }) => return Err(obstacle(format!("the topic {topic} was deleted"))),
-            found => found.map_err(|error| topics_failed(client, &error))?,
-        };
-        if until.topic_ids.get(topic).is_some_and(|id| found.iter().any(|found| found.id != *id)) {
+        let found = find(client, topic).await?.ok_or_else(|| deleted(topic))?;
+        if until.topic_ids.get(topic).is_some_and(|id| found.id != *id) {
             return Err(obstacle(format!("the topic {topic} was deleted and created again")));
         }
         let own = Vec::from_iter(ranges.iter().filter(|range| &*range.partition.topic == topic).cloned());
@@ -197,7 +295,8 @@ async fn check_offsets(client: &Client, ranges: &[ReadRange]) -> Result<(), Spar
     for (needed, Range { start, end }) in ranges.iter().zip(stored.map_err(|error| offsets_failed(client, &error))?) {
         if needed.start < start || needed.end > end {
             return Err(obstacle(format!(
-                "records of {} are gone: it needs the offsets from {} to {}, and the partition has those from {start} to {end}",
+                "records of {} are gone: it needs the offsets from {} to {}, and the partition has those from {start} to {end}; \
+                 {REFRESH_ADVICE}",
                 needed.partition, needed.start, needed.end
             )));
         }

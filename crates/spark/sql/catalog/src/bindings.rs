@@ -304,6 +304,21 @@ fn leaves(plan: &LogicalPlan) -> Result<Vec<Arc<BoundTable>>, SparkError> {
     Ok(found)
 }
 
+/// A read of a stored plan whose rows may differ from one run to the next.
+pub struct StaticRead {
+    /// The name of its connector.
+    pub format: &'static str,
+    pub paths: Vec<String>,
+}
+
+/// Leaves out the reads of a fixed version.
+pub fn static_reads(rows: &Resolved) -> Result<Vec<StaticRead>, SparkError> {
+    let leaves = leaves(&rows.plan)?;
+    let bindings = leaves.iter().map(|leaf| &leaf.binding);
+    let changing = bindings.filter(|it| it.connector.table_format().is_none() || it.latest_format().is_some());
+    Ok(changing.map(|it| StaticRead { format: it.connector.name(), paths: it.read.all_paths() }).collect())
+}
+
 /// Binds a stored plan to the current rows of its tables. With `is_stored`, the result can itself be bound again.
 pub async fn current(session: &dyn BindingSession, rows: &Resolved, is_stored: bool) -> Result<Resolved, SparkError> {
     // A table that the plan reads twice is read in one version.

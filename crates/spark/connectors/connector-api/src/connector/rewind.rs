@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use andiron_store::catalog;
 use andiron_values::conf::Settings;
 use andiron_values::{Exception, Options, SparkError};
 use serde::de::DeserializeOwned;
@@ -27,6 +28,27 @@ pub trait RewindableFormat: Send + Sync {
         rewind: &'a TableRewind,
         id: &'a str,
     ) -> Pending<'a, Versions>;
+
+    /// What has happened to the rows of a table after a time. A deletion among the `undone` versions counts as a change.
+    fn drift<'a>(
+        &'a self,
+        _session: &'a dyn ConnectorSession,
+        _path: &'a str,
+        _since_ms: i64,
+        _undone: &'a [u64],
+    ) -> Pending<'a, Drift> {
+        Box::pin(async { Ok(Drift::Possible) })
+    }
+}
+
+/// How a static table differs from the one that earlier batches have read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Drift {
+    Unchanged,
+    /// Rows were added or replaced, or the table's history does not tell.
+    Possible,
+    /// This version has deleted rows.
+    Deleted(u64),
 }
 
 /// A connector whose streams can read their data again. The job's program does not run during a rewind.
@@ -40,6 +62,16 @@ pub trait RewindableSource: Send + Sync {
 
     /// Whether a stream at this offset has read anything of this version of a table, or of a later one.
     fn has_read(&self, offset: &str, table_id: &str, version: u64) -> Result<bool, SparkError>;
+
+    /// The first version that the stream has read up to `rewind.from`, and that the rewind of another job takes back. The
+    /// query must then go back further. A source whose streams do not pass over such rewinds has none.
+    fn first_revoked<'a>(
+        &'a self,
+        _session: &'a dyn ConnectorSession,
+        _rewind: &'a SourceRewind<'a>,
+    ) -> Pending<'a, Option<u64>> {
+        Box::pin(async { Ok(None) })
+    }
 }
 
 pub type Versions = Vec<RangeInclusive<u64>>;
@@ -68,6 +100,9 @@ pub struct TableRewind {
     /// What that first commit sets.
     pub definition: Option<Value>,
     pub cuts: Vec<Cut>,
+    /// Whether a full refresh asks to remove all rows, also those of other writers. That needs no earlier version.
+    #[serde(default)]
+    pub empties: bool,
 }
 
 /// Identifies a table however its path is spelled.
@@ -89,6 +124,8 @@ pub struct TableChange {
     pub removed_files: usize,
     pub restored_files: usize,
     pub changes_columns: bool,
+    /// Whether it follows [`TableRewind::empties`]. Otherwise it undoes only the commits of the cuts.
+    pub is_emptied: bool,
 }
 
 /// A source of a job's query that starts.
@@ -116,6 +153,15 @@ pub struct SourceRewind<'a> {
     pub until: Option<&'a str>,
     /// The versions of its table that the same rewind undoes, ascending. It will pass over them.
     pub undone: &'a [u64],
+    /// In a dry run of several jobs, those that the other jobs will have undone by then, ascending.
+    pub undone_by_others: &'a [u64],
+    /// The end and the time of the query's first batch, as far as they are known.
+    pub first_end: Option<&'a str>,
+    pub first_batch_ms: Option<i64>,
+    /// The topics to which it has sent dead letters, in this or an earlier run.
+    pub dead_letter_topics: &'a [String],
+    /// Whether it starts over with the data that exists now.
+    pub is_full_refresh: bool,
     /// Whether the last record of each key gives the query the same result as all records.
     pub allows_compaction: bool,
 }
@@ -132,8 +178,14 @@ impl SourceRewind<'_> {
 pub struct SourceChange {
     /// The sentences of the dry run.
     pub changes: Vec<String>,
+    pub warnings: Vec<String>,
     pub positions: Vec<TopicPosition>,
+    /// Its new [`restart_offset`], if that changes. An empty text removes it.
+    pub restart_offset: Option<String>,
 }
+
+/// The remedy for a rewind whose input is gone.
+pub const REFRESH_ADVICE: &str = "--full-refresh starts over with the data that exists now";
 
 /// The reason why a rewind is not possible.
 pub fn obstacle(message: String) -> SparkError {
@@ -145,8 +197,10 @@ pub fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// In the folder of a source, followed by the batch with which a rewind has closed the logs.
+/// In the folder of a source, followed by the batch with which a rewind has closed the logs. For the rewind of another
+/// job, `SKIPPED` is followed by `v` and the version of its commit.
 const SKIPPED: &str = "skipped.";
+const RESTART: &str = "restart.";
 
 /// Makes a source pass over some versions of its table.
 pub fn skip_versions<'a>(
@@ -155,10 +209,67 @@ pub fn skip_versions<'a>(
     batch: i64,
     versions: &'a Versions,
 ) -> Pending<'a, ()> {
+    Box::pin(write_skipped(checkpoint, source, batch.to_string(), versions))
+}
+
+/// Like [`skip_versions`], for the rewind of another job that has made the commit `version`.
+pub fn skip_rewind<'a>(
+    checkpoint: &'a CheckpointStore,
+    source: usize,
+    version: u64,
+    versions: &'a Versions,
+) -> Pending<'a, ()> {
+    Box::pin(write_skipped(checkpoint, source, format!("v{version}"), versions))
+}
+
+async fn write_skipped(
+    checkpoint: &CheckpointStore,
+    source: usize,
+    suffix: String,
+    versions: &Versions,
+) -> Result<(), SparkError> {
+    let (store, folder) = checkpoint.source_folder(source);
+    let content = json!(Vec::from_iter(versions.iter().map(|range| [range.start(), range.end()]))).to_string();
+    store.put_if_absent(&format!("{folder}/{SKIPPED}{suffix}"), content.into_bytes(), &[]).await.map(drop)
+}
+
+/// Forgets what a source has passed over before the full refresh that ends with `batch`. Its table may be another by now.
+pub fn forget_skipped(checkpoint: &CheckpointStore, source: usize, batch: i64) -> Pending<'_, ()> {
     Box::pin(async move {
         let (store, folder) = checkpoint.source_folder(source);
-        let content = json!(Vec::from_iter(versions.iter().map(|range| [range.start(), range.end()]))).to_string();
-        store.put_if_absent(&format!("{folder}/{SKIPPED}{batch}"), content.into_bytes(), &[]).await.map(drop)
+        for name in store.list(&folder).await? {
+            if let Some(suffix) = name.strip_prefix(SKIPPED)
+                && suffix.parse::<i64>().ok().is_none_or(|closing| closing < batch)
+            {
+                catalog::remove_file(&store.root().join(&folder).join(&name)).await?;
+            }
+        }
+        Ok(())
+    })
+}
+
+/// Stores a [`SourceChange::restart_offset`].
+pub fn write_restart_offset<'a>(
+    checkpoint: &'a CheckpointStore,
+    source: usize,
+    batch: i64,
+    offset: &'a str,
+) -> Pending<'a, ()> {
+    Box::pin(async move {
+        let (store, folder) = checkpoint.source_folder(source);
+        store.put_if_absent(&format!("{folder}/{RESTART}{batch}"), offset.as_bytes().to_vec(), &[]).await.map(drop)
+    })
+}
+
+/// Where a source begins after a rewind to the start of its query, if a rewind has stored that.
+pub fn restart_offset(checkpoint: &CheckpointStore, source: usize) -> Pending<'_, Option<String>> {
+    Box::pin(async move {
+        let (store, folder) = checkpoint.source_folder(source);
+        let names = store.list(&folder).await?;
+        let batches = names.iter().filter_map(|name| name.strip_prefix(RESTART)?.parse::<i64>().ok());
+        let Some(batch) = batches.max() else { return Ok(None) };
+        let content = store.get(&format!("{folder}/{RESTART}{batch}")).await?.filter(|content| !content.is_empty());
+        content.map(|content| String::from_utf8(content).map_err(|error| unreadable(&error))).transpose()
     })
 }
 

@@ -10,11 +10,12 @@ use andiron_connector_api::connector::rewind::{Cut, Versions};
 use andiron_values::SparkError;
 use serde_json::Value;
 
+use super::summary::undone_versions;
 use crate::commit::TableState;
 use crate::data_file::DataFile;
 use crate::evolution::has_fields_of;
 use crate::log::Table;
-use crate::transaction::{BATCH_TAG, REWIND};
+use crate::transaction::BATCH_TAG;
 
 /// The fields of the metadata on which data files depend. A rewind leaves the others as they are.
 pub(super) const LAYOUT: [&str; 2] = ["schemaString", "partitionColumns"];
@@ -50,11 +51,10 @@ impl Commit {
             .or_else(|| Some((parameter("queryId")?.to_owned(), parameter("epochId")?.parse().ok()?)))
             .or_else(|| all("txn").find_map(|txn| batch_of(&txn["appId"], &txn["version"])));
         let rewind = || {
-            let undone: Vec<[u64; 2]> = serde_json::from_str(parameter("undoneVersions")?).ok()?;
             Some(EarlierRewind {
                 id: parameter("rewindId")?.to_owned(),
                 batches: serde_json::from_str(parameter("batches")?).ok()?,
-                undone: undone.into_iter().map(|[first, last]| first..=last).collect(),
+                undone: undone_versions(info)?,
             })
         };
         let removed = all("remove").map(|file| DataFile::of_action(file).map(|file| file.unescaped_path()));
@@ -62,7 +62,7 @@ impl Commit {
             version,
             operation: info["operation"].as_str().unwrap_or("an unknown operation").to_owned(),
             batch,
-            rewind: if info["operation"] == REWIND { rewind() } else { None },
+            rewind: rewind(),
             state: TableState::set_by(actions),
             added: all("add").map(DataFile::of_action).collect::<Result<_, _>>()?,
             removed: removed.collect::<Result<_, _>>()?,
@@ -213,7 +213,7 @@ impl Scan {
 }
 
 /// Joins ascending versions.
-pub(super) fn ranges(versions: &[u64]) -> Versions {
+pub(crate) fn ranges(versions: &[u64]) -> Versions {
     let runs = versions.chunk_by(|one, next| one + 1 == *next);
     runs.filter_map(|run| Some(*run.first()?..=*run.last()?)).collect()
 }

@@ -36,6 +36,21 @@ impl Offset {
         usize::try_from(self.index.saturating_add(1)).unwrap_or(0)
     }
 
+    /// The first version of which a stream at this offset has read nothing.
+    pub(super) fn first_unread(self) -> u64 {
+        self.version + u64::from(self.is_snapshot || self.index >= 0)
+    }
+
+    /// The first version whose rows a stream gets if it starts at this offset.
+    pub(super) fn first_included(self) -> u64 {
+        if self.is_snapshot { 0 } else { self.version }
+    }
+
+    /// The version that a first batch with this end reads as a whole.
+    pub(super) fn snapshot_version(self) -> u64 {
+        if self.is_snapshot { self.version } else { self.version.saturating_sub(1) }
+    }
+
     pub(super) fn parse(text: &str, table_id: &str) -> Result<Self, SparkError> {
         let stored: Stored =
             serde_json::from_str(text).map_err(|_| unreadable(&format!("{text} is no offset of a Delta table")))?;

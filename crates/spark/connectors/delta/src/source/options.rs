@@ -18,6 +18,7 @@ option_table! {
         "ignoreChanges" as IGNORE_CHANGES: Flag(false);
         "ignoreFileDeletion" as IGNORE_FILE_DELETION: Flag(false);
         "ignoreDeletes" as IGNORE_DELETES: Flag(false);
+        "ignoreRewinds" as IGNORE_REWINDS: Flag(false);
     }
 }
 
@@ -45,6 +46,8 @@ pub(super) struct StreamOptions {
     /// The files of a commit that removes rows are read, although they repeat rows.
     pub(super) allows_changes: bool,
     pub(super) allows_deletes: bool,
+    /// The rewind of another job takes versions back. Otherwise its commit counts like any other that removes rows.
+    pub(super) follows_rewinds: bool,
     pub(super) fails_on_data_loss: bool,
 }
 
@@ -80,12 +83,14 @@ impl StreamOptions {
         let allows_changes = options.value(streaming::IGNORE_CHANGES)?
             || options.value(streaming::IGNORE_FILE_DELETION)?
             || skips_changes;
+        let change_feed = reads_change_feed(options)?;
         Ok(Self {
             limit: Limit { files, bytes: bytes.unwrap_or(i64::MAX) },
-            change_feed: reads_change_feed(options)?,
+            change_feed,
             skips_changes,
             allows_changes,
             allows_deletes: options.value(streaming::IGNORE_DELETES)? || allows_changes,
+            follows_rewinds: !options.value(streaming::IGNORE_REWINDS)? && !change_feed,
             fails_on_data_loss: options.value(streaming::FAIL_ON_DATA_LOSS)?,
         })
     }

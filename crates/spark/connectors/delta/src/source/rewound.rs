@@ -1,23 +1,27 @@
 //! A stream that the rewind of a job moves back, and whether its table still has what it must read again.
 
 use andiron_connector_api::connector::rewind::{
-    RewindableSource, SourceChange, SourceRewind, StartedSource, obstacle, skipped_versions,
+    REFRESH_ADVICE, RewindableSource, SourceChange, SourceRewind, StartedSource, Versions, obstacle, skipped_versions,
 };
 use andiron_connector_api::connector::{ConnectorSession, Pending};
-use andiron_values::{Options, SparkError};
+use andiron_values::{Options, SparkError, types};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::changes::Changes;
+use super::expected::Expected;
 use super::offset::Offset;
 use super::options::StreamOptions;
+use super::restart::{last_complete, void_versions};
 use crate::history::History;
 use crate::log::{self, Table};
-use crate::rewind::missing_file;
+use crate::options::reading;
+use crate::rewind::summary::{Summary, contains};
+use crate::rewind::{missing_file, ranges};
 use crate::{Delta, NAME, not_a_table};
 
 /// The options that decide which files a stream reads.
-const OPTIONS: [&str; 8] = [
+const OPTIONS: [&str; 9] = [
     "startingVersion",
     "startingTimestamp",
     "readChangeFeed",
@@ -26,6 +30,7 @@ const OPTIONS: [&str; 8] = [
     "ignoreChanges",
     "ignoreFileDeletion",
     "ignoreDeletes",
+    "ignoreRewinds",
 ];
 
 /// How a source reads its table. It is stored as JSON.
@@ -49,102 +54,196 @@ impl RewindableSource for Delta {
         rewind: &'a SourceRewind<'a>,
     ) -> Pending<'a, SourceChange> {
         Box::pin(async move {
-            if rewind.from == rewind.until {
+            if rewind.from == rewind.until && !rewind.is_full_refresh {
                 return Ok(SourceChange::default());
             }
-            let read: StreamRead = rewind.described()?;
-            read.check(session, rewind).await?;
-            let place = match rewind.from {
-                Some(offset) => format!("version {}", version_at(offset)?),
-                None => "its start".to_owned(),
-            };
-            let change = format!("The table {} is read again from {place}", read.path);
-            Ok(SourceChange { changes: vec![change], positions: Vec::new() })
+            RewoundStream::open(session, rewind).await?.plan().await
         })
     }
 
     fn has_read(&self, offset: &str, table_id: &str, version: u64) -> Result<bool, SparkError> {
-        Ok(first_unread(offset, table_id)? > version)
+        Ok(Offset::parse(offset, table_id)?.first_unread() > version)
+    }
+
+    fn first_revoked<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        rewind: &'a SourceRewind<'a>,
+    ) -> Pending<'a, Option<u64>> {
+        Box::pin(async move {
+            let Some(from) = rewind.from else { return Ok(None) };
+            let stream = RewoundStream::open(session, rewind).await?;
+            if !stream.options.follows_rewinds {
+                return Ok(None);
+            }
+            let read = stream.start().await.map_or(0, Offset::first_included)..stream.offset(from)?.first_unread();
+            let removals = stream.removals_from(read.end).await?;
+            let rewinds = removals.iter().filter(|it| it.changes_rows && !contains(&stream.skipped, it.version));
+            let planned = rewind.undone_by_others.iter().copied().find(|version| read.contains(version));
+            Ok(rewinds.filter_map(|commit| commit.first_undone_of(&read)).chain(planned).min())
+        })
     }
 }
 
-/// The version in which a stream at this offset goes on.
-fn version_at(offset: &str) -> Result<u64, SparkError> {
-    let stored: Value = serde_json::from_str(offset).unwrap_or_default();
-    Ok(Offset::parse(offset, stored["reservoirId"].as_str().unwrap_or_default())?.version)
+struct RewoundStream<'a> {
+    session: &'a dyn ConnectorSession,
+    rewind: &'a SourceRewind<'a>,
+    path: String,
+    table: Table,
+    given: Options,
+    options: StreamOptions,
+    /// The versions that it has passed over, and those that are about to be undone.
+    skipped: Versions,
 }
 
-/// The first version of which a stream at this offset has read nothing.
-fn first_unread(offset: &str, table_id: &str) -> Result<u64, SparkError> {
-    let Offset { version, is_snapshot, index } = Offset::parse(offset, table_id)?;
-    Ok(version + u64::from(is_snapshot || index >= 0))
-}
+impl<'a> RewoundStream<'a> {
+    async fn open(session: &'a dyn ConnectorSession, rewind: &'a SourceRewind<'a>) -> Result<Self, SparkError> {
+        let StreamRead { path, options } = rewind.described()?;
+        let table = log::open(&path, session.conf()).await?.ok_or_else(|| not_a_table(&path))?;
+        let given = Options::new(options);
+        let options = StreamOptions::parse(&given)?;
+        let mut skipped = skipped_versions(rewind.checkpoint, rewind.index).await?;
+        skipped.extend(ranges(rewind.undone));
+        if options.follows_rewinds {
+            skipped.extend(ranges(rewind.undone_by_others));
+        }
+        Ok(Self { session, rewind, path, table, given, options, skipped })
+    }
 
-impl StreamRead {
-    /// Fails unless the commits and files between the two offsets exist.
-    async fn check(&self, session: &dyn ConnectorSession, rewind: &SourceRewind<'_>) -> Result<(), SparkError> {
-        let Some(until) = rewind.until else { return Ok(()) };
-        let table = log::open(&self.path, session.conf()).await?.ok_or_else(|| not_a_table(&self.path))?;
-        let options = Options::new(self.options.iter().cloned());
-        let id = table.state()?.id();
-        let initial = rewind.checkpoint.initial_offset(rewind.index).await?;
-        let mut at = match rewind.from.or(initial.as_deref()) {
-            Some(text) => Offset::parse(text, id)?,
-            None => match self.start(session, &table, &options).await? {
-                // It reads the table as it is when the query starts.
-                Offset { is_snapshot: true, .. } => return Ok(()),
-                start => start,
-            },
+    fn offset(&self, text: &str) -> Result<Offset, SparkError> {
+        Offset::parse(text, self.table.state()?.id()).map_err(|_| self.refusal("it was deleted and created again"))
+    }
+
+    async fn removals_from(&self, version: u64) -> Result<Vec<Summary>, SparkError> {
+        Summary::removals(&self.table.log, version..self.table.version().unwrap_or(0) + 1).await
+    }
+
+    async fn plan(&self) -> Result<SourceChange, SparkError> {
+        let SourceRewind { from, until, is_full_refresh, .. } = *self.rewind;
+        let change = |how: &str, restart_offset| SourceChange {
+            changes: vec![format!("The table {} is read {how}", self.path)],
+            restart_offset,
+            ..SourceChange::default()
         };
+        let at = match from {
+            Some(text) => self.offset(text)?,
+            None => self.start().await?,
+        };
+        if is_full_refresh && at.is_snapshot {
+            return Ok(change("with the rows that it has when the job starts", Some(String::new())));
+        }
+        let Some(until) = until else { return Ok(SourceChange::default()) };
+        let end = self.offset(until)?.first_unread();
+        if from.is_none() && at.is_snapshot {
+            let restart = Offset::before(self.restart_version(end).await?, true);
+            return Ok(change("again from its start", Some(restart.text(self.table.state()?.id()))));
+        }
 
-        let options = StreamOptions::parse(&options)?;
-        let end = first_unread(until, id)?;
-        let skipped = skipped_versions(rewind.checkpoint, rewind.index).await?;
+        let void = self.void(&self.removals_from(at.first_unread()).await?)?;
+        self.check(at, end, &void).await?;
+        let place = if from.is_some() { format!("version {}", at.version) } else { "its start".to_owned() };
+        Ok(change(&format!("again from {place}"), None))
+    }
+
+    /// The versions that it will pass over. Fails if their rows may never be computed again.
+    fn void(&self, removals: &[Summary]) -> Result<Versions, SparkError> {
+        let refresh = removals.iter().find(|it| it.is_full_refresh && !contains(&self.skipped, it.version));
+        if let Some(refresh) = refresh
+            && self.options.follows_rewinds
+            && !self.rewind.is_full_refresh
+        {
+            return Err(self.refusal(&format!("it got a full refresh in version {}", refresh.version)));
+        }
+        Ok(void_versions(removals, &self.skipped, &self.options))
+    }
+
+    /// See [`super::restart`]. The stream has read the versions before `end`.
+    async fn restart_version(&self, end: u64) -> Result<u64, SparkError> {
+        // Any other stream would have failed at a commit that removes rows.
+        let passes_removals = self.options.allows_deletes || self.options.change_feed;
+        let first = self.first_snapshot().await?;
+        let assumed = if passes_removals { 0 } else { end.saturating_sub(1) };
+        let removals = self.removals_from(first.unwrap_or(assumed) + 1).await?;
+        if let Some(expired) = removals.first().filter(|commit| commit.is_expired)
+            && (passes_removals || expired.version >= end)
+        {
+            let version = expired.version;
+            return Err(self.refusal(&format!("version {version} has expired from its log, and may have removed rows")));
+        }
+
+        let void = self.void(&removals)?;
+        let Some(version) = last_complete(&removals, &void) else { return Ok(self.table.version().unwrap_or(0)) };
+        if first.is_none() && version + 1 < end {
+            return Err(self.refusal("it has lost rows, and the version with which the query began is not known"));
+        }
+        self.check(Offset::before(version, true), end.max(version + 1), &void).await?;
+        Ok(version)
+    }
+
+    /// The version that the first batch has read as a whole. Earlier releases have kept only the time of that batch.
+    async fn first_snapshot(&self) -> Result<Option<u64>, SparkError> {
+        if let Some(text) = self.rewind.first_end {
+            return Ok(Some(self.offset(text)?.snapshot_version()));
+        }
+        let Some(time_ms) = self.rewind.first_batch_ms else { return Ok(None) };
+        let commits = History::read(self.session, &self.table, true).await?.commits;
+        Ok(commits.iter().rfind(|commit| commit.timestamp_ms <= time_ms).map(|commit| commit.version))
+    }
+
+    async fn start(&self) -> Result<Offset, SparkError> {
+        if let Some(text) = self.rewind.checkpoint.initial_offset(self.rewind.index).await? {
+            return self.offset(&text);
+        }
+        let start = super::start(self.session, &self.table, &self.given).await;
+        let start = start.map_err(|error| self.refusal(error.message()))?;
+        if self.given.has(reading::STARTING_TIMESTAMP) && start.version > 0 && !self.rewind.is_full_refresh {
+            let commits = History::read(self.session, &self.table, false).await?.commits;
+            if commits.first().is_some_and(|oldest| oldest.version == start.version) {
+                return Err(self.refusal("its log no longer reaches back to startingTimestamp"));
+            }
+        }
+        Ok(start)
+    }
+
+    /// Fails unless the commits and files from an offset to the version before `end` exist.
+    async fn check(&self, mut at: Offset, end: u64, void: &Versions) -> Result<(), SparkError> {
+        let columns = types::nullable_schema(&self.table.state()?.schema()?);
+        let expected = Expected::new(self.session, &self.table, columns, &self.given)?;
         while at.version < end {
-            let is_undone = rewind.undone.binary_search(&at.version).is_ok();
-            let is_skipped = is_undone || skipped.iter().any(|range| range.contains(&at.version));
-            if at.is_snapshot || !is_skipped {
-                self.check_version(session, &table, at, &options).await?;
+            if at.is_snapshot || !contains(void, at.version) {
+                self.check_version(at, &expected).await?;
             }
             at = Offset::before(at.version + 1, false);
         }
         Ok(())
     }
 
-    async fn start(
-        &self,
-        session: &dyn ConnectorSession,
-        table: &Table,
-        options: &Options,
-    ) -> Result<Offset, SparkError> {
-        let start = super::start(session, table, options).await.map_err(|error| self.refusal(error.message()))?;
-        let oldest = History::read(session, table, false).await?.commits.first().map(|commit| commit.version);
-        if options.get("startingTimestamp").is_some() && start.version > 0 && oldest == Some(start.version) {
-            return Err(self.refusal("its log no longer reaches back to startingTimestamp"));
-        }
-        Ok(start)
-    }
-
-    async fn check_version(
-        &self,
-        session: &dyn ConnectorSession,
-        table: &Table,
-        at: Offset,
-        options: &StreamOptions,
-    ) -> Result<(), SparkError> {
+    async fn check_version(&self, at: Offset, expected: &Expected) -> Result<(), SparkError> {
         let gone = || self.refusal(&format!("version {} has expired from its log", at.version));
         let changes = if at.is_snapshot {
-            Changes::of_snapshot(&table.at_version(at.version).await.map_err(|_| gone())?)?
+            let earlier = self.table.at_version(at.version).await.map_err(|_| gone())?;
+            let unfit = |_| self.refusal(&format!("version {} has other columns or partitions", at.version));
+            // An undone version may have changed the columns, and the rewind then restores them.
+            if self.rewind.undone.is_empty() && self.rewind.undone_by_others.is_empty() {
+                expected.check(earlier.state()?, at.version).map_err(unfit)?;
+            }
+            Changes::of_snapshot(&earlier)?
         } else {
-            let actions = table.log.read_commit(at.version).await?.ok_or_else(gone)?;
-            Changes::of_commit(&actions, at.version, &self.path, options)?
+            let actions = self.table.log.read_commit(at.version).await?.ok_or_else(gone)?;
+            Changes::of_commit(&actions, at.version, &self.path, &self.options)?
         };
         let files = Vec::from_iter(changes.files.into_iter().skip(at.files_read()).map(|(_, file)| file));
-        let missing = missing_file(session, table, &files).await?;
+        let missing = missing_file(self.session, &self.table, &files).await?;
         missing.map_or(Ok(()), |path| Err(self.refusal(&format!("its file {path} is gone, as after VACUUM"))))
     }
 
     fn refusal(&self, reason: &str) -> SparkError {
-        obstacle(format!("the table {} cannot be read again: {reason}", self.path))
+        let has_start = self.given.has(reading::STARTING_VERSION) || self.given.has(reading::STARTING_TIMESTAMP);
+        let advice = if has_start && self.rewind.is_full_refresh {
+            "a full refresh keeps the stream's starting version or time"
+        } else {
+            REFRESH_ADVICE
+        };
+        obstacle(format!("the table {} cannot be read again: {reason}; {advice}", self.path))
     }
 }

@@ -111,8 +111,14 @@ pub(super) async fn prepare(
     let mut observers: Vec<Box<dyn QueryObserver>> = Vec::new();
     if !is_temporary {
         observers.push(Box::new(StaleCheckpoint(store.clone())));
-        let query =
-            NewQuery { id: &id, checkpoint: &store, sources: &mut sources, sink: connector, sink_options: &options };
+        let query = NewQuery {
+            id: &id,
+            checkpoint: &store,
+            rows: &rows,
+            sources: &mut sources,
+            sink: connector,
+            sink_options: &options,
+        };
         if let Some(hook) = session.engine().options().start_hook
             && let Some(recording) = hook.admit(session, query).await?
         {

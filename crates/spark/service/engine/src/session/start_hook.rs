@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use andiron_connector_api::checkpoint::CheckpointStore;
 use andiron_connector_api::connector::{Connector, Pending, QueryWrites};
+use andiron_planner::Resolved;
 use andiron_values::Options;
 
 use super::Session;
@@ -14,6 +15,7 @@ use crate::hooks::{PlannedSource, QueryObserver};
 pub struct NewQuery<'a> {
     pub id: &'a str,
     pub checkpoint: &'a CheckpointStore,
+    pub rows: &'a Resolved,
     pub sources: &'a mut [PlannedSource],
     pub sink: &'a dyn Connector,
     pub sink_options: &'a Options,

@@ -1,0 +1,64 @@
+//! Which queries of a job go back. Only a full refresh of some tables leaves any out.
+
+use std::collections::BTreeSet;
+
+use andiron_connector_api::connector::rewind::obstacle;
+use andiron_engine::Session;
+use andiron_jobs::job::{Query, RewindMode};
+use andiron_values::SparkError;
+
+use super::history::History;
+use super::tables::{Table, Tables};
+
+pub(super) async fn histories<'a>(
+    session: &Session,
+    queries: &'a [Query],
+    mode: &RewindMode,
+) -> Result<Vec<History<'a>>, SparkError> {
+    let mut histories = Vec::new();
+    for query in queries {
+        histories.push(History::read(session, query).await?);
+    }
+    if let RewindMode::FullRefresh { tables } = mode
+        && !tables.is_empty()
+    {
+        let selected = select(session, &histories, tables).await?;
+        histories.retain(|history| selected.iter().any(|index| queries[*index].checkpoint == history.query.checkpoint));
+    }
+    histories.iter().try_for_each(|history| history.check_kinds(session))?;
+    Ok(histories)
+}
+
+/// The writers of the named tables. With each query come all that write or stream from one of its tables.
+async fn select(session: &Session, histories: &[History<'_>], names: &[String]) -> Result<BTreeSet<usize>, SparkError> {
+    let tables = Tables::find(session, histories).await?;
+    let mut pending = Vec::new();
+    for name in names {
+        pending.extend(named(session, &tables, name).await?.writers.iter().map(|writer| writer.query));
+    }
+    let mut selected = BTreeSet::new();
+    while let Some(query) = pending.pop() {
+        if !selected.insert(query) {
+            continue;
+        }
+        for table in tables.all.iter().filter(|table| table.is_written_by(query)) {
+            pending.extend(table.writers.iter().map(|writer| writer.query));
+            pending.extend(table.readers.iter().map(|(reader, _)| *reader));
+        }
+    }
+    Ok(selected)
+}
+
+/// A name that the catalog does not have is taken for a path.
+async fn named<'a>(session: &Session, tables: &'a Tables, name: &str) -> Result<&'a Table, SparkError> {
+    let parts = Vec::from_iter(name.split('.').map(str::to_owned));
+    let entry = if name.contains('/') { None } else { andiron_catalog::tables::find(session, &parts).await? };
+    let path = entry.map_or_else(|| name.to_owned(), |entry| entry.location);
+    for table in &tables.all {
+        if table.has_path(session, &path).await {
+            return Ok(table);
+        }
+    }
+    let paths = Vec::from_iter(tables.all.iter().map(|table| table.path.as_str())).join(", ");
+    Err(obstacle(format!("the job writes no table {name}; its tables are [{paths}]")))
+}
