@@ -40,6 +40,7 @@ impl Run {
             script::check(self.script())?;
         }
         let mut settings = self.spark.settings(self.script(), self.name.as_deref())?;
+        self.spark.warn_of_archives(&settings);
         let token =
             Token::configured(settings.remove(SPARK_CONNECT_TOKEN).as_deref())?.filter(|_| self.remote.is_none());
         let script = (!self.attached).then(|| self.python()).transpose()?;

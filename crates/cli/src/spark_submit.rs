@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use andiron_tools::parse_properties;
+use andiron_tools::print::print_error;
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
 
@@ -40,7 +41,7 @@ pub(crate) struct SparkOptions {
     /// Jars; there is no JVM
     #[arg(long, value_name = "JARS", help_heading = PASSED_OVER)]
     jars: Option<String>,
-    /// Archives for executors
+    /// Archives for executors; they are not unpacked, and a warning says so
     #[arg(long, value_name = "ARCHIVES", help_heading = PASSED_OVER)]
     archives: Option<String>,
     /// Memory of the driver's JVM
@@ -95,6 +96,19 @@ impl SparkOptions {
             Ok(if is_module { file.parent().map(Path::to_owned).unwrap_or_default() } else { file })
         };
         self.py_files.iter().filter(|file| !file.as_os_str().is_empty()).map(entry).collect()
+    }
+
+    /// This is no error, because the script runs if its Python has the archive's packages.
+    pub(crate) fn warn_of_archives(&self, settings: &BTreeMap<String, String>) {
+        let keys = ["spark.archives", "spark.yarn.dist.archives"].map(|key| (key, settings.get(key)));
+        for (name, archives) in keys.into_iter().chain([("--archives", self.archives.as_ref())]) {
+            if let Some(archives) = archives.filter(|archives| !archives.is_empty()) {
+                print_error(format_args!(
+                    "warning: {name} is not supported, so {archives} is not unpacked; install packages in the Python that \
+                     runs the script, and give other files with --py-files or --files"
+                ));
+            }
+        }
     }
 
     /// The settings of Spark; an option of its own goes before `--conf`, and that before the file.

@@ -50,6 +50,7 @@ impl Submit {
         let (file, arguments) = self.words.split_first().context("no program is given")?;
         let file = Path::new(file);
         let mut settings = self.spark.settings(file, Some(&self.name))?;
+        self.spark.warn_of_archives(&settings);
         let spark_files = settings.remove("spark.files").unwrap_or_default();
 
         let program = match file.extension().and_then(|extension| extension.to_str()).map(str::to_lowercase).as_deref()
