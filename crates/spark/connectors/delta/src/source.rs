@@ -154,7 +154,7 @@ impl DeltaSource {
             return Ok(Some(Arc::clone(known)));
         }
         let changes = if is_snapshot {
-            Changes::of_snapshot(&self.table_at(version).await?)?
+            self.snapshot(version).await?
         } else if let Some(actions) = self.read_commit(version).await? {
             let table = self.log.root().plain();
             self.expected.check_commit(&actions, version, &table)?;
@@ -190,13 +190,19 @@ impl DeltaSource {
         Ok(start)
     }
 
-    async fn table_at(&self, version: u64) -> Result<Table, SparkError> {
+    async fn snapshot(&self, version: u64) -> Result<Changes, SparkError> {
         let table = match &self.initial {
             Some(table) => table.at_version(version).await?,
             None => self.log.open_at(version).await?,
         };
+        let changes = Changes::of_snapshot(&table)?;
+        // The columns of a version without files do not matter. A batch checks those of the first version that has some.
+        if changes.files.is_empty() {
+            check_table(self.expected.id(), table.state()?.id())?;
+            return Ok(Changes::default());
+        }
         self.expected.check(table.state()?, version)?;
-        Ok(table)
+        Ok(changes)
     }
 
     /// The end of a batch that begins after `from`; none if there is nothing new.
