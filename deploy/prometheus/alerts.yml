@@ -128,6 +128,13 @@ groups:
         annotations:
           summary: "The mirror of job {{ $labels.job_name }} differs from its database; `andiron jobs describe` names its dead letters"
 
+      - alert: AndironJobStalled
+        expr: max by (cluster, job_name) (andiron_job_stalled) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Job {{ $labels.job_name }} does not finish a batch; `andiron jobs` names its query"
+
       - alert: AndironJobWaiting
         expr: max by (cluster, job_name) (andiron_job_state{state="waiting"}) == 1
         for: 5m

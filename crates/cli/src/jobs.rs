@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use andiron_jobs::api::{JobError, JobStatus, Request, Response, State};
+use andiron_tools::print::table::printable;
 use andiron_tools::print::{print_json, print_line};
 use anyhow::bail;
 use clap::{Args, Subcommand};
@@ -51,6 +52,13 @@ enum Command {
     Start(Named),
     /// Move the offsets, state and tables of jobs back to a time, or start them over, and leave them stopped
     Rewind(rewind::RewindJobs),
+    /// Forget queries of a job, so that they hold no records and may start over; their files stay
+    Forget {
+        #[command(flatten)]
+        job: Named,
+        /// Their checkpoints, as `describe` shows them (default: those of all unused queries)
+        checkpoints: Vec<String>,
+    },
     /// Stop a job and forget it; its tables and checkpoints stay
     Remove(Named),
 }
@@ -75,6 +83,7 @@ impl Jobs {
                     }
                 }
                 Command::Logs { job, follow } => self.print_log(client, &job.name, *follow).await?,
+                Command::Forget { job, checkpoints } => self.forget(client, &job.name, checkpoints).await?,
                 Command::Stop(Named { name }) => self.stop(client, name).await?,
                 Command::Start(Named { name }) => self.start(client, name).await?,
                 Command::Rewind(rewind) => rewind.run(client, self.json).await?,
@@ -117,6 +126,27 @@ impl Jobs {
             from = if next < from { 0 } else { next };
             tokio::time::sleep(FOLLOW_INTERVAL).await;
         }
+    }
+
+    async fn forget(&self, client: &mut JobsClient, name: &str, named: &[String]) -> anyhow::Result<()> {
+        let job = client.status(name).await?;
+        let is_known = |path: &String| job.queries.iter().chain(&job.unused).any(|query| query.checkpoint == *path);
+        if let Some(unknown) = named.iter().find(|path| !is_known(path)) {
+            bail!("{name} has no checkpoint {unknown}; `andiron jobs describe {name}` shows its checkpoints");
+        }
+        let mut checkpoints = named.to_vec();
+        if named.is_empty() {
+            checkpoints.extend(job.unused.into_iter().map(|query| query.checkpoint));
+        }
+        client.call(&Request::Forget { name: name.to_owned(), checkpoints: checkpoints.clone() }).await?;
+        if self.json {
+            print_json(&json!({"name": name, "forgotten": checkpoints}));
+        } else if checkpoints.is_empty() {
+            print_line(format_args!("{name} has no unused queries"));
+        } else {
+            checkpoints.iter().for_each(|path| print_line(format_args!("Forgot the query of {}", printable(path))));
+        }
+        Ok(())
     }
 
     async fn stop(&self, client: &mut JobsClient, name: &str) -> anyhow::Result<()> {

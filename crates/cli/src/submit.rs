@@ -9,7 +9,7 @@ use andiron_jobs::api::{JobError, Request, State};
 use andiron_jobs::definition::{Content, Definition, Program, Script};
 use andiron_jobs::limits::DEFINITION_BYTES_MAX;
 use andiron_metadata::config::text;
-use andiron_tools::print::{print_json, print_line};
+use andiron_tools::print::{print_error, print_json, print_line};
 use anyhow::{Context as _, bail, ensure};
 use base64::Engine as _;
 use clap::Args;
@@ -145,6 +145,12 @@ pub(crate) fn submit(server: &Server, name: &str, definition: Definition, json: 
             }
             outcome => outcome?,
         };
+        if job.state != State::Done && job.unused.iter().any(|query| !query.positions.is_empty()) {
+            print_error(format_args!(
+                "{name} has not started all of its earlier queries so far, and retention still waits for them; if they are \
+                 no longer needed, run `andiron jobs forget {name}`"
+            ));
+        }
         match json {
             true => print_json(&output::to_json(&job)),
             false => print_line(format_args!(

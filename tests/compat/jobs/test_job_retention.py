@@ -207,6 +207,7 @@ def test_alerts_warn_before_the_limit_and_beyond_it_the_oldest_segments_go(singl
         assert firing(tmp_path, stopped.replace(f'"{state}"}} 0', f'"{state}"}} 1')).keys() == {alert}
     assert firing(tmp_path, re.sub("(andiron_job_restarts_total{.*) 0", r"\1 1", stopped)).keys() == {"AndironJobFailing"}
     assert firing(tmp_path, re.sub("(andiron_job_lost_changes{.*) 0", r"\1 1", stopped)).keys() == {"AndironJobLostChanges"}
+    assert firing(tmp_path, re.sub("(andiron_job_stalled{.*) 0", r"\1 1", stopped)).keys() == {"AndironJobStalled"}
 
 
 def test_compaction_keeps_a_tombstone_until_a_stopped_mirror_has_read_it(single):

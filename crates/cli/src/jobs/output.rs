@@ -12,7 +12,8 @@ use super::time;
 /// Completes "The job is ...".
 pub(crate) fn state(job: &JobStatus) -> String {
     match (job.state, &job.detail) {
-        (State::Running, _) => format!("running on node {}", job.node),
+        (State::Running, Some(detail)) => format!("running on node {}, but it {}", job.node, printable(detail)),
+        (State::Running, None) => format!("running on node {}", job.node),
         (state, Some(detail)) => format!("{}: it {}", state.name(), printable(detail)),
         (state, None) => state.name().to_owned(),
     }
@@ -23,7 +24,8 @@ pub(crate) fn to_json(job: &JobStatus) -> Value {
     json!({"name": job.name, "kind": job.kind, "program": job.program, "version": job.version, "state": job.state,
         "detail": job.detail, "node": job.node, "movable": job.is_movable, "restarts": job.restarts,
         "submittedMs": job.submitted_ms, "startedMs": job.started_ms, "error": job.error.as_ref().map(|error| &error.text),
-        "errorMs": job.error.as_ref().map(|error| error.time_ms), "queries": Vec::from_iter(job.queries.iter().map(query))})
+        "errorMs": job.error.as_ref().map(|error| error.time_ms), "queries": Vec::from_iter(job.queries.iter().map(query)),
+        "unusedQueries": Vec::from_iter(job.unused.iter().map(query)), "stalled": job.is_stalled})
 }
 
 /// The table, and below it why jobs do not run.
@@ -66,10 +68,11 @@ pub(super) fn print_job(job: &JobStatus, definition: &Definition, json: bool) {
     field("State", &state(job));
     field("Node", &format!("{}, {}", job.node, if job.is_movable { "or any other" } else { "and no other" }));
     field("Restarts", &job.restarts.to_string());
-    for query in &job.queries {
+    let unused = job.unused.iter().map(|query| ("Unused", query));
+    for (label, query) in job.queries.iter().map(|query| ("Query", query)).chain(unused) {
         let name = query.name.as_ref().unwrap_or(&query.id);
         field(
-            "Query",
+            label,
             &format!("{name}: {} to {}", query.sources.join(", "), query.sink_topic.as_ref().unwrap_or(&query.sink)),
         );
         field("Checkpoint", &query.checkpoint);

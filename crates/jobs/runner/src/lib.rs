@@ -1,6 +1,7 @@
 //! Runs a node's jobs within its engine process (decision 0013). It sends the agent's heartbeats through the server, starts and
 //! stops what the coordinator assigns, and passes on the requests of `andiron jobs`.
 
+mod checkpoints;
 mod files;
 mod heartbeats;
 mod limits;
@@ -14,6 +15,7 @@ mod script;
 pub mod secrets;
 mod server;
 mod shared;
+mod started;
 mod watch;
 
 pub use heartbeats::Runner;

@@ -13,21 +13,26 @@ use andiron_jobs::job::{Query, Rewind};
 use futures::FutureExt as _;
 use tokio::sync::oneshot;
 
+use crate::checkpoints::Checkpoints;
 use crate::pipeline;
 use crate::rewind::{self, RewindError};
 use crate::run::Run;
 use crate::script::ScriptProcess;
 use crate::shared::Shared;
-use crate::watch::{QueryWatch, label};
+use crate::watch::{QueryWatch, label, unhandled_failure};
 
 /// Ends when the sender of `stopped` is dropped, if not before.
 pub(crate) async fn run(shared: Arc<Shared>, id: RunId, task: Task, stopped: oneshot::Receiver<()>) {
-    let Task { definition, version, rewind, queries } = task;
+    let Task { definition, version, rewind, queries, unused, .. } = task;
     let ending = match Run::new(&shared, id.clone(), definition).await {
         Err(error) => Ending::Failed(error.to_string()),
         Ok(run) => {
             let action = if rewind.is_some() { "Rewinding" } else { "Starting" };
             run.print(&format!("{action} version {version} on node {}", shared.options.member.node));
+            if let Program::Python(_) = run.definition.program {
+                let checkpoints = Checkpoints::inspect([&queries[..], &unused].concat()).await;
+                *run.checkpoints.lock() = Some(checkpoints);
+            }
             drive(&run, rewind.as_ref(), &queries, stopped).await
         }
     };
@@ -67,20 +72,7 @@ async fn drive(run: &Arc<Run>, rewind: Option<&Rewind>, queries: &[Query], stopp
 
 async fn execute(run: &Arc<Run>, process: &mut Option<ScriptProcess>) -> anyhow::Result<()> {
     match &run.definition.program {
-        Program::Python(script) => {
-            let process = process.insert(ScriptProcess::start(run, script).await?);
-            tokio::select! {
-                ended = process.wait() => ended?,
-                error = QueryWatch::new(run).of_script() => return Err(error),
-            }
-            for query in run.queries().iter().filter(|query| query.is_active()) {
-                let query = label(query);
-                run.print(&format!(
-                    "WARNING: the script has ended, and stops the query {query}; call awaitTermination()"
-                ));
-            }
-            Ok(())
-        }
+        Program::Python(script) => execute_script(run, process.insert(ScriptProcess::start(run, script).await?)).await,
         Program::Sql { file, text } => {
             let pipeline = pipeline::start(&run.session()?, &run.id.job, file, text).await?;
             let mut watch = QueryWatch::new(run);
@@ -92,6 +84,21 @@ async fn execute(run: &Arc<Run>, process: &mut Option<ScriptProcess>) -> anyhow:
         }
         Program::Mirror(mirror) => execute_mirror(run, mirror).await,
     }
+}
+
+/// A script that exits with 0 has still failed if one of its queries has.
+async fn execute_script(run: &Run, process: &mut ScriptProcess) -> anyhow::Result<()> {
+    let status = tokio::select! {
+        status = process.wait() => status?,
+        error = QueryWatch::new(run).of_script() => return Err(error),
+    };
+    let active = Vec::from_iter(run.queries().into_iter().filter(|query| query.is_active()));
+    let failure = unhandled_failure(run);
+    process.finish(status).await?;
+    for query in active.iter().map(|query| label(query)) {
+        run.print(&format!("WARNING: the script has ended, and stops the query {query}; call awaitTermination()"));
+    }
+    failure.map_or(Ok(()), Err)
 }
 
 async fn execute_mirror(run: &Arc<Run>, mirror: &Mirror) -> anyhow::Result<()> {

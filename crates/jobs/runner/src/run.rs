@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use andiron_engine::conf::{Conf, Settings};
-use andiron_engine::job::{JobLease, JobRun, is_shared};
+use andiron_engine::job::{JobLease, JobRun, StartedQuery, is_shared};
 use andiron_engine::query::StreamingQuery;
 use andiron_engine::settings::{self, Definition as Setting};
 use andiron_engine::{Exception, Options, Session, SparkError};
@@ -17,15 +17,21 @@ use andiron_kafka_connector::table::client_properties;
 use andiron_secret::Secret;
 use andiron_values::datetime::now_ms;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::checkpoints::Checkpoints;
 use crate::secrets::{Redactor, new_token};
 use crate::shared::Shared;
+use crate::started::StartedQueries;
 
 pub(crate) struct Run {
     pub(crate) shared: Arc<Shared>,
     pub(crate) id: RunId,
     pub(crate) user: String,
+    pub(crate) started: Mutex<StartedQueries>,
+    /// Set for a script.
+    pub(crate) checkpoints: Mutex<Option<Checkpoints>>,
     /// With its references replaced.
     pub(crate) definition: Definition,
     session_settings: Settings,
@@ -46,7 +52,20 @@ impl Run {
         let token = new_token(&user);
         redactor.add(token.expose().rsplit(':').next().unwrap_or_default());
         let is_closed = watch::Sender::new(false);
-        Ok(Arc::new(Run { shared, id, user, definition, session_settings, token, redactor, is_closed }))
+        let started = Mutex::default();
+        let checkpoints = Mutex::default();
+        Ok(Arc::new(Run {
+            shared,
+            id,
+            user,
+            started,
+            checkpoints,
+            definition,
+            session_settings,
+            token,
+            redactor,
+            is_closed,
+        }))
     }
 
     /// Admits its token and the sessions of its user until [`Run::close`].
@@ -146,10 +165,44 @@ impl JobRun for Run {
     }
 
     fn register(&self, query: Query) {
+        if let Some(checkpoints) = &mut *self.checkpoints.lock() {
+            checkpoints.add(&query);
+        }
         self.shared.report(|agent| agent.register(&self.id, query));
     }
 
     fn set_positions(&self, checkpoint: &str, positions: Vec<Position>) {
         self.shared.agent.lock().set_positions(&self.id, checkpoint, positions);
+    }
+
+    fn set_has_batches(&self, checkpoint: &str) {
+        self.shared.report(|agent| agent.set_has_batches(&self.id, checkpoint));
+    }
+
+    fn claim(&self, checkpoint: &str, query_id: &str) {
+        self.shared.report(|agent| agent.claim(&self.id, checkpoint, query_id));
+    }
+
+    fn announce(&self, write: String) -> BoxFuture<'_, Result<(), SparkError>> {
+        let write = self.without_secrets(write);
+        if !self.shared.agent.lock().announce(&self.id, &write) {
+            return Box::pin(async { Ok(()) });
+        }
+        self.shared.news.notify_one();
+        self.check()
+    }
+
+    fn lost_query(&self, query: &Query, path: &str) -> Option<Query> {
+        let has_failed = self.started.lock().has_failed(&query.checkpoint);
+        self.checkpoints.lock().as_ref()?.lost(query, path, has_failed).cloned()
+    }
+
+    fn watch(&self, started: StartedQuery<'_>) -> Result<(), SparkError> {
+        self.started.lock().add(started)
+    }
+
+    /// The random part comes last, so that no mark is the beginning of another.
+    fn process_mark(&self) -> (String, String) {
+        ("ANDIRON_JOB_RUN".to_owned(), format!("{}:{}", self.user, self.shared.options.member.incarnation))
     }
 }

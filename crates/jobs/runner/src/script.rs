@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 
 use andiron_engine::Options;
-use andiron_engine::job::JobLease as _;
+use andiron_engine::job::{JobLease as _, JobRun as _};
 use andiron_jobs::definition::Script;
 use andiron_python::interpreter;
 use anyhow::{Context as _, anyhow, bail};
@@ -22,8 +22,21 @@ use crate::limits::{ERROR_OUTPUT_BYTES_MAX, OUTPUT_LINES_MAX, OUTPUT_PAUSE, SCRI
 use crate::run::Run;
 use crate::secrets::HiddenLines;
 
-/// Runs its arguments, and kills their process group when standard input ends, as it does if the engine is killed.
-const GUARD: &str = r#"exec 3<&0; (read _ <&3; kill -KILL 0) >/dev/null 2>&1 & exec "$@" </dev/null 2>&1 3<&-"#;
+/// Runs its further arguments with the first as a variable. When standard input ends, as it does if the engine is killed, it kills
+/// each process that has inherited this variable, and then its own process group. It looks several times, since a process may
+/// fork meanwhile. Standard output stays open until then.
+const GUARD: &str = r#"mark=${1:?}; shift; exec 3<&0
+(
+    trap '' HUP INT TERM
+    read _ <&3
+    for round in 1 2 3 4 5; do
+        files=$(grep -lsF -e "$mark" /proc/[0-9]*/environ)
+        [ -n "$files" ] || break
+        for file in $files; do file=${file#/proc/}; kill -KILL "${file%/*}"; done
+    done
+    kill -KILL 0
+) 2>/dev/null &
+export "$mark"; exec "$@" </dev/null 2>&1 3<&-"#;
 
 const SYNTAX_CHECK: &str = "import sys; sys.tracebacklimit = 0; compile(sys.stdin.buffer.read(), sys.argv[1], 'exec')";
 
@@ -34,6 +47,7 @@ const BRIDGE: &str = ".andiron/bridge";
 const VARIABLES: [&str; 3] = ["spark.executorEnv.", "spark.yarn.appMasterEnv.", "spark.kubernetes.driverEnv."];
 
 pub(crate) struct ScriptProcess {
+    run: Arc<Run>,
     name: String,
     node: i32,
     child: Child,
@@ -80,7 +94,9 @@ impl ScriptProcess {
         written.with_context(|| format!("cannot write the job's files to {} (andiron.jobs.dir)", folder.display()))?;
 
         let mut command = Command::new("sh");
-        command.args(["-c", GUARD, "sh"]).arg(interpreter()).arg(folder.join(&script.main)).args(&script.arguments);
+        let (variable, mark) = run.process_mark();
+        command.args(["-c", GUARD, "sh", &format!("{variable}={mark}")]);
+        command.arg(interpreter()).arg(folder.join(&script.main)).args(&script.arguments);
         command.envs(variables(run, script, &folder)?).stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0);
         let mut child = command.spawn().context("cannot start the script")?;
 
@@ -92,13 +108,16 @@ impl ScriptProcess {
         let name = script.main.clone();
         let node = options.member.node;
         let guard = child.stdin.take();
-        Ok(ScriptProcess { name, node, child, guard, reading, last_lines })
+        Ok(ScriptProcess { run: Arc::clone(run), name, node, child, guard, reading, last_lines })
     }
 
-    /// The first line of the error names the exception, and the others are the end of the output.
-    pub(crate) async fn wait(&mut self) -> anyhow::Result<()> {
-        let status = self.child.wait().await?;
-        self.kill_group().await;
+    pub(crate) async fn wait(&mut self) -> std::io::Result<ExitStatus> {
+        self.child.wait().await
+    }
+
+    /// Follows the script's exit. The first line of the error names the exception, and the others are the end of the output.
+    pub(crate) async fn finish(&mut self, status: ExitStatus) -> anyhow::Result<()> {
+        self.kill_all().await;
         if status.success() {
             return Ok(());
         }
@@ -123,13 +142,15 @@ impl ScriptProcess {
             let _ = kill_process(pid, Signal::TERM);
             let _ = timeout(SCRIPT_STOP_MAX, self.child.wait()).await;
         }
-        self.kill_group().await;
+        self.kill_all().await;
         let _ = self.child.kill().await;
     }
 
-    async fn kill_group(&mut self) {
+    async fn kill_all(&mut self) {
+        // The workers of `foreachBatch` are killed too, which is no failure of their queries.
+        self.run.queries().iter().for_each(|query| query.stop_soon());
         self.guard = None;
-        // A process that has left the group may keep the pipe open.
+        // A process that has left the group and dropped the variable may keep the pipe open.
         let _ = timeout(SCRIPT_STOP_MAX, self.reading.join_next()).await;
     }
 }

@@ -1,17 +1,18 @@
-//! Follows the queries of a run: tells when it has started, logs their batches, and notices their failures.
+//! Follows the queries of a run: tells when it has started, logs their batches, and notices their failures and stalls.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use andiron_connect_client::summary::batch_summary;
-use andiron_engine::job::JobLease as _;
+use andiron_engine::job::{JobLease as _, JobRun as _};
 use andiron_engine::query::StreamingQuery;
 use andiron_values::datetime::now_ms;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
 use crate::limits::{LAST_QUERY_MS, RUNNING_CHECK_MS, START_MS_MAX, STARTING_CHECK};
 use crate::run::Run;
+use crate::started::{BATCH_TIMEOUT, Stall};
 
 pub(crate) struct QueryWatch<'a> {
     run: &'a Run,
@@ -19,6 +20,8 @@ pub(crate) struct QueryWatch<'a> {
     starting_since: Option<i64>,
     /// The last batch that was looked at for the log, by the id of a query's run.
     logged: BTreeMap<String, i64>,
+    /// The beginning of the last batch that was logged as stalled.
+    logged_stall: Option<Instant>,
 }
 
 /// Its name, or the beginning of its id.
@@ -30,9 +33,15 @@ fn failure(query: &StreamingQuery) -> Option<anyhow::Error> {
     query.exception().map(|failure| anyhow::anyhow!("the query {} has failed: {}", label(query), failure.cause))
 }
 
+/// The error of a query that has failed and was not started again.
+pub(crate) fn unhandled_failure(run: &Run) -> Option<anyhow::Error> {
+    let failed = run.started.lock().first_failed()?;
+    failure(&failed)
+}
+
 impl<'a> QueryWatch<'a> {
     pub(crate) fn new(run: &'a Run) -> Self {
-        Self { run, starting_since: Some(now_ms()), logged: BTreeMap::new() }
+        Self { run, starting_since: Some(now_ms()), logged: BTreeMap::new(), logged_stall: None }
     }
 
     /// For a run whose queries have all been started. The first failure ends it.
@@ -50,7 +59,12 @@ impl<'a> QueryWatch<'a> {
                     Some(Some(error)) => break Err(error),
                     Some(None) => {}
                 },
-                () = self.pause() => self.check(&queries, true),
+                () = self.pause() => {
+                    self.check(&queries, true);
+                    if let Some(error) = self.check_stall() {
+                        break Err(error);
+                    }
+                }
             }
         };
         self.log_batches(&queries);
@@ -63,7 +77,7 @@ impl<'a> QueryWatch<'a> {
             self.pause().await;
             let queries = self.run.queries();
             self.check(&queries, true);
-            if let Some(error) = queries.iter().find_map(|query| failure(query)) {
+            if let Some(error) = queries.iter().find_map(|query| failure(query)).or_else(|| self.check_stall()) {
                 return error;
             }
         }
@@ -80,12 +94,10 @@ impl<'a> QueryWatch<'a> {
             let is_complete = queries.iter().any(|query| query.is_awaited());
             self.check(&queries, is_complete || newest_ms.is_some_and(|newest_ms| now - newest_ms >= LAST_QUERY_MS));
 
-            let is_repeated = |query: &StreamingQuery| {
-                queries
-                    .iter()
-                    .any(|it| it.started_ms() > query.started_ms() && it.descriptions() == query.descriptions())
-            };
-            match queries.iter().filter(|query| !is_repeated(query)).find_map(|query| failure(query)) {
+            if let Some(error) = self.check_stall() {
+                return error;
+            }
+            match unhandled_failure(self.run) {
                 Some(error) if now - *failed_since.get_or_insert(now) >= RUNNING_CHECK_MS => return error,
                 Some(_) => {}
                 None => failed_since = None,
@@ -102,14 +114,32 @@ impl<'a> QueryWatch<'a> {
     /// A run has started when each of its queries has completed a trigger.
     fn check(&mut self, queries: &[Arc<StreamingQuery>], is_complete: bool) {
         let Some(since) = self.starting_since else { return self.log_batches(queries) };
-        let has_started = is_complete && queries.iter().all(|query| query.last_batch().is_some());
-        if (has_started || now_ms() - since >= START_MS_MAX) && queries.iter().all(|query| query.exception().is_none())
-        {
+        let has_started = is_complete && queries.iter().all(|query| query.last_batch().is_some() || !query.is_active());
+        if (has_started || now_ms() - since >= START_MS_MAX) && unhandled_failure(self.run).is_none() {
             self.starting_since = None;
             self.run.print("Running");
             self.run.report_ready();
             self.log_batches(queries);
         }
+    }
+
+    /// Reports a batch that takes unusually long. Returns an error if it has exceeded its timeout.
+    fn check_stall(&mut self) -> Option<anyhow::Error> {
+        let stall = self.run.started.lock().stall();
+        let mut detail = None;
+        if let Some(Stall { query, since, is_timeout }) = stall {
+            let text =
+                format!("has been in one batch of the query {} for {} s", label(&query), since.elapsed().as_secs());
+            if is_timeout {
+                return Some(anyhow::anyhow!("the job {text}, which exceeds {BATCH_TIMEOUT}"));
+            }
+            if self.logged_stall.replace(since).is_none_or(|logged| logged != since) {
+                self.run.print(&format!("WARNING: the job {text}; {BATCH_TIMEOUT} restarts a job that hangs"));
+            }
+            detail = Some(self.run.without_secrets(text));
+        }
+        self.run.shared.agent.lock().set_stall(&self.run.id, detail);
+        None
     }
 
     /// Logs the latest batch of each query.

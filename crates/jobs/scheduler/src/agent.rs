@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::heartbeat::{Assignment, Ending, Heartbeat, Member, Report, RunId, Task};
-use crate::job::{Line, Position, Query, shortened};
+use crate::job::{Line, Position, Query, add_write, shortened};
 use crate::limits::{LOG_BYTES_MAX, POSITIONS_INTERVAL_MS, REPORT_BYTES_MAX, RUN_REPORT_BYTES_MAX};
 
 pub struct Agent {
@@ -39,7 +39,10 @@ struct HeldRun {
     is_ready: bool,
     ending: Option<Ending>,
     queries: BTreeMap<String, Query>,
-    /// The number of changes, that of the last query's start among them, and how many were sent and confirmed.
+    /// Set until the coordinator has confirmed that a new version is ready.
+    trial: Option<HeldTrial>,
+    stall: Option<String>,
+    /// The number of changes, that of the last one that must precede a write, and how many were sent and confirmed.
     changes: u64,
     registered: u64,
     sent: u64,
@@ -47,6 +50,14 @@ struct HeldRun {
     has_new_positions: bool,
     positions_due: i64,
     log: UnconfirmedLog,
+}
+
+#[derive(Default)]
+struct HeldTrial {
+    claims: BTreeMap<String, String>,
+    writes: Vec<String>,
+    /// The number of the change with which the run became ready.
+    ready: Option<u64>,
 }
 
 #[derive(Default)]
@@ -82,7 +93,8 @@ impl Agent {
         let reports =
             runs.into_iter().filter_map(|(id, run)| run.report(id, now, self.is_leaving, &mut budget)).collect();
         let held = self.runs.keys().cloned().collect();
-        Heartbeat { member: self.member.clone(), held, reports, is_leaving: self.is_leaving }
+        let stalls = self.runs.iter().filter_map(|(id, run)| Some((id.clone(), run.stall.clone()?))).collect();
+        Heartbeat { member: self.member.clone(), held, reports, is_leaving: self.is_leaving, stalls }
     }
 
     /// Takes the response to the latest heartbeat.
@@ -102,7 +114,8 @@ impl Agent {
                     self.runs.insert(id, run);
                 }
                 (None, Some(task)) if !self.is_leaving => {
-                    self.runs.insert(id.clone(), HeldRun::default());
+                    let trial = task.is_trial.then(HeldTrial::default);
+                    self.runs.insert(id.clone(), HeldRun { trial, ..HeldRun::default() });
                     effects.push(Effect::Start(id, task));
                 }
                 _ => {}
@@ -119,7 +132,7 @@ impl Agent {
         self.runs.iter_mut().filter_map(|(id, run)| run.stop().then(|| Effect::Stop(id.clone()))).collect()
     }
 
-    /// A run may write while its lease lasts, once the coordinator has stored all its queries.
+    /// A run may write while its lease lasts, once the coordinator has stored all its queries and announcements.
     pub fn permission(&self, id: &RunId, now: i64) -> Permission {
         match self.runs.get(id).filter(|run| !run.is_stopping && run.ending.is_none()) {
             None => Permission::Revoked,
@@ -137,6 +150,40 @@ impl Agent {
         });
     }
 
+    /// Has the coordinator reject a version on trial, before its next write, if another job has this query.
+    pub fn claim(&mut self, id: &RunId, checkpoint: &str, query_id: &str) {
+        self.change_trial(id, |trial| trial.claims.insert(checkpoint.to_owned(), query_id.to_owned()).is_none());
+    }
+
+    /// Names a write that a version on trial is about to make. Returns whether the caller must now wait for the permission.
+    pub fn announce(&mut self, id: &RunId, write: &str) -> bool {
+        self.change_trial(id, |trial| add_write(&mut trial.writes, write));
+        self.runs.get(id).is_some_and(|run| run.trial.is_some())
+    }
+
+    /// `change` returns whether it has changed anything.
+    fn change_trial(&mut self, id: &RunId, change: impl FnOnce(&mut HeldTrial) -> bool) {
+        if self.runs.get_mut(id).and_then(|run| run.trial.as_mut()).is_some_and(change) {
+            self.change(id, |run| run.registered = run.changes);
+        }
+    }
+
+    /// A query has committed its first batch.
+    pub fn set_has_batches(&mut self, id: &RunId, checkpoint: &str) {
+        self.change(id, |run| {
+            if let Some(query) = run.queries.get_mut(checkpoint) {
+                query.has_batches = true;
+            }
+        });
+    }
+
+    /// Says which batch takes unusually long, if any.
+    pub fn set_stall(&mut self, id: &RunId, stall: Option<String>) {
+        if let Some(run) = self.runs.get_mut(id) {
+            run.stall = stall.map(shortened);
+        }
+    }
+
     pub fn set_positions(&mut self, id: &RunId, checkpoint: &str, positions: Vec<Position>) {
         if let Some(run) = self.runs.get_mut(id)
             && let Some(query) = run.queries.get_mut(checkpoint).filter(|query| query.positions != positions)
@@ -148,7 +195,12 @@ impl Agent {
 
     /// The run has shown that it can start.
     pub fn ready(&mut self, id: &RunId) {
-        self.change(id, |run| run.is_ready = true);
+        self.change(id, |run| {
+            run.is_ready = true;
+            if let Some(trial) = &mut run.trial {
+                trial.ready.get_or_insert(run.changes);
+            }
+        });
     }
 
     pub fn ended(&mut self, id: &RunId, ending: Ending) {
@@ -200,11 +252,14 @@ impl HeldRun {
         let is_held_back = !is_last && self.ending.is_some() && lines.len() < self.log.lines.len();
         self.sent = if is_held_back { self.confirmed } else { self.changes };
         let has_changed = self.sent > self.confirmed;
+        let trial = if has_changed { self.trial.as_ref() } else { None };
         (has_changed || !lines.is_empty()).then(|| Report {
             run: id.clone(),
             is_ready: self.is_ready && has_changed,
             ending: self.ending.clone().filter(|_| !is_held_back),
             queries: self.queries.values().filter(|_| has_changed).cloned().collect(),
+            claims: trial.map(|trial| trial.claims.clone()).unwrap_or_default(),
+            writes: trial.map(|trial| trial.writes.clone()).unwrap_or_default(),
             first_line: self.log.first,
             lines,
         })
@@ -212,6 +267,7 @@ impl HeldRun {
 
     fn confirm(&mut self) {
         self.confirmed = self.sent;
+        self.trial.take_if(|trial| trial.ready.is_some_and(|ready| ready <= self.confirmed));
         while self.log.first < self.log.sent {
             self.log.drop_first();
         }

@@ -24,6 +24,11 @@ pub enum Request {
     Start {
         name: String,
     },
+    /// Drops what is stored about the queries with these checkpoints.
+    Forget {
+        name: String,
+        checkpoints: Vec<String>,
+    },
     Remove {
         name: String,
     },
@@ -149,6 +154,12 @@ pub struct JobStatus {
     /// The last failure of this version, also if the job runs again.
     pub error: Option<Line>,
     pub queries: Vec<Query>,
+    /// The queries of earlier versions that this one has not started.
+    #[serde(default)]
+    pub unused: Vec<Query>,
+    /// Whether a batch takes unusually long; `detail` names it.
+    #[serde(default)]
+    pub is_stalled: bool,
 }
 
 /// Records that a job has yet to read.

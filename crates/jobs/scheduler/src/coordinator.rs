@@ -11,6 +11,7 @@ mod queries;
 mod reports;
 mod status;
 mod suspects;
+mod trial;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -22,6 +23,7 @@ use self::members::Members;
 use self::suspects::Searches;
 use crate::api::{Answer, JobError, JobStatus, Request, Response};
 use crate::definition::Definition;
+use crate::heartbeat::RunId;
 use crate::job::Job;
 use crate::limits::{REFUSALS_MAX, RETIRED_IDS_MAX};
 use crate::record::Record;
@@ -76,6 +78,8 @@ struct Soft {
     /// When failed jobs start again.
     restarts_at: BTreeMap<String, i64>,
     searches: Searches,
+    /// Those of the latest heartbeat of each node.
+    stalls: BTreeMap<i32, Vec<(RunId, String)>>,
     /// The ids of submissions and rewinds that failed, with the reason.
     refusals: VecDeque<(String, String)>,
 }
@@ -202,6 +206,7 @@ impl Draft<'_> {
             Request::Submit { name, id, node, definition } => self.submit(&name, id, node, *definition),
             Request::Stop { name } => self.stop(&name),
             Request::Start { name } => self.start(&name),
+            Request::Forget { name, checkpoints } => self.forget(&name, &checkpoints),
             Request::Remove { name } => self.remove(&name),
             Request::Rewind { name, rewind } => self.rewind(&name, rewind),
             Request::PlanRewind { .. } | Request::PlanRewinds { .. } => {

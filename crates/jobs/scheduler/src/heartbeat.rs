@@ -1,5 +1,7 @@
 //! What a node's agent and the coordinator tell each other. Either may be repeated, lost or late.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::definition::Definition;
@@ -41,6 +43,9 @@ pub struct Heartbeat {
     pub reports: Vec<Report>,
     /// It has given up all leases, and takes no more runs.
     pub is_leaving: bool,
+    /// The runs with a batch that takes unusually long. Each text completes "The job ...".
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stalls: Vec<(RunId, String)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +55,12 @@ pub struct Report {
     pub is_ready: bool,
     pub ending: Option<Ending>,
     pub queries: Vec<Query>,
+    /// The checkpoints that a version on trial is going to use, with the ids of their queries.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub claims: BTreeMap<String, String>,
+    /// What a version on trial is going to write.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub writes: Vec<String>,
     /// The number of the run's lines before `lines`.
     pub first_line: u64,
     pub lines: Vec<Line>,
@@ -78,6 +89,7 @@ pub struct Assignment {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Task {
     pub definition: Definition,
     pub version: u32,
@@ -85,4 +97,10 @@ pub struct Task {
     pub rewind: Option<Rewind>,
     /// Those of earlier runs.
     pub queries: Vec<Query>,
+    /// Those of earlier versions that this one has not started.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unused: Vec<Query>,
+    /// Whether a failure rejects the version, until the run is ready.
+    #[serde(default)]
+    pub is_trial: bool,
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::endpoint::Endpoints;
-use crate::limits::LINE_BYTES_MAX;
+use crate::limits::{LINE_BYTES_MAX, TRIAL_WRITE_BYTES_MAX, TRIAL_WRITES_MAX};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -29,6 +29,10 @@ pub struct Job {
     pub error: Option<Line>,
     /// By their checkpoints.
     pub queries: BTreeMap<String, Query>,
+    /// The queries of earlier versions that this one has not started. It may yet do so, so they hold their records. They take no
+    /// part in placement or in a rewind, and another job may take their checkpoints.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unused: BTreeMap<String, Query>,
 }
 
 /// Names a definition.
@@ -45,6 +49,9 @@ pub struct Version {
 pub struct Trial {
     /// What the job returns to if the new version cannot start.
     pub earlier: Option<Box<Job>>,
+    /// What the new version may have written, as texts for the user. Each is stored before its write begins.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub writes: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,6 +114,9 @@ pub struct Run {
     pub is_ready: bool,
     /// Whether it is told to stop.
     pub is_stopping: bool,
+    /// Whether it ran a version that was rejected, so that its positions release no records.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_rejected: bool,
     /// Set if the coordinator stops it as failed.
     pub failure: Option<String>,
     /// The checkpoints of the queries that it has started.
@@ -133,6 +143,9 @@ pub struct Query {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoints: Option<Endpoints>,
     pub positions: Vec<Position>,
+    /// Whether its checkpoint is known to have had a batch.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_batches: bool,
 }
 
 impl Query {
@@ -210,6 +223,16 @@ impl Line {
     pub(crate) fn bytes(&self) -> usize {
         self.text.len() + 32
     }
+}
+
+/// Adds to the writes of a trial, within their limits. Returns whether the list has changed.
+pub(crate) fn add_write(writes: &mut Vec<String>, text: &str) -> bool {
+    let text = &text[..text.floor_char_boundary(TRIAL_WRITE_BYTES_MAX)];
+    if writes.len() > TRIAL_WRITES_MAX || writes.iter().any(|known| known == text) {
+        return false;
+    }
+    writes.push(if writes.len() < TRIAL_WRITES_MAX { text } else { "further changes" }.to_owned());
+    true
 }
 
 pub(crate) fn shortened(mut text: String) -> String {

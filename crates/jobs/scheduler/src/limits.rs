@@ -20,6 +20,10 @@ pub(crate) const DEFINITIONS_BYTES_MAX: usize = 256 << 20;
 /// The stored queries of a job.
 pub(crate) const QUERIES_BYTES_MAX: usize = 1 << 20;
 
+/// The writes that are named when a version is rejected, and the text of each.
+pub(crate) const TRIAL_WRITES_MAX: usize = 100;
+pub(crate) const TRIAL_WRITE_BYTES_MAX: usize = 1 << 10;
+
 /// The records of several jobs in one batch. These, and those of any one job, fit into the 8 MiB that the topic allows.
 pub(crate) const DECISION_BYTES_MAX: usize = 6 << 20;
 

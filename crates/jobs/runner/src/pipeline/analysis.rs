@@ -43,6 +43,8 @@ pub(super) struct Analyser {
 struct Target<'a> {
     table: Option<Table<'a>>,
     history: History,
+    /// Whether only flows of this pipeline have had it, and none of them has started in this run.
+    is_replaceable: bool,
 }
 
 /// What is to be stored for a node.
@@ -82,6 +84,9 @@ impl Analyser {
         for node in &graph.nodes {
             targets.push(self.target(session, node).await.map_err(|error| node.dataset.context.locate(error))?);
         }
+
+        // This waits for the answer to the claims.
+        session.conf().check_lease().await?;
 
         self.awaited.clear();
         self.has_postponed = false;
@@ -148,7 +153,9 @@ impl Analyser {
         {
             add_fields(&mut self.recorded, topic, types);
         }
-        Ok(Some(Target { table, history }))
+        let is_own = history.claim(session, &self.job, node).await?;
+        let is_replaceable = is_own && node.edges.iter().all(|edge| !self.prepared.contains_key(&edge.flow.name));
+        Ok(Some(Target { table, history, is_replaceable }))
     }
 
     /// Whether the columns of all inputs are known.
@@ -228,7 +235,8 @@ impl Analyser {
             return Ok(None);
         }
         self.enter(session, &node.dataset.context);
-        let change = table.plan(session, needed).await.map_err(|error| node.dataset.context.locate(error))?;
+        let change = table.plan(session, needed, target.is_replaceable).await;
+        let change = change.map_err(|error| node.dataset.context.locate(error))?;
         for (Edge { flow, .. }, (_, prepared)) in edges.iter().zip(&mut flows) {
             prepared.start.input = table.with_partitions(flow.query.clone(), &self.prepared[&flow.name], &change);
         }
@@ -241,7 +249,7 @@ impl Analyser {
         &mut self,
         session: &Session,
         node: &Node,
-        Target { table, history }: &Target<'_>,
+        Target { table, history, .. }: &Target<'_>,
         Edge { flow, topics, trigger, .. }: &Edge,
     ) -> Result<(Admitted, Prepared), SparkError> {
         let rows = resolve::stored(session, &flow.query).await?;
@@ -319,7 +327,7 @@ async fn store(session: &Session, step: Step<'_>) -> Result<Vec<Prepared>, Spark
             }
             Ok(Vec::new())
         }
-        Step::Target(Target { table, history }, change, flows) => {
+        Step::Target(Target { table, history, .. }, change, flows) => {
             if let Some((table, change)) = table.as_ref().zip(change) {
                 table.store(session, change).await?;
             }

@@ -78,6 +78,15 @@ fn below(root: &Location, job: &str, node: &Node) -> Location {
     root.join(file_name(job)).join(escaped(&node.dataset.name.parts().join(".")))
 }
 
+/// Whether the table has a batch of the checkpoint's query.
+async fn has_written(session: &Session, table: &Table<'_>, checkpoint: &CheckpointStore) -> Result<bool, SparkError> {
+    if !catalog::is_file(&checkpoint.root().join("metadata")).await? {
+        return Ok(false);
+    }
+    let first = Txn { app_id: checkpoint.metadata().await?.id, version: 0 };
+    andiron_delta::has_txn(session.for_connectors(), &table.location, &first).await
+}
+
 pub(super) struct History {
     folder: Location,
     /// By [`file_name`].
@@ -89,7 +98,7 @@ pub(super) struct Admitted {
     name: String,
     pub checkpoint: CheckpointStore,
     record: FlowRecord,
-    /// The checkpoint has only the initial offsets of other streams.
+    /// The checkpoint has only the initial offsets of other streams, or a first batch of them that has written nothing.
     is_outdated: bool,
 }
 
@@ -131,6 +140,24 @@ impl History {
         self.records.get(&file_name(&flow.name.table))
     }
 
+    /// Claims the existing checkpoints of a target's flows, so that the target of another job is not changed. Returns whether the
+    /// target has had flows, and only these.
+    pub async fn claim(&self, session: &Session, job: &str, node: &Node) -> Result<bool, SparkError> {
+        let folder = configured_folder(session, job, node)?.unwrap_or_else(|| self.folder.clone());
+        let mut recorded = 0;
+        for edge in &node.edges {
+            let checkpoint = CheckpointStore::new(folder.join(file_name(&edge.flow.name.table)));
+            if let Some(run) = session.job()
+                && catalog::is_file(&checkpoint.root().join("metadata")).await?
+            {
+                let id = checkpoint.metadata().await?.id;
+                run.claim(&checkpoint.root().plain(), &id);
+                recorded += usize::from(self.record_of(&edge.flow).is_some());
+            }
+        }
+        Ok(recorded > 0 && recorded == self.records.len())
+    }
+
     /// Fails unless the flow's checkpoint, or the lack of one, fits its query and its target.
     pub async fn admit(
         &self,
@@ -148,6 +175,13 @@ impl History {
         let is_changed = earlier.is_some_and(|earlier| earlier.sources != record.sources);
 
         if checkpoint.offset_log().await?.is_some() {
+            if is_changed
+                && let Some(table) = table
+                && checkpoint.committed_batches().await?.is_empty()
+                && !has_written(session, table, &checkpoint).await?
+            {
+                return Ok(Admitted { name, checkpoint, record, is_outdated: true });
+            }
             if let Some(earlier) = earlier.filter(|_| is_changed) {
                 let old = earlier.sources.join(", ");
                 let new = record.sources.join(", ");
@@ -157,15 +191,21 @@ impl History {
                     flow.name
                 ));
             }
-            if let Some(table) = table.filter(|_| earlier.is_none()) {
-                let first = Txn { app_id: checkpoint.metadata().await?.id, version: 0 };
-                if !andiron_delta::has_txn(session.for_connectors(), &table.location, &first).await? {
-                    let target = &flow.target;
-                    return refused(format!(
-                        "The checkpoint {path} is older than the table {target}. Delete it to fill the table again."
-                    ));
-                }
+            if earlier.is_none()
+                && let Some(table) = table
+                && !has_written(session, table, &checkpoint).await?
+            {
+                let target = &flow.target;
+                return refused(format!(
+                    "The checkpoint {path} is older than the table {target}. Delete it to fill the table again."
+                ));
             }
+        } else if let Some(table) = table
+            && has_written(session, table, &checkpoint).await?
+        {
+            return refused(format!(
+                "The checkpoint {path} has lost its offsets. Restore it, or drop the table to start over."
+            ));
         } else if let Some(reason) =
             self.doubt(session, (job, node, table.is_some()), flow, &checkpoint, &record).await?
             && session.conf().get(ALLOWS_ROWS).and_then(|text| units::flag(&text)) != Some(true)
@@ -214,9 +254,10 @@ impl History {
 
     /// Creates the checkpoint before the file, so that a file without its checkpoint means a loss.
     pub async fn record(&self, flow: &Admitted) -> Result<(), SparkError> {
-        let initial_offsets = flow.checkpoint.root().join("sources");
-        if flow.is_outdated && catalog::is_directory(&initial_offsets).await? {
-            catalog::remove_directory(&initial_offsets).await?;
+        for part in ["offsets", "sources", "state"].map(|name| flow.checkpoint.root().join(name)) {
+            if flow.is_outdated && catalog::is_directory(&part).await? {
+                catalog::remove_directory(&part).await?;
+            }
         }
         flow.checkpoint.metadata().await?;
         if self.records.get(&flow.name) == Some(&flow.record) {

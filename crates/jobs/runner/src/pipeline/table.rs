@@ -17,6 +17,9 @@ use andiron_values::types::nullable_schema;
 use andiron_values::{Options, SparkError};
 use futures::TryStreamExt as _;
 
+const OTHER_TYPE: &str = "DELTA_FAILED_TO_MERGE_FIELDS";
+const OTHER_LAYOUT: &str = "CANNOT_UPDATE_PARTITION_COLUMNS";
+
 pub(super) struct Table<'a> {
     create: &'a CreateTable,
     pub location: String,
@@ -29,6 +32,8 @@ pub(super) struct Table<'a> {
 pub(super) struct Change {
     pub columns: StructType,
     properties: Vec<(String, String)>,
+    /// Whether an empty table gives way to that of the statement.
+    replaces: bool,
 }
 
 impl<'a> Table<'a> {
@@ -105,9 +110,30 @@ impl<'a> Table<'a> {
     }
 
     /// Checks that the table can get the columns and clauses, without changing it. `needed` is None if no flow has told.
-    pub async fn plan(&self, session: &Session, needed: Option<StructType>) -> Result<Change, SparkError> {
-        let CreateTable { partitioning, properties, comment, schema, .. } = self.create;
-        let needed = needed.or_else(|| schema.clone()).unwrap_or_default();
+    /// A table that `is_replaceable` takes other types and partitions while it has no rows.
+    pub async fn plan(
+        &self,
+        session: &Session,
+        needed: Option<StructType>,
+        is_replaceable: bool,
+    ) -> Result<Change, SparkError> {
+        let needed = needed.or_else(|| self.create.schema.clone()).unwrap_or_default();
+        let planned = self.plan_from(session, self.existing.as_ref(), needed.clone()).await;
+        let class = planned.as_ref().err().and_then(SparkError::class);
+        if is_replaceable && matches!(class, Some(OTHER_TYPE | OTHER_LAYOUT)) && !self.has_rows(session).await? {
+            return self.plan_from(session, None, needed).await;
+        }
+        planned
+    }
+
+    /// `kept` has the columns that stay.
+    async fn plan_from(
+        &self,
+        session: &Session,
+        kept: Option<&StructType>,
+        needed: StructType,
+    ) -> Result<Change, SparkError> {
+        let CreateTable { partitioning, properties, comment, .. } = self.create;
         let mut write = DeltaWrite {
             path: self.location.clone(),
             mode: SaveMode::Append,
@@ -123,13 +149,19 @@ impl<'a> Table<'a> {
             table: TableWrite { by_name: true, ..TableWrite::default() },
             options: Options::default(),
         };
-        let Some(existing) = &self.existing else {
+        let Some(existing) = kept else {
             tables::check_database(session, &self.create.name).await?;
+            let replaces = self.existing.is_some();
+            if replaces {
+                write.mode = SaveMode::Overwrite;
+                write.overwrite_schema = true;
+                write.table.replaces = true;
+            }
             write.partition_by = partitioning.clone();
             write.table.declared = Some(needed.clone());
             write.table.properties = properties.clone();
             andiron_delta::prepare(session.for_connectors(), &needed, &write).await?;
-            return Ok(Change { columns: needed, properties: Vec::new() });
+            return Ok(Change { columns: needed, properties: Vec::new(), replaces });
         };
 
         let details = andiron_delta::Delta.details(&self.location, session.conf()).await?;
@@ -138,12 +170,12 @@ impl<'a> Table<'a> {
         if !wanted.eq_ignore_ascii_case(&found) {
             let message =
                 format!("The statement has {wanted}, but the table has {found}. Use another table, or drop this one.");
-            return Err(SparkError::analysis("CANNOT_UPDATE_PARTITION_COLUMNS", "42000", message));
+            return Err(SparkError::analysis(OTHER_LAYOUT, "42000", message));
         }
         let advice = "A column of a streaming table keeps its type. Add a CAST, or give the column another name.";
-        andiron_delta::prepare(session.for_connectors(), &needed, &write).await.map_err(|error| {
-            if error.class() == Some("DELTA_FAILED_TO_MERGE_FIELDS") { error.with_note(advice) } else { error }
-        })?;
+        andiron_delta::prepare(session.for_connectors(), &needed, &write)
+            .await
+            .map_err(|error| if error.class() == Some(OTHER_TYPE) { error.with_note(advice) } else { error })?;
 
         // Delta stores its own keys in its own spelling.
         let is_new = |(key, value): &&(String, String)| {
@@ -156,7 +188,11 @@ impl<'a> Table<'a> {
         {
             properties.push(("comment".to_owned(), comment.clone()));
         }
-        Ok(Change { columns: grown_fields(existing, &nullable_schema(&needed), Growth::Fields), properties })
+        Ok(Change {
+            columns: grown_fields(existing, &nullable_schema(&needed), Growth::Fields),
+            properties,
+            replaces: false,
+        })
     }
 
     pub fn planned(&self, change: &Change) -> PlannedTable {
@@ -179,7 +215,8 @@ impl<'a> Table<'a> {
     }
 
     /// Each step is atomic, and the next start does those that are missing.
-    pub async fn store(&self, session: &Session, Change { columns, properties }: Change) -> Result<(), SparkError> {
+    pub async fn store(&self, session: &Session, change: Change) -> Result<(), SparkError> {
+        let Change { columns, properties, replaces } = change;
         let name = &self.create.name;
         let provider = andiron_delta::NAME.to_owned();
         let Some(existing) = &self.existing else {
@@ -195,7 +232,16 @@ impl<'a> Table<'a> {
                 tables::TableEntry::new(provider.clone(), self.location.clone(), self.create.location.is_some());
             tables::remember(session, name, entry).await?;
         }
+        if replaces {
+            let create = CreateTable { schema: Some(columns), mode: SaveMode::Overwrite, ..self.create.clone() };
+            return run(session, Statement::CreateTable(Box::new(create))).await;
+        }
         if columns != *existing {
+            if let Some(job) = session.job() {
+                let added =
+                    StructType::new(columns.fields.iter().filter(|field| !existing.fields.contains(field)).cloned());
+                job.announce(format!("the columns {} of the table {}", to_ddl(&added), name.join("."))).await?;
+            }
             let no_rows = Write {
                 input: RelationNode::LocalRelation(LocalRelation {
                     data: None,

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use andiron_connector_api::connector::Pending;
 use andiron_engine::conf::Settings;
-use andiron_engine::job::{JobLease, JobRun};
+use andiron_engine::job::{JobLease, JobRun, StartedQuery};
 use andiron_engine::{CommandOutcome, Engine, EngineOptions, Session, SparkError};
 use andiron_job_runner::pipeline;
 use andiron_job_runner::rewind::{self, NamedJob, RewindError, Rewinds};
@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 pub struct Coordinator {
     settings: Settings,
     queries: Mutex<Vec<Query>>,
+    pub announced: Mutex<Vec<String>>,
     /// The number of checks that the lease still passes, if it is to end.
     pub checks_left: Mutex<Option<u32>>,
 }
@@ -64,6 +65,27 @@ impl JobRun for Coordinator {
     }
 
     fn set_positions(&self, _checkpoint: &str, _positions: Vec<Position>) {}
+
+    fn set_has_batches(&self, _checkpoint: &str) {}
+
+    fn claim(&self, _checkpoint: &str, _query_id: &str) {}
+
+    fn announce(&self, write: String) -> Pending<'_, ()> {
+        self.announced.lock().push(write);
+        Box::pin(async { Ok(()) })
+    }
+
+    fn lost_query(&self, _query: &Query, _path: &str) -> Option<Query> {
+        None
+    }
+
+    fn watch(&self, _started: StartedQuery<'_>) -> Result<(), SparkError> {
+        Ok(())
+    }
+
+    fn process_mark(&self) -> (String, String) {
+        ("ANDIRON_JOB_RUN".to_owned(), "test".to_owned())
+    }
 }
 
 pub struct Job {

@@ -3,7 +3,7 @@
 use andiron_engine::conf::Conf;
 use andiron_job_runner::pipeline;
 
-use crate::job::Job;
+use crate::job::{Job, command};
 
 async fn job_with_orders() -> Job {
     let job = Job::new();
@@ -64,6 +64,60 @@ async fn no_table_is_created_unless_all_flows_resolve() {
     let error = job.run_pipeline(text).await.unwrap_err();
     assert_eq!(error.class(), Some("UNRESOLVED_COLUMN.WITH_SUGGESTION"));
     assert_eq!(job.sql("SHOW TABLES").await, ["default orders false"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_empty_table_of_a_failed_flow_takes_other_types_partitions_and_streams() {
+    for (corrected, expected) in [
+        ("AS SELECT id, 'a' AS n FROM STREAM orders", ["1 a", "2 a"]),
+        ("PARTITIONED BY (n) AS SELECT id, amount AS n FROM STREAM orders", ["1 20", "2 300"]),
+        ("AS SELECT id, id AS n FROM STREAM others", ["7 7", "8 8"]),
+    ] {
+        let job = job_with_orders().await;
+        job.sql("CREATE TABLE others USING delta AS SELECT * FROM VALUES 7, 8 AS t(id)").await;
+        let wrong = "CREATE STREAMING TABLE t AS SELECT id, CAST('a' || id AS INT) AS n FROM STREAM orders";
+        job.run_pipeline(wrong).await.unwrap_err();
+        job.run_pipeline(&format!("CREATE STREAMING TABLE t {corrected}")).await.unwrap();
+        assert_eq!(job.sql("SELECT * FROM t").await, expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unfinished_batch_over_an_empty_table_is_repeated_with_its_new_types() {
+    let job = Job::new();
+    let text = "CREATE STREAMING TABLE t AS SELECT * FROM STREAM zips";
+    job.sql("CREATE TABLE zips (zip INT) USING delta").await;
+    job.run_pipeline(text).await.unwrap();
+    andiron_store::local::remove_file(job.path("warehouse/t/_checkpoint/t/commits/0").as_ref()).unwrap();
+
+    job.sql("CREATE OR REPLACE TABLE zips USING delta AS SELECT 'SW1A' AS zip").await;
+    job.run_pipeline(text).await.unwrap();
+    assert_eq!(job.sql("SELECT * FROM t").await, ["SW1A"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_table_of_another_writer_keeps_its_types() {
+    let job = job_with_orders().await;
+    job.sql("CREATE TABLE t (id INT) USING delta").await;
+    let error = job.run_pipeline("CREATE STREAMING TABLE t AS SELECT 'a' AS id FROM STREAM orders").await.unwrap_err();
+    assert_eq!(error.class(), Some("DELTA_FAILED_TO_MERGE_FIELDS"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_what_changes_a_table_is_announced() {
+    let job = job_with_orders().await;
+    for _ in 0..2 {
+        job.run_pipeline("CREATE STREAMING TABLE t AS SELECT id FROM STREAM orders").await.unwrap();
+    }
+    for text in ["SELECT * FROM t", "CREATE TEMPORARY VIEW v AS SELECT 1", "DELETE FROM t", "DROP TABLE orders"] {
+        command(&job.session(), text).await.unwrap();
+    }
+    let announced = job.coordinator.announced.lock();
+    let without_times = Vec::from_iter(announced.iter().map(|text| text.split(" after ").next().unwrap()));
+    assert_eq!(
+        without_times,
+        ["CREATE TABLE default.t", "batches into the table default.t", "DELETE FROM t", "DROP orders"]
+    );
 }
 
 #[test]

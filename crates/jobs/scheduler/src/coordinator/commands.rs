@@ -1,4 +1,4 @@
-//! What users ask for: submit, stop, start, remove and rewind.
+//! What users ask for: submit, stop, start, forget, remove and rewind.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ impl Draft<'_> {
         let number = earlier.as_ref().map_or(1, |earlier| earlier.version.number.saturating_add(1));
         let mut job = Job {
             version: Version { id: id.clone(), number, submitted_ms: self.wall_ms },
-            trial: Some(Trial { earlier: None }),
+            trial: Some(Trial { earlier: None, writes: Vec::new() }),
             goal: Goal::Run,
             rewind: None,
             rewound: None,
@@ -46,11 +46,13 @@ impl Draft<'_> {
             failures: 0,
             error: None,
             queries: BTreeMap::new(),
+            unused: BTreeMap::new(),
         };
         if let Some(mut earlier) = earlier {
             (job.node, job.run, job.queries) = (earlier.node, earlier.run.take(), earlier.queries.clone());
+            job.unused.clone_from(&earlier.unused);
             job.rewound.clone_from(&earlier.rewound);
-            job.trial = Some(Trial { earlier: Some(Box::new(earlier)) });
+            job.trial = Some(Trial { earlier: Some(Box::new(earlier)), writes: Vec::new() });
             job.stop_run();
         }
         self.jobs.insert(name.to_owned(), Arc::new(job));
@@ -120,6 +122,18 @@ impl Draft<'_> {
         Ok(())
     }
 
+    /// An unknown checkpoint is no error, because the request may be repeated.
+    pub(super) fn forget(&mut self, name: &str, checkpoints: &[String]) -> Result<(), JobError> {
+        self.check_settled(name)?;
+        let job = self.job_mut(name)?;
+        if let Some(used) = job.run.iter().flat_map(|run| &run.checkpoints).find(|used| checkpoints.contains(used)) {
+            return Err(JobError::Conflict(format!("the job {name} runs with the checkpoint {used}; stop it first")));
+        }
+        job.queries.retain(|checkpoint, _| !checkpoints.contains(checkpoint));
+        job.unused.retain(|checkpoint, _| !checkpoints.contains(checkpoint));
+        Ok(())
+    }
+
     pub(super) fn remove(&mut self, name: &str) -> Result<(), JobError> {
         let job = self.job_mut(name)?;
         (job.goal, job.trial, job.rewind) = (Goal::Remove, None, None);
@@ -144,27 +158,6 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Gives up a version that has never run, if the job has one. The job returns to its earlier version, or is removed.
-    pub(super) fn reject(&mut self, name: &str, reason: &str) {
-        let Ok(job) = self.job_mut(name) else { return };
-        let Some(Trial { earlier }) = job.trial.take() else { return };
-        let id = job.version.id.clone();
-        job.stop_run();
-        match earlier {
-            Some(mut earlier) => {
-                // The rejected version may have read on from the same checkpoints.
-                for (checkpoint, query) in &mut earlier.queries {
-                    job.queries.get(checkpoint).into_iter().for_each(|it| query.positions.clone_from(&it.positions));
-                }
-                *job = Job { node: job.node, run: job.run.take(), ..*earlier };
-            }
-            None => job.goal = Goal::Remove,
-        }
-        self.remember_refusal(id, reason.to_owned());
-        self.event(name, JobEventKind::Rejected { reason: reason.to_owned() });
-        self.forget_if_removed(name);
-    }
-
     pub(super) fn forget_if_removed(&mut self, name: &str) {
         if self.job(name).is_ok_and(|job| job.goal == Goal::Remove && job.run.is_none()) {
             self.event(name, JobEventKind::Removed);
@@ -173,7 +166,8 @@ impl Draft<'_> {
         }
     }
 
+    /// An earlier reason for the same id belongs to a decision that was not appended.
     pub(super) fn refusal(&self, id: &str) -> Option<&String> {
-        self.soft.refusals.iter().find(|(refused, _)| refused == id).map(|(_, reason)| reason)
+        self.soft.refusals.iter().rfind(|(refused, _)| refused == id).map(|(_, reason)| reason)
     }
 }

@@ -64,6 +64,7 @@ impl Draft<'_> {
                 started_ms: self.wall_ms,
                 is_ready: false,
                 is_stopping: false,
+                is_rejected: false,
                 failure: None,
                 checkpoints: Vec::new(),
             };

@@ -1,54 +1,100 @@
 //! Stores the queries that a run reports. They decide whether its job can move, and which records it holds.
 
+use std::collections::BTreeMap;
+
 use super::Draft;
 use crate::definition::json_bytes;
-use crate::job::{Job, Query, shortened};
+use crate::job::{Goal, Job, Query, shortened};
 use crate::limits::QUERIES_BYTES_MAX;
 
 impl Draft<'_> {
     /// Fails the run instead if a checkpoint is that of another job, or the job's record would become too large.
     pub(super) fn store_queries(&mut self, name: &str, queries: Vec<Query>) {
         let Some(mut job) = self.job(name).ok().filter(|_| !queries.is_empty()).cloned() else { return };
-        let taken = queries.iter().filter(|query| !job.has_query(query)).find_map(|query| {
-            let (owner, _) = self.jobs.iter().find(|(_, other)| other.has_query(query))?;
-            Some(shortened(format!("the checkpoint {} belongs to the job {owner}", query.checkpoint)))
-        });
+        let taken = queries.iter().find_map(|query| self.conflict(name, &query.checkpoint, &query.id));
         queries.into_iter().for_each(|query| job.store_query(query));
         let failure = taken.or_else(|| {
-            (json_bytes(&job.queries) > QUERIES_BYTES_MAX).then(|| {
+            (json_bytes(&[&job.queries, &job.unused]) > QUERIES_BYTES_MAX).then(|| {
                 format!(
                     "the descriptions and offsets of a job's queries may have at most {} MiB, and it has had {} checkpoints; \
-                     remove the job, and submit one that uses fewer",
+                     drop some with `andiron jobs forget`, or remove the job",
                     QUERIES_BYTES_MAX >> 20,
-                    job.queries.len()
+                    job.queries.len() + job.unused.len()
                 )
             })
         });
 
-        let Ok(stored) = self.job_mut(name) else { return };
-        match (failure, &mut stored.run) {
-            (None, _) => *stored = job,
-            (failure, Some(run)) if !run.is_stopping => (run.is_stopping, run.failure) = (true, failure),
-            _ => {}
+        if let Some(failure) = failure {
+            self.fail_run(name, failure);
+        } else if let Ok(stored) = self.job_mut(name) {
+            *stored = job;
+        }
+    }
+
+    /// Fails the run if it is going to use the checkpoint of another job.
+    pub(super) fn check_claims(&mut self, name: &str, claims: &BTreeMap<String, String>) {
+        if let Some(failure) = claims.iter().find_map(|(checkpoint, id)| self.conflict(name, checkpoint, id)) {
+            self.fail_run(name, failure);
+        }
+    }
+
+    fn conflict(&self, name: &str, checkpoint: &str, id: &str) -> Option<String> {
+        if self.job(name).ok()?.has_query(checkpoint, id) {
+            return None;
+        }
+        let (owner, _) = self.jobs.iter().find(|(_, other)| other.has_query(checkpoint, id))?;
+        Some(shortened(format!("the checkpoint {checkpoint} belongs to the job {owner}")))
+    }
+
+    fn fail_run(&mut self, name: &str, failure: String) {
+        if let Ok(Job { run: Some(run), .. }) = self.job_mut(name)
+            && !run.is_stopping
+        {
+            run.is_stopping = true;
+            run.failure = Some(failure);
+        }
+    }
+
+    /// Other jobs forget their unused queries that this one has continued, once it holds their records itself.
+    pub(super) fn take_over_unused(&mut self, name: &str) {
+        let Some(job) = self.jobs.get(name).filter(|job| job.trial.is_none()).cloned() else { return };
+        let is_continued = |unused: &Query| {
+            let own = job.queries.get(&unused.checkpoint).filter(|own| own.id == unused.id);
+            job.goal != Goal::Remove && own.is_some_and(|own| unused.positions.is_empty() || !own.positions.is_empty())
+        };
+        for other in self.names(|other| other.unused.values().any(is_continued)) {
+            if let Ok(other) = self.job_mut(&other) {
+                other.unused.retain(|_, unused| !is_continued(unused));
+            }
         }
     }
 }
 
 impl Job {
-    fn has_query(&self, query: &Query) -> bool {
-        self.queries.get(&query.checkpoint).is_some_and(|known| known.id == query.id)
+    fn has_query(&self, checkpoint: &str, id: &str) -> bool {
+        self.queries.get(checkpoint).is_some_and(|known| known.id == id)
     }
 
     fn store_query(&mut self, mut query: Query) {
         let Some(run) = &mut self.run else { return };
+        if !run.is_stopping {
+            self.queries.extend(self.unused.remove_entry(&query.checkpoint));
+        }
         let mut known = self.queries.get_mut(&query.checkpoint);
+        query.has_batches |= known.as_ref().is_some_and(|known| known.id == query.id && known.has_batches);
         // A query is registered before it has read its checkpoint.
         if let Some(known) = known.as_mut().filter(|_| query.positions.is_empty()) {
             query.positions.clone_from(&known.positions);
         }
         // Such a run starts no further query, and may be of another version.
         if run.is_stopping {
-            return known.into_iter().for_each(|known| known.positions.clone_from(&query.positions));
+            if let Some(known) = known {
+                known.has_batches |= known.id == query.id && query.has_batches;
+                if !run.is_rejected {
+                    known.positions = query.positions;
+                }
+            }
+            return;
         }
 
         if run.checkpoints.contains(&query.checkpoint) {

@@ -4,12 +4,13 @@ use super::logs::Log;
 use super::{Draft, JobEventKind};
 use crate::api::Response;
 use crate::heartbeat::{Assignment, Ending, Exit, Heartbeat, Member, Report, RunId, Task};
-use crate::job::{Goal, Job, Line, Run, Trial, shortened};
+use crate::job::{Goal, Job, Line, Run, shortened};
 use crate::limits::{ASSIGNED_BYTES_MAX, CULPRIT_REWIND_PAUSE_MS, RESTART, STABLE_RUN_MS};
 
 impl Draft<'_> {
     pub(super) fn heartbeat(&mut self, heartbeat: Heartbeat, is_replicated: bool) -> Response {
-        let Heartbeat { member, held, reports, is_leaving } = heartbeat;
+        let Heartbeat { member, held, reports, is_leaving, stalls } = heartbeat;
+        self.soft.stalls.insert(member.node, stalls);
         member.exits.iter().for_each(|exit| self.engine_ended(member.node, exit));
         self.soft.members.renew(&member, self.now);
         reports.into_iter().for_each(|report| self.report(&member, report));
@@ -42,8 +43,14 @@ impl Draft<'_> {
             let is_new = !is_stopping && held.binary_search(&run).is_err() && bytes < ASSIGNED_BYTES_MAX;
             let task = is_new.then(|| self.sized_definition(&run.job).ok()).flatten().map(|(definition, size)| {
                 bytes += size;
-                let (rewind, queries) = (job.rewind.clone(), job.queries.values().cloned().collect());
-                Box::new(Task { definition: definition.as_ref().clone(), version: job.version.number, rewind, queries })
+                Box::new(Task {
+                    definition: definition.as_ref().clone(),
+                    version: job.version.number,
+                    rewind: job.rewind.clone(),
+                    queries: job.queries.values().cloned().collect(),
+                    unused: job.unused.values().cloned().collect(),
+                    is_trial: job.trial.is_some(),
+                })
             });
             Some(Assignment { run, is_stopping, task })
         };
@@ -87,29 +94,25 @@ impl Draft<'_> {
     }
 
     fn report(&mut self, member: &Member, report: Report) {
-        let Report { run: RunId { job: name, epoch }, is_ready, ending, queries, first_line, lines } = report;
+        let Report { run: RunId { job: name, epoch }, is_ready, ending, queries, claims, writes, first_line, lines } =
+            report;
         let is_current = |run: &Run| run.epoch == epoch && run.incarnation == member.incarnation;
         if !self.job(&name).is_ok_and(|job| job.run.as_ref().is_some_and(is_current)) {
             return;
         }
         self.parts.insert(name.clone(), Log::append(self.logs.get(&name), &name, epoch, first_line, lines));
+        let has_queries = !queries.is_empty();
+        self.check_claims(&name, &claims);
         self.store_queries(&name, queries);
+        self.store_writes(&name, &writes);
         if is_ready || ending == Some(Ending::Done) {
             self.mark_ready(&name);
         }
+        if has_queries {
+            self.take_over_unused(&name);
+        }
         if let Some(ending) = ending {
             self.end_run(&name, ending);
-        }
-    }
-
-    /// A new version that runs replaces the earlier one, whose other queries are forgotten.
-    fn mark_ready(&mut self, name: &str) {
-        let Ok(Job { run: Some(run), trial, queries, .. }) = self.job_mut(name) else { return };
-        if !run.is_stopping {
-            run.is_ready = true;
-            if let Some(Trial { earlier: Some(earlier) }) = trial.take() {
-                queries.retain(|path, _| run.checkpoints.contains(path) || !earlier.queries.contains_key(path));
-            }
         }
     }
 

@@ -8,6 +8,7 @@ impl Draft<'_> {
     pub(super) fn status(&self, name: &str) -> Result<JobStatus, JobError> {
         let (job, program) = (self.job(name)?, &self.definition(name)?.program);
         let (state, detail) = self.state(name, job);
+        let stall = self.stall(name, job);
         Ok(JobStatus {
             name: name.to_owned(),
             kind: program.kind(),
@@ -15,7 +16,7 @@ impl Draft<'_> {
             version: job.version.number,
             submitted_ms: job.version.submitted_ms,
             state,
-            detail,
+            detail: detail.or_else(|| stall.cloned()),
             node: job.node,
             is_movable: job.is_movable(),
             epoch: job.run.as_ref().map(|run| run.epoch),
@@ -23,7 +24,15 @@ impl Draft<'_> {
             restarts: job.restarts,
             error: job.error.clone(),
             queries: job.queries.values().cloned().collect(),
+            unused: job.unused.values().cloned().collect(),
+            is_stalled: stall.is_some(),
         })
+    }
+
+    fn stall(&self, name: &str, job: &Job) -> Option<&String> {
+        let run = job.run.as_ref().filter(|run| self.soft.members.may_hold_lease(&run.incarnation, self.now))?;
+        let stalls = self.soft.stalls.get(&job.node)?;
+        stalls.iter().find(|(id, _)| id.job == name && id.epoch == run.epoch).map(|(_, text)| text)
     }
 
     fn state(&self, name: &str, job: &Job) -> (State, Option<String>) {
@@ -90,7 +99,7 @@ impl Draft<'_> {
         self.jobs.keys().flat_map(|name| self.status(name)).collect()
     }
 
-    /// A job that is done holds nothing.
+    /// A job that is done holds nothing. During a trial the earlier version holds its records too.
     pub(super) fn holds(&mut self, is_replicated: bool) -> Vec<Hold> {
         let mut holds = Vec::new();
         for (name, job) in self.jobs.iter().filter(|(_, job)| job.goal != Goal::Done || job.rewind.is_some()) {
@@ -98,7 +107,9 @@ impl Draft<'_> {
             if job.rewind.is_some() {
                 job.reset_positions();
             }
-            let positions = job.queries.into_values().flat_map(|query| query.positions);
+            let earlier = job.trial.take().and_then(|trial| trial.earlier).map(|earlier| *earlier);
+            let queries = earlier.into_iter().chain([job]).flat_map(|job| job.queries.into_iter().chain(job.unused));
+            let positions = queries.flat_map(|(_, query)| query.positions);
             holds.extend(positions.map(|position| Hold { job: name.clone(), position }));
         }
         // Records are deleted on this answer, so a coordinator that no longer leads must not give it.

@@ -3,6 +3,7 @@
 
 mod checks;
 mod engine;
+mod versions;
 
 use std::collections::BTreeMap;
 
@@ -123,6 +124,7 @@ impl Model {
         }
         self.deliver();
         self.checks.check_owners(&self.engines, self.now);
+        versions::check_writes_are_stored(self);
     }
 
     fn deliver(&mut self) {
@@ -143,6 +145,7 @@ impl Model {
     fn handle(&mut self, leader: usize, ticket: Ticket, request: Request) {
         let (is_current, end) = (leader == self.leaders.len() - 1, self.leaders[leader].end());
         let fails = self.now < self.appends_from || self.is_faulty(25);
+        let on_trial = NAMES.map(|name| self.coordinator().job(name).filter(|job| job.trial.is_some()).cloned());
         self.leaders[leader].request(self.now, ticket, Call { request, is_replicated: true }, |records| {
             if fails {
                 return Err(ErrorCode::NotEnoughReplicas);
@@ -150,6 +153,9 @@ impl Model {
             self.log.extend(records.iter().filter(|_| is_current).map(|record| record.encode().unwrap()));
             Ok(end)
         });
+        for (name, before) in NAMES.into_iter().zip(on_trial) {
+            before.iter().for_each(|before| versions::check_trial(self, name, before));
+        }
         self.respond(leader);
     }
 
@@ -199,7 +205,8 @@ impl Model {
             0 => Request::Stop { name },
             1 => Request::Remove { name },
             2 => Request::Rewind { name, rewind: Rewind::new(id, 0) },
-            3 | 4 => Request::List,
+            3 => Request::List,
+            4 => Request::Forget { checkpoints: vec![format!("/{name}")], name },
             5..=7 => Request::Start { name },
             _ => Request::Submit { name, definition: definition(&id), id, node: node as i32 },
         };
@@ -248,12 +255,15 @@ fn ask(coordinator: &mut JobCoordinator, now: i64, request: Request) -> Option<R
 fn a_job_has_one_owner_under_faults_and_runs_after_them() {
     let seeds = std::env::var("JOBS_SEEDS").map_or(90, |seeds| seeds.parse().unwrap());
     let (mut runs, mut moves) = (0, 0);
+    let mut rejected_writers = 0;
     for seed in 0..seeds {
         let mut model = Model::new(seed);
         let ran = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| model.run()));
         assert!(ran.is_ok(), "seed {seed} has failed at {} ms", model.now);
+        rejected_writers += model.checks.rejected_writers;
         (runs, moves) = (runs + model.checks.runs, moves + model.checks.moves);
     }
     println!("{seeds} seeds: {runs} runs could write, {moves} of them on another node than the run before");
     assert!(runs > 5 * seeds && moves > seeds);
+    assert!(rejected_writers > seeds / 10, "only {rejected_writers} versions were rejected after a write");
 }

@@ -23,6 +23,7 @@ fn status(job: &JobStatus) -> String {
     text.extend(job.is_movable.then_some(", movable"));
     text.extend((job.restarts > 0).then(|| format!(", restarts {}", job.restarts)));
     text.extend(job.queries.iter().map(|query| format!(", {}", query.checkpoint)));
+    text.extend(job.unused.iter().map(|query| format!(", unused {}", query.checkpoint)));
     text.extend(job.detail.iter().map(|detail| format!(" ({detail})")));
     text
 }
@@ -51,6 +52,9 @@ impl Scenario {
             ["submit", _, id, "on", node] => describe(stage.submit(&name, id, node.parse().unwrap(), id)),
             ["stop", _] => describe(stage.call(Request::Stop { name })),
             ["start", _] => describe(stage.call(Request::Start { name })),
+            ["forget", _, checkpoint] => {
+                describe(stage.call(Request::Forget { name, checkpoints: vec![checkpoint.to_owned()] }))
+            }
             ["remove", _] => describe(stage.call(Request::Remove { name })),
             ["rewind", _, id] => describe(stage.call(Request::Rewind { name, rewind: Rewind::new(id.to_owned(), 0) })),
             ["outcome", _, id] => describe(stage.call(Request::Outcome { name, id: id.to_owned() })),
@@ -118,6 +122,10 @@ fn act_in_run(stage: &mut Stage, node: i32, job: &str, words: &[&str]) -> Vec<St
             agent.ready(id);
         }
         ["print", ref lines @ ..] => lines.iter().for_each(|line| agent.print(id, now, line.to_string())),
+        ["claim", checkpoint] => agent.claim(id, checkpoint, checkpoint),
+        ["announce", write] => _ = agent.announce(id, write),
+        ["stall"] => agent.set_stall(id, Some("is in a long batch".to_owned())),
+        ["go-on"] => agent.set_stall(id, None),
         ["done"] => agent.ended(id, Ending::Done),
         ["fail"] => agent.ended(id, Ending::Failed("an error".to_owned())),
         ["refuse"] => agent.ended(id, Ending::Refused("the records are gone".to_owned())),

@@ -56,6 +56,7 @@ fn install(folder: &Path, version: &str) -> OsString {
 
 fn setup(command: &str, python_version: &str) -> WorkerSetup {
     WorkerSetup {
+        variables: Vec::new(),
         connect_url: "sc://localhost:1".to_owned(),
         user: "me".to_owned(),
         session_id: "the-session".to_owned(),

@@ -46,6 +46,8 @@ pub struct WorkerSetup {
     pub python_version: String,
     /// The pickled function.
     pub command: Bytes,
+    /// Additions to its environment.
+    pub variables: Vec<(String, String)>,
 }
 
 impl WorkerSetup {
@@ -161,6 +163,7 @@ impl BatchWorker {
             .env("SPARK_PYTHON_RUNTIME", "PYTHON_WORKER")
             .env("PYTHONUNBUFFERED", "YES")
             .env("PYTHONHASHSEED", "0")
+            .envs(setup.variables.iter().cloned())
             // The worker must use the client's session through SPARK_CONNECT_LOCAL_URL, not a remote from the server's
             // environment.
             .env_remove("SPARK_REMOTE")

@@ -1,12 +1,30 @@
 //! The sessions and queries of a job's run.
 
-use std::path::Path;
+mod writes;
 
+use std::path::Path;
+use std::sync::Arc;
+
+use andiron_connector_api::connector::Pending;
 use andiron_jobs::job::{Position, Query};
-use andiron_values::conf::Settings;
+use andiron_values::SparkError;
+use andiron_values::conf::{Conf, Settings};
 pub use andiron_values::job::JobLease;
 
 pub use andiron_operators::codec::is_shared;
+
+pub(crate) use self::writes::write_of;
+use crate::query_manager::StreamingQuery;
+
+/// A query that is about to run.
+pub struct StartedQuery<'a> {
+    pub query: &'a Arc<StreamingQuery>,
+    /// None if the query gets a new checkpoint at each start.
+    pub checkpoint: Option<String>,
+    /// How long a batch is meant to last in real-time mode, and otherwise 0.
+    pub batch_ms: i64,
+    pub conf: &'a Conf,
+}
 
 /// The run to which the sessions of one user belong.
 pub trait JobRun: JobLease {
@@ -27,4 +45,23 @@ pub trait JobRun: JobLease {
     fn register(&self, query: Query);
 
     fn set_positions(&self, checkpoint: &str, positions: Vec<Position>);
+
+    /// Tells the coordinator that a query has committed its first batch.
+    fn set_has_batches(&self, checkpoint: &str);
+
+    /// Keeps a version on trial from passing its next [`JobLease::check`] if another job has this query.
+    fn claim(&self, checkpoint: &str, query_id: &str);
+
+    /// Precedes a write. If the version is on trial, it waits until the coordinator has the text for a rejection.
+    fn announce(&self, write: String) -> Pending<'_, ()>;
+
+    /// The earlier query whose batches this one would repeat, given that its checkpoint has none. `path` is the checkpoint as the
+    /// program has written it.
+    fn lost_query(&self, query: &Query, path: &str) -> Option<Query>;
+
+    /// Lets the run follow a query, also beyond the end of its session. Fails if the settings for that are invalid.
+    fn watch(&self, started: StartedQuery<'_>) -> Result<(), SparkError>;
+
+    /// The name and value of a variable. A process that has it is killed when the run ends.
+    fn process_mark(&self) -> (String, String);
 }

@@ -115,6 +115,7 @@ impl Session {
             session_id: self.id().to_owned(),
             python_version: python_version.to_owned(),
             command: command.clone(),
+            variables: Vec::from_iter(self.job.iter().map(|job| job.process_mark())),
         })
     }
 
@@ -215,6 +216,13 @@ impl Session {
     /// Runs a command for a client that has sent this `client_type`.
     pub fn command_for<'a>(&'a self, client_type: Option<&str>, command: &'a Command) -> Pending<'a, CommandOutcome> {
         let session = self.begin_statement(client_type);
-        Box::pin(async move { crate::command::run(&session, command).await })
+        Box::pin(async move {
+            if let Some(job) = &self.job
+                && let Some(write) = crate::job::write_of(command)
+            {
+                job.announce(write).await?;
+            }
+            crate::command::run(&session, command).await
+        })
     }
 }

@@ -6,7 +6,7 @@ use andiron_jobs::agent::{Agent, Effect, Permission};
 use andiron_jobs::api::{Answer, Response};
 use andiron_jobs::definition::Program;
 use andiron_jobs::heartbeat::{Ending, Exit, Heartbeat, Member, RunId, Task};
-use andiron_jobs::job::Query;
+use andiron_jobs::job::{Position, Query};
 use andiron_replication::machine::Ticket;
 use andiron_simulator::Random;
 
@@ -27,12 +27,16 @@ pub(super) struct Engine {
     is_leaving: bool,
 }
 
+#[derive(Default)]
 pub(super) struct Run {
     /// The id of its submission.
     pub(super) version: u64,
     /// Whether it has started a query with local files.
     pub(super) is_local: bool,
     pub(super) lines: u64,
+    /// What it has announced, and writes as soon as it may.
+    pub(super) writes: Vec<String>,
+    checkpoints: Vec<String>,
     is_rewind: bool,
     is_stopping: bool,
     steps: u32,
@@ -92,7 +96,7 @@ impl Engine {
                     let Task { definition, rewind, .. } = *task;
                     let Program::Sql { text, .. } = definition.program else { panic!("another program") };
                     let (version, is_rewind) = (text.parse().unwrap(), rewind.is_some());
-                    let run = Run { version, is_local: false, lines: 0, is_rewind, is_stopping: false, steps: 0 };
+                    let run = Run { version, is_rewind, ..Run::default() };
                     assert!(self.runs.insert(id, run).is_none(), "a run starts twice");
                 }
             }
@@ -142,7 +146,11 @@ impl Run {
         };
         if let Some(query) = started {
             self.is_local |= !query.is_shared;
+            self.checkpoints.push(query.checkpoint.clone());
             agent.register(id, query);
+        }
+        if has_faults && !self.is_rewind {
+            self.read_and_write(id, agent);
         }
         if self.steps == 6 {
             agent.ready(id);
@@ -152,5 +160,19 @@ impl Run {
             self.lines += 1;
         }
         None
+    }
+
+    /// Versions may read different topics with one checkpoint. The last write comes just after the run is ready.
+    fn read_and_write(&mut self, id: &RunId, agent: &mut Agent) {
+        for checkpoint in &self.checkpoints {
+            let topic = format!("{checkpoint}.{}", self.version % 2);
+            let offsets = vec![(0, id.epoch + i64::from(self.steps))];
+            agent.set_positions(id, checkpoint, vec![Position { topic, topic_id: None, offsets, is_assigned: false }]);
+        }
+        if [1, 4, 7].contains(&self.steps) {
+            let write = format!("step {} of run {}.", self.steps, id.epoch);
+            agent.announce(id, &write);
+            self.writes.push(write);
+        }
     }
 }

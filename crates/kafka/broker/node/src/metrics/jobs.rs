@@ -12,6 +12,8 @@ pub(super) fn write(jobs: &[JobStatus], out: &mut Exposition) {
         State::ALL.map(|state| (labels.and("state", state.name()), u8::from(state == job.state)))
     });
     out.gauge("andiron_job_state", "Whether a job is in this state.").series(states);
+    out.gauge("andiron_job_stalled", "Whether a batch of a job takes unusually long.")
+        .series(jobs.iter().map(|(labels, job)| (labels, u8::from(job.is_stalled))));
     out.gauge("andiron_job_node", "Id of the node on which a job runs or ran last.")
         .series(jobs.iter().map(|(labels, job)| (labels, job.node)));
     out.counter("andiron_job_restarts_total", "Runs of a job's current version that failed or were lost.")

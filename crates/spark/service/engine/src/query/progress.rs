@@ -56,6 +56,7 @@ impl ProgressReporter {
     pub fn start_trigger(&mut self) {
         self.trigger_start_ms = now_ms();
         self.trigger_clock = Instant::now();
+        self.query.set_busy_since(Some(self.trigger_clock));
         self.durations.clear();
     }
 
@@ -91,6 +92,7 @@ impl ProgressReporter {
     }
 
     pub fn sleeping(&self) {
+        self.query.set_busy_since(None);
         self.query.set_status(|status| {
             if status.is_trigger_active {
                 status.message = "Waiting for next trigger".to_owned();

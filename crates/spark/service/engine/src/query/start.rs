@@ -20,7 +20,7 @@ use andiron_values::{Exception, Options, SparkError, settings};
 use super::driver::{CurrentBatch, Driver, RealTime, terminate};
 use super::evolution::Evolution;
 use super::progress::ProgressReporter;
-use super::registration::register;
+use super::registration::{self, JobQuery};
 use super::stale::StaleCheckpoint;
 use crate::hooks::{PlannedSource, QueryObserver};
 use crate::query::{sink, supported};
@@ -127,6 +127,7 @@ pub(super) async fn prepare(
         }
     }
 
+    registration::announce_table(session, start, &store, &id).await?;
     let mut sink = sink::create(session, &statement, start, connector, &rows, &id).await?;
     let query = handle(session, start, id, &sources, &*sink);
     // Other queries with a real-time trigger run in micro-batches without a pause.
@@ -138,14 +139,9 @@ pub(super) async fn prepare(
         _ => None,
     };
 
-    match session.job() {
-        Some(job) if is_temporary => {
-            job.print("WARNING: a query has no checkpointLocation, so it starts over at each restart");
-        }
-        Some(job) => observers.push(Box::new(register(job, &query, store.root(), session.conf()).await?)),
-        None => {}
-    }
-    session.queries().register(&query)?;
+    let batch_duration = real_time.as_ref().map(|real_time| real_time.batch_duration);
+    let new = JobQuery { query: &query, start, connector, store: &store, is_temporary, batch_duration };
+    observers.extend(new.register(session, &mut *sink).await?);
     Ok(Driver {
         progress: ProgressReporter::new(Arc::clone(&query)),
         query,

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use andiron_jobs::endpoint::Endpoints;
 use andiron_plan::spec::QueryInstanceId;
@@ -43,6 +43,7 @@ impl QueryFailure {
 
 struct QueryState {
     status: QueryStatus,
+    busy_since: Option<Instant>,
     recent: VecDeque<Progress>,
     failure: Option<QueryFailure>,
     explain: String,
@@ -96,6 +97,7 @@ impl StreamingQuery {
             recent_max,
             state: Mutex::new(QueryState {
                 status: QueryStatus::initializing(),
+                busy_since: Some(Instant::now()),
                 recent: VecDeque::new(),
                 failure: None,
                 explain: "No physical plan. Waiting for data.".to_owned(),
@@ -145,6 +147,15 @@ impl StreamingQuery {
 
     pub fn status(&self) -> QueryStatus {
         self.state.lock().status.clone()
+    }
+
+    /// When its recovery or its current trigger began. None between two triggers, and after its end.
+    pub fn busy_since(&self) -> Option<Instant> {
+        self.state.lock().busy_since
+    }
+
+    pub(crate) fn set_busy_since(&self, since: Option<Instant>) {
+        self.state.lock().busy_since = since;
     }
 
     /// The recent progress reports as JSON, oldest first.
@@ -311,6 +322,7 @@ impl StreamingQuery {
             Some(failure) => QueryStatus::failed(&failure.cause.to_string()),
             None => QueryStatus::stopped(),
         };
+        state.busy_since = None;
         state.failure.clone_from(&failure);
         drop(state);
         self.ended.send_replace(true);

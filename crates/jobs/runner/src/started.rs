@@ -1,0 +1,102 @@
+//! The queries of a run that are active, or have failed and were not started again. They outlast their sessions, which a script
+//! may close before it exits.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use andiron_engine::conf::Conf;
+use andiron_engine::job::StartedQuery;
+use andiron_engine::query::StreamingQuery;
+use andiron_jobs::endpoint::Endpoint;
+use andiron_values::{SparkError, units};
+
+use crate::limits::BATCH_WARNING_MS;
+
+/// The settings with the durations of a batch at which its job is stalled, and at which it fails.
+const BATCH_WARNING: &str = "spark.andiron.job.batchWarning";
+pub(crate) const BATCH_TIMEOUT: &str = "spark.andiron.job.batchTimeout";
+
+#[derive(Default)]
+pub(crate) struct StartedQueries(Vec<Entry>);
+
+struct Entry {
+    query: Arc<StreamingQuery>,
+    checkpoint: Option<String>,
+    warning_ms: i64,
+    timeout_ms: i64,
+}
+
+/// A batch that has taken longer than one of its limits.
+pub(crate) struct Stall {
+    pub query: Arc<StreamingQuery>,
+    pub since: Instant,
+    pub is_timeout: bool,
+}
+
+/// A setting of 0 means no limit.
+fn limit_ms(conf: &Conf, key: &str, default_ms: i64) -> Result<i64, SparkError> {
+    let Some(text) = conf.get(key) else { return Ok(default_ms) };
+    match units::time_ms(&text, 1_000) {
+        Some(0) => Ok(i64::MAX),
+        Some(ms @ 1..) => Ok(ms),
+        _ => Err(SparkError::illegal_argument(format!(
+            "{key} must be a time such as 90s or 10m, or 0, but not '{text}'"
+        ))),
+    }
+}
+
+impl StartedQueries {
+    pub(crate) fn add(&mut self, started: StartedQuery<'_>) -> Result<(), SparkError> {
+        let StartedQuery { query, checkpoint, batch_ms, conf } = started;
+        let warning_ms = limit_ms(conf, BATCH_WARNING, BATCH_WARNING_MS)?.saturating_add(batch_ms);
+        let timeout_ms = limit_ms(conf, BATCH_TIMEOUT, i64::MAX)?.saturating_add(batch_ms);
+        let new = Entry { query: Arc::clone(query), checkpoint, warning_ms, timeout_ms };
+        self.0.retain(|old| old.query.is_active() || old.has_failed() && !new.repeats(old));
+        self.0.push(new);
+        Ok(())
+    }
+
+    pub(crate) fn first_failed(&self) -> Option<Arc<StreamingQuery>> {
+        self.0.iter().find(|entry| entry.has_failed()).map(|entry| Arc::clone(&entry.query))
+    }
+
+    pub(crate) fn has_failed(&self, checkpoint: &str) -> bool {
+        self.0.iter().any(|entry| entry.has_checkpoint(checkpoint) && entry.has_failed())
+    }
+
+    /// A batch beyond its timeout, or else the oldest one beyond its warning.
+    pub(crate) fn stall(&self) -> Option<Stall> {
+        self.0.iter().filter_map(Entry::stall).min_by_key(|stall| (!stall.is_timeout, stall.since))
+    }
+}
+
+impl Entry {
+    fn has_failed(&self) -> bool {
+        self.query.exception().is_some()
+    }
+
+    fn has_checkpoint(&self, checkpoint: &str) -> bool {
+        self.checkpoint.as_ref().is_some_and(|own| own == checkpoint)
+    }
+
+    /// All functions have the same description, so only their checkpoints tell them apart.
+    fn repeats(&self, old: &Entry) -> bool {
+        let is_alike = self.query.descriptions() == old.query.descriptions();
+        let is_described = !matches!(old.query.endpoints().sink, Endpoint::Function | Endpoint::Other);
+        match &old.checkpoint {
+            Some(checkpoint) => self.has_checkpoint(checkpoint) || is_alike && is_described,
+            None => is_alike,
+        }
+    }
+
+    fn stall(&self) -> Option<Stall> {
+        let since = self.query.busy_since()?;
+        let elapsed_ms = i64::try_from(since.elapsed().as_millis()).ok()?;
+        let is_timeout = elapsed_ms >= self.timeout_ms;
+        (is_timeout || elapsed_ms >= self.warning_ms).then(|| Stall {
+            query: Arc::clone(&self.query),
+            since,
+            is_timeout,
+        })
+    }
+}

@@ -1,0 +1,197 @@
+"""What a refused version leaves behind, and the failures that a script could hide."""
+import json
+import pathlib
+import re
+import shutil
+
+import pytest
+from confluent_kafka.admin import AdminClient, NewTopic
+from job_commands import Jobs, produce
+from nodes import wait_for
+from server import free_port
+
+pytestmark = pytest.mark.spark
+
+ONCE = ["--conf", "pipelines.trigger.interval=availableNow"]
+
+SESSION = """
+import os, shutil, subprocess, time
+from pyspark.sql import SparkSession
+spark = SparkSession.builder.getOrCreate()
+"""
+
+
+@pytest.fixture
+def jobs(binary, andiron, tmp_path):
+    commands = Jobs(binary, andiron.remote, tmp_path)
+    yield commands
+    commands.remove_all()
+
+
+def ids(jobs, table):
+    return [row["id"] for row in jobs.rows(f"SELECT id FROM {table} ORDER BY id")]
+
+
+def copy(topic, table, checkpoint, before=""):
+    return f"""{SESSION}{before}
+writer = spark.readStream.table("kafka.{topic}").select("id").writeStream.format("delta").trigger(availableNow=True)
+writer.start("{table}", checkpointLocation="{checkpoint}").awaitTermination()"""
+
+
+def has_ended(pid):
+    try:
+        return not pathlib.Path(f"/proc/{pid}/cmdline").read_bytes()
+    except OSError:
+        return True
+
+
+def test_a_refused_version_names_its_changes_and_a_time_that_undoes_its_batches(jobs, andiron):
+    produce(andiron.bootstrap, "prices", [{"id": 1}])
+    jobs.submit("prices", "p.sql", "CREATE STREAMING TABLE prices AS SELECT id FROM STREAM kafka.prices")
+    jobs.ok("jobs", "stop", "prices")
+    produce(andiron.bootstrap, "prices", [{"id": 2}])
+    error = jobs.refused("prices", "p.sql", """
+        CREATE STREAMING TABLE prices AS SELECT id * 100 AS id, 'a' AS note FROM STREAM kafka.prices;
+        CREATE STREAMING TABLE broken AS SELECT CAST('a' || id AS INT) AS id FROM STREAM prices""", *ONCE)
+    assert "version 1 stays" in error and "CREATE TABLE default.broken" in error and "note STRING of the table default.prices" in error
+    assert ids(jobs, "prices") == [1, 200]
+    jobs.ok("jobs", "rewind", "prices", "--to", re.search(r"default.prices after (\S+)", error)[1], "--execute")
+    jobs.ok("jobs", "start", "prices")
+    assert ids(jobs, "prices") == [1, 2]
+
+
+def test_a_pipeline_with_the_table_of_another_job_changes_nothing(jobs, andiron):
+    produce(andiron.bootstrap, "owned", [{"id": 1}])
+    jobs.submit("owner", "p.sql", "CREATE STREAMING TABLE owned AS SELECT id FROM STREAM kafka.owned")
+    error = jobs.refused("other", "p.sql", """CREATE STREAMING TABLE added AS SELECT id FROM STREAM kafka.owned;
+                                              CREATE STREAMING TABLE owned AS SELECT id, 0 AS extra FROM STREAM kafka.owned""")
+    assert error.endswith("belongs to the job owner\n")
+    assert jobs.rows("SELECT * FROM owned") == [{"id": 1}] and jobs.rows("SELECT * FROM added") is None
+
+
+def test_a_corrected_pipeline_gives_its_chain_of_empty_tables_other_types(jobs, andiron):
+    text = """CREATE STREAMING TABLE zips AS SELECT CAST(zip AS {}) AS zip FROM STREAM kafka.zips WITH (valueSchema = 'zip STRING');
+              CREATE STREAMING TABLE later AS SELECT zip FROM STREAM zips"""
+    admin = AdminClient({"bootstrap.servers": andiron.bootstrap})
+    admin.create_topics([NewTopic("zips", 1)])["zips"].result()
+    jobs.submit("zips", "p.sql", text.format("INT"))
+    produce(andiron.bootstrap, "zips", [{"zip": "SW1A"}])
+    jobs.wait("zips", lambda job: job["error"])
+    jobs.ok("jobs", "stop", "zips")
+    # As if the failure had interrupted a batch of the reader.
+    [reader] = [query["checkpoint"] for query in jobs.all()["zips"]["queries"] if query["checkpoint"].endswith("later")]
+    max(pathlib.Path(reader).glob("commits/[0-9]")).unlink()
+    jobs.submit("zips", "p.sql", text.format("STRING"))
+    jobs.wait_for_rows("SELECT * FROM later", [{"zip": "SW1A"}])
+
+
+def test_a_removed_query_is_unused_until_it_is_forgotten(jobs, andiron):
+    produce(andiron.bootstrap, "both", [{"id": 1}])
+    kept, removed = (f"CREATE STREAMING TABLE {name} AS SELECT id FROM STREAM kafka.`both`;" for name in ["kept", "removed"])
+    jobs.submit("both", "p.sql", kept + removed)
+    assert "andiron jobs forget both" in jobs.run("submit", "--name", "both", jobs.write("p.sql", kept)).stderr
+    [unused] = jobs.all()["both"]["unusedQueries"]
+    assert re.search("Unused .*removed", jobs.ok("jobs", "describe", "both"))
+    assert "has no checkpoint other" in jobs.error("jobs", "forget", "both", "other")
+    assert json.loads(jobs.ok("jobs", "forget", "both", "--json"))["forgotten"] == [unused["checkpoint"]]
+    assert jobs.all()["both"]["unusedQueries"] == []
+
+    jobs.ok("jobs", "stop", "both")
+    for log in "offsets", "commits":
+        shutil.rmtree(f"{unused['checkpoint']}/{log}")
+    assert "has lost its offsets" in jobs.refused("both", "p.sql", kept + removed)
+
+
+def test_a_failed_query_fails_a_script_that_closes_its_session_and_exits_with_0(jobs, andiron):
+    produce(andiron.bootstrap, "polite", [{"id": 0}])
+    error = jobs.refused("polite", "a.py", f"""{SESSION}
+def run(name, least):
+    rows = spark.readStream.table("kafka.polite").where(f"assert_true(id >= {{least}}) IS NULL")
+    query = rows.writeStream.format("noop").queryName(name).trigger(availableNow=True).start(checkpointLocation="{jobs.folder}/" + name)
+    while query.isActive:
+        time.sleep(0.01)
+for name, least in ("repeated", 1), ("repeated", 0), ("wrong", 1), ("alike", 0):
+    run(name, least)
+spark.stop()""")
+    assert "the query wrong has failed" in error
+
+
+@pytest.mark.parametrize("parts", [[""], pytest.param(["offsets", "commits"], marks=pytest.mark.wide)])
+def test_a_script_that_has_lost_its_checkpoint_starts_over_only_when_told(jobs, andiron, tmp_path, parts):
+    topic = f"lost{len(parts)}"
+    checkpoint = tmp_path / "checkpoint"
+    produce(andiron.bootstrap, topic, [{"id": 1}])
+    jobs.submit("lost", "a.py", copy(topic, tmp_path / "table", checkpoint))
+    jobs.wait("lost", state="done")
+    for part in parts:
+        shutil.rmtree(checkpoint / part)
+    assert f"andiron jobs forget lost {checkpoint}" in jobs.error("jobs", "start", "lost")
+    jobs.ok("jobs", "stop", "lost")
+    assert ids(jobs, f"delta.`{tmp_path}/table`") == [1]
+
+    shutil.rmtree(checkpoint)
+    jobs.ok("jobs", "forget", "lost", checkpoint)
+    jobs.ok("jobs", "start", "lost")
+    assert ids(jobs, f"delta.`{tmp_path}/table`") == [1, 1]
+
+
+@pytest.mark.wide
+def test_a_script_starts_over_without_its_table_or_if_it_deletes_its_own_checkpoint(jobs, andiron, tmp_path):
+    table = tmp_path / "table"
+    produce(andiron.bootstrap, "over", [{"id": 1}])
+    for _ in range(2):
+        shutil.rmtree(table, ignore_errors=True)
+        jobs.submit("over", "a.py", copy("over", table, table / "_checkpoint"))
+        jobs.wait("over", state="done")
+    assert any("the query starts over" in line for line in jobs.log("over"))
+    jobs.submit("over", "a.py", copy("over", table, table / "_checkpoint", f"shutil.rmtree('{table}/_checkpoint')"))
+    assert ids(jobs, f"delta.`{table}`") == [1, 1]
+
+
+@pytest.mark.wide
+def test_a_relative_checkpoint_is_missed_in_another_working_directory(binary, start, tmp_path):
+    server = start(cwd=tmp_path, kafka_port=free_port(), connect_port=free_port())
+    jobs = Jobs(binary, server.remote, tmp_path)
+    produce(server.bootstrap, "moved", [{"id": 1}])
+    jobs.submit("moved", "a.py", copy("moved", tmp_path / "table", "./checkpoint"))
+    jobs.wait("moved", state="done")
+    server.stop()
+    server.cwd = tmp_path / "other"
+    server.cwd.mkdir()
+    server.start()
+    jobs.run("jobs", "start", "moved")
+    assert "is now looked for at" in jobs.wait("moved", lambda job: job["error"])["error"]
+
+
+def test_a_function_that_hangs_is_shown_and_ends_with_its_children_at_the_timeout(jobs, andiron, tmp_path):
+    produce(andiron.bootstrap, "hangs", [{"id": 1}])
+    jobs.submit("hangs", "a.py", f"""{SESSION}
+def write(rows, batch):
+    if batch:
+        subprocess.run("echo $$ >> {tmp_path}/pids; exec sleep 300", shell=True, start_new_session=True)
+writer = spark.readStream.table("kafka.hangs").writeStream.queryName("slow").foreachBatch(write)
+writer.start(checkpointLocation="{tmp_path}/checkpoint").awaitTermination()""",
+                "--conf", "spark.andiron.job.batchWarning=1s", "--conf", "spark.andiron.job.batchTimeout=7s")
+    produce(andiron.bootstrap, "hangs", [{"id": 2}])
+    assert "has been in one batch of the query slow" in jobs.wait("hangs", stalled=True)["detail"]
+    assert "exceeds spark.andiron.job.batchTimeout" in jobs.wait("hangs", lambda job: job["error"])["error"]
+    jobs.ok("jobs", "stop", "hangs")
+    wait_for("the end of the children", lambda: all(map(has_ended, (tmp_path / "pids").read_text().split())))
+
+
+def test_children_in_other_groups_and_sessions_end_with_their_script(jobs):
+    jobs.submit("parent", "a.py", """
+        import os, subprocess
+        print(subprocess.Popen(["sleep", "300"], preexec_fn=os.setpgrp).pid)
+        print(subprocess.Popen(["/bin/sleep", "300"], env={}).pid)
+        subprocess.run("sleep 300 & echo $!", shell=True, start_new_session=True)""")
+    pids = [int(line) for line in jobs.log("parent")[1:4]]
+    wait_for("the end of the children", lambda: all(map(has_ended, pids)))
+
+
+def test_archives_and_invalid_limits_are_named(jobs, andiron):
+    done = jobs.run("submit", "--name", "packed", "--archives", "env.tar.gz#env", jobs.write("a.py", "pass"))
+    assert done.returncode == 0 and "--archives is not supported" in done.stderr
+    produce(andiron.bootstrap, "limited", [{"id": 1}])
+    text = "SET spark.andiron.job.batchTimeout = soon; CREATE STREAMING TABLE limited AS SELECT id FROM STREAM kafka.limited"
+    assert "must be a time such as" in jobs.refused("limited", "p.sql", text)
