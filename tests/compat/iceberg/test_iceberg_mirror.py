@@ -207,7 +207,7 @@ def test_a_failure_of_upkeep_fails_no_batch(andiron, new_lake):
     assert lake.rows("n") == [(1,)] and "andiron.mirror.max-snapshots-to-keep: few" in andiron.said()
 
 
-def test_a_job_mirrors_into_the_default_catalog_and_is_not_rewound(start, binary, tmp_path):
+def test_a_job_mirrors_into_the_default_catalog_and_is_rewound(start, binary, tmp_path):
     api = Api(url := new_url())
     server = start(cwd=tmp_path, overrides=[f"{LISTENERS}={url}"])
     topic, jobs = Topic(server), Jobs(binary, server.remote, tmp_path)
@@ -218,7 +218,9 @@ def test_a_job_mirrors_into_the_default_catalog_and_is_not_rewound(start, binary
     wait_for("the row", lambda: jobs.rows(f"SELECT n FROM {table}") == [{"n": 1}])
     assert api.get("job/definition", job="lake")["mirror"]["format"] == "iceberg"
     wait_for("the graph", lambda: ("job lake", f"table iceberg.kafka.{topic.name}", None) in flows(api))
-    assert "rewinding the sink IcebergSink" in jobs.error("jobs", "rewind", "lake", "--to", "start", "--execute")
+    jobs.ok("jobs", "rewind", "lake", "--to", "start", "--execute")
+    assert jobs.rows(f"SELECT n FROM {table}") == []
+    jobs.ok("jobs", "start", "lake")
     topic.send(numbers([2]))
     wait_for("the next row", lambda: jobs.rows(f"SELECT sum(n) AS n FROM {table}") == [{"n": 3}])
 

@@ -104,9 +104,10 @@ impl<'a> Candidate<'a> {
         for (&(query, source), table) in &self.tables.streamed {
             let moved = self.source(query, source);
             let revoked = moved.first_revoked().await?;
-            if let Some(version) = revoked.into_iter().chain(moved.undone.first().copied()).min()
-                && let Some((connector, _)) = self.histories[query].description.sources[source].connector(self.session)
-            {
+            let Some((connector, _)) = self.histories[query].description.sources[source].connector(self.session) else {
+                continue;
+            };
+            for version in revoked.into_iter().chain(moved.undone.first().copied()) {
                 limits.push(Limit { query, source, connector, table_id: &table.id, version });
             }
         }

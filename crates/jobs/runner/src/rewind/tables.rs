@@ -139,11 +139,11 @@ impl Table {
 
     /// None unless the endpoint is a table that can go back.
     async fn of_endpoint(session: &Session, endpoint: &Endpoint) -> Result<Option<Self>, SparkError> {
-        if let Endpoint::Table { format, locations, .. } = endpoint
-            && let Some(path) = locations.first()
-            && rewindable_format(session, format).is_some()
+        if let Endpoint::Table { format, .. } = endpoint
+            && let Some(rewindable) = rewindable_format(session, format)
+            && let Some(path) = rewindable.path_of(session.for_connectors(), endpoint).await?
         {
-            return Self::find(session, format, path).await.map(Some);
+            return Self::find(session, format, &path).await.map(Some);
         }
         Ok(None)
     }

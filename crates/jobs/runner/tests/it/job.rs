@@ -12,12 +12,16 @@ use andiron_job_runner::pipeline;
 use andiron_job_runner::rewind::{self, NamedJob, RewindError, Rewinds};
 use andiron_jobs::api::RewindPlan;
 use andiron_jobs::job::{Position, Query, Rewind, RewindMode};
-use andiron_plan::spec::{Command, Relation};
+use andiron_plan::spec::{Command, Relation, StreamTarget, Trigger, WriteStreamStart};
 use andiron_plan::sql::{Parameters, statement};
 use andiron_values::datetime::now_ms;
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
+
+/// The columns of a topic's table, over a table of key, value, partition and time.
+pub const RECORDS: &str = "k, v, CAST(k AS BINARY) AS raw_key, CAST(v AS BINARY) AS raw_value, p AS `partition`, \
+                       CAST(t AS BIGINT) AS `offset`, timestamp_seconds(t) AS `timestamp`";
 
 #[derive(Default)]
 pub struct Coordinator {
@@ -163,6 +167,27 @@ impl Job {
             query.await_termination(None).await?;
         }
         Ok(())
+    }
+
+    /// Runs a stream into a table until it has read what there is. The writer's options in `flags` are true.
+    pub async fn stream(&self, query: &str, format: &str, table: &str, flags: &[&str]) -> Result<(), SparkError> {
+        let session = self.session();
+        let checkpoint = self.path(&format!("shared/checkpoints/{}", table.replace('/', "-")));
+        let flags = flags.iter().map(|flag| ((*flag).to_owned(), "true".to_owned()));
+        let start = WriteStreamStart {
+            input: command(&session, query).await?.unwrap(),
+            format: format.to_owned(),
+            options: flags.chain([("checkpointLocation".to_owned(), checkpoint)]).collect(),
+            target: StreamTarget::Path(table.to_owned()),
+            trigger: Trigger::AvailableNow,
+            partitioning_columns: Vec::new(),
+            clustering_columns: Vec::new(),
+            output_mode: String::new(),
+            query_name: String::new(),
+            foreach_writer: None,
+            foreach_batch: None,
+        };
+        andiron_engine::query::start(&session, &start).await?.query.await_termination(None).await.map(drop)
     }
 
     /// Deletes the files that the newest version of a table does not have.

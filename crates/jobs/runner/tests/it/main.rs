@@ -4,6 +4,7 @@
 mod job;
 mod pipelines;
 mod rewind_graphs;
+mod rewind_iceberg;
 mod rewind_inputs;
 mod rewind_readers;
 mod rewinds;

@@ -12,9 +12,7 @@ use andiron_connector_api::connector::{
 use andiron_engine::conf::Conf;
 use andiron_engine::{EngineOptions, Resolved, SparkError};
 use andiron_operators::MemoryTable;
-use andiron_plan::spec::{
-    DataType, Expr, MergeIntoTable, ReadSource, RelationNode, StreamTarget, StructType, Trigger, WriteStreamStart,
-};
+use andiron_plan::spec::{DataType, Expr, MergeIntoTable, ReadSource, RelationNode, StructType};
 use andiron_store::Location;
 use andiron_tables::mirror::{DELETED_KEYS, MirrorOptions, MirrorSink, MirrorTable, merged_rows};
 use andiron_tables::relations::projected;
@@ -26,7 +24,7 @@ use datafusion::catalog::TableProvider;
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
 
-use crate::job::{Job, command, time_between_batches};
+use crate::job::{Job, RECORDS, time_between_batches};
 
 const NAME: &str = "toy";
 
@@ -258,10 +256,6 @@ impl MirrorTable for ToyMirror {
     }
 }
 
-/// The columns of a topic's table, over the table `records`.
-const RECORDS: &str = "k, v, CAST(k AS BINARY) AS raw_key, CAST(v AS BINARY) AS raw_value, p AS `partition`, \
-                       CAST(t AS BIGINT) AS `offset`, timestamp_seconds(t) AS `timestamp`";
-
 async fn new_job() -> Job {
     let options = EngineOptions::default();
     let connectors = Vec::from_iter(options.connectors.iter().chain([&Toy as &dyn Connector]));
@@ -273,22 +267,7 @@ async fn new_job() -> Job {
 
 /// Streams the new records into a toy table, with one option of a mirror.
 async fn mirror(job: &Job, columns: &str, option: &str, table: &str) {
-    let session = job.session();
-    let checkpoint = job.path(&format!("shared/checkpoints/{table}"));
-    let start = WriteStreamStart {
-        input: command(&session, &format!("SELECT {columns} FROM STREAM(records)")).await.unwrap().unwrap(),
-        format: NAME.to_owned(),
-        options: vec![("checkpointLocation".to_owned(), checkpoint), (option.to_owned(), "true".to_owned())],
-        target: StreamTarget::Path(job.path(table)),
-        trigger: Trigger::AvailableNow,
-        partitioning_columns: Vec::new(),
-        clustering_columns: Vec::new(),
-        output_mode: String::new(),
-        query_name: String::new(),
-        foreach_writer: None,
-        foreach_batch: None,
-    };
-    andiron_engine::query::start(&session, &start).await.unwrap().query.await_termination(None).await.unwrap();
+    job.stream(&format!("SELECT {columns} FROM STREAM(records)"), NAME, &job.path(table), &[option]).await.unwrap();
 }
 
 async fn read(job: &Job, table: &str, columns: [&str; 2]) -> Vec<String> {

@@ -98,6 +98,15 @@ pub struct Epoch {
 }
 
 impl Epoch {
+    /// The batch that a snapshot names in its summary.
+    pub fn of(snapshot: &Snapshot) -> Option<Self> {
+        Some(Self { query_id: snapshot.summary.get(QUERY_ID)?.clone(), batch_id: snapshot.count(EPOCH_ID)? })
+    }
+
+    pub fn summary(&self) -> Properties {
+        [(QUERY_ID.to_owned(), self.query_id.clone()), (EPOCH_ID.to_owned(), self.batch_id.to_string())].into()
+    }
+
     /// Whether a table has this batch or a later one.
     pub fn is_in(&self, metadata: &TableMetadata) -> bool {
         last_epoch(metadata, &self.query_id) >= Some(self.batch_id)
@@ -137,8 +146,8 @@ impl Change<'_> {
         conflicts::check(&base, self).await?;
 
         let mut summary = self.summary.clone();
-        if let Some(Epoch { query_id, batch_id }) = &self.epoch {
-            summary.extend([(QUERY_ID.to_owned(), query_id.clone()), (EPOCH_ID.to_owned(), batch_id.to_string())]);
+        if let Some(epoch @ Epoch { query_id, batch_id }) = &self.epoch {
+            summary.extend(epoch.summary());
             draft.set_properties([(format!("{EPOCH_PROPERTY}{query_id}"), batch_id.to_string())].into());
         }
         if matches!(self.removed, Removal::Partitions) {

@@ -144,6 +144,11 @@ impl Draft {
         self.set_current_snapshot(id);
     }
 
+    /// Gives the snapshot that the commit adds another parent than the current snapshot, or none. The parent must exist.
+    pub fn set_parent(&mut self, snapshot_id: Option<i64>) {
+        self.metadata.current_snapshot_id = snapshot_id;
+    }
+
     pub(crate) fn check_snapshot(&self, id: i64) -> Result<(), SparkError> {
         let unknown = || validation(format!("Cannot roll back to unknown snapshot id: {id}"));
         self.metadata.snapshot(id).map(drop).ok_or_else(unknown)

@@ -11,6 +11,7 @@ mod metadata_tables;
 mod options;
 mod procedures;
 mod reference;
+mod rewind;
 mod scan;
 mod sink;
 mod source;
@@ -20,6 +21,7 @@ mod write;
 
 use std::sync::Arc;
 
+use andiron_connector_api::connector::rewind::RewindableSource;
 use andiron_connector_api::connector::{
     Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, MicroBatchSource, Pending, SinkWrite,
     SourceRead, StreamWrite, StreamingSource, TableFormat, WriteCodec, path_missing,
@@ -133,6 +135,10 @@ impl Connector for Iceberg {
 
     fn stored_schema(&self, table: &dyn TableProvider) -> Option<andiron_plan::spec::StructType> {
         scan::stored_schema(table)
+    }
+
+    fn rewindable_source(&self) -> Option<&dyn RewindableSource> {
+        Some(self)
     }
 
     fn table_format(&self) -> Option<&dyn TableFormat> {

@@ -13,6 +13,7 @@ use andiron_planner::Resolved;
 use andiron_tables::mirror::MirrorOptions;
 use andiron_values::{Options, SparkError};
 
+pub(crate) use self::mirror::deleted_keys;
 use crate::files::settings::Settings;
 use crate::{files, reference, write};
 

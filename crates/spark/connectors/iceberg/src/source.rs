@@ -4,6 +4,7 @@
 
 mod offset;
 mod options;
+mod rewound;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -28,6 +29,9 @@ use self::options::{Limit, StreamOptions, illegal_state};
 use crate::{scan, types};
 
 const IDLE_POLLING_DELAY_MAX: Duration = Duration::from_secs(1);
+
+/// Iceberg's file with the first offset, in the folder of a source.
+const INITIAL_OFFSET: &str = "offsets/0";
 
 /// Checks the options, and returns the columns.
 pub(crate) fn schema(table: &Table, options: &Options) -> Result<SchemaRef, SparkError> {
@@ -250,19 +254,24 @@ impl IcebergSource {
 
     /// Reads Iceberg's own file with the first offset, or writes it.
     async fn load_initial(&mut self, checkpoint: &CheckpointStore, index: usize) -> Result<(), SparkError> {
-        let (store, folder) = checkpoint.source_folder(index);
-        let key = format!("{folder}/offsets/0");
-        if let Some(content) = store.get(&key).await? {
-            self.initial = Offset::parse(&String::from_utf8_lossy(&content))?;
+        if let Some(initial) = stored_initial(checkpoint, index).await? {
+            self.initial = initial;
             return Ok(());
         }
         let metadata = &self.table.metadata;
         self.initial = self.first_offset(metadata).ok_or_else(|| self.gap(metadata, Offset::START))?;
-        match store.put_if_absent(&key, self.initial.text().into_bytes(), &[]).await? {
+        let (store, folder) = checkpoint.source_folder(index);
+        match store.put_if_absent(&format!("{folder}/{INITIAL_OFFSET}"), self.initial.text().into_bytes(), &[]).await? {
             true => Ok(()),
             false => Err(concurrent(0)),
         }
     }
+}
+
+async fn stored_initial(checkpoint: &CheckpointStore, index: usize) -> Result<Option<Offset>, SparkError> {
+    let (store, folder) = checkpoint.source_folder(index);
+    let content = store.get(&format!("{folder}/{INITIAL_OFFSET}")).await?;
+    content.map(|content| Offset::parse(&String::from_utf8_lossy(&content))).transpose()
 }
 
 #[async_trait]

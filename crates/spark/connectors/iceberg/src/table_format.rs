@@ -1,6 +1,7 @@
 //! The statements on Iceberg's tables and catalogs, as the engine calls them.
 
 use andiron_connector_api::connector::catalog_plugin::{self, SESSION_CATALOG};
+use andiron_connector_api::connector::rewind::RewindableFormat;
 use andiron_connector_api::connector::{
     CatalogPlugin, ConnectorSession, Pending, RowCounts, SinkWrite, SourceRead, TableDetails, TableFormat, TargetTable,
 };
@@ -18,6 +19,10 @@ use crate::reference::{self, Selected, catalog, identifier};
 use crate::{Iceberg, alter, create, details, dml, procedures, scan, types, write};
 
 impl TableFormat for Iceberg {
+    fn rewindable(&self) -> Option<&dyn RewindableFormat> {
+        Some(self)
+    }
+
     fn catalogs(&self) -> Option<&dyn CatalogPlugin> {
         Some(self)
     }

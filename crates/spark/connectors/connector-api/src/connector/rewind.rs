@@ -15,6 +15,15 @@ use crate::checkpoint::{CheckpointStore, unreadable};
 
 /// A table format whose commits name their batch, as [`super::QueryWrites`] describes.
 pub trait RewindableFormat: Send + Sync {
+    /// The path by which the other methods get the table of a source or sink.
+    fn path_of<'a>(
+        &'a self,
+        _session: &'a dyn ConnectorSession,
+        endpoint: &'a Endpoint,
+    ) -> Pending<'a, Option<String>> {
+        Box::pin(async { Ok(endpoint.locations().first().cloned()) })
+    }
+
     /// None if there is no table.
     fn find<'a>(&'a self, session: &'a dyn ConnectorSession, path: &'a str) -> Pending<'a, Option<FoundTable>>;
 
@@ -60,7 +69,8 @@ pub trait RewindableSource: Send + Sync {
     fn plan<'a>(&'a self, session: &'a dyn ConnectorSession, rewind: &'a SourceRewind<'a>)
     -> Pending<'a, SourceChange>;
 
-    /// Whether a stream at this offset has read anything of this version of a table, or of a later one.
+    /// Whether a stream at this offset has read anything of this version of a table, or of a later one. If versions have no
+    /// order, it is enough to recognise the offset's own, and to report that in [`RewindableSource::first_revoked`].
     fn has_read(&self, offset: &str, table_id: &str, version: u64) -> Result<bool, SparkError>;
 
     /// The first version that the stream has read up to `rewind.from`, and that the rewind of another job takes back. The
@@ -117,7 +127,7 @@ pub struct FoundTable {
 /// What the rewind of a table would do.
 #[derive(Debug, Default)]
 pub struct TableChange {
-    /// The commits that it undoes, ascending.
+    /// The commits that it undoes, oldest first.
     pub undone: Vec<u64>,
     /// The later commits whose rows stay.
     pub kept_commits: usize,
@@ -151,7 +161,7 @@ pub struct SourceRewind<'a> {
     /// The offset to which it goes back, and the one that it has reached. None stands for the initial offset.
     pub from: Option<&'a str>,
     pub until: Option<&'a str>,
-    /// The versions of its table that the same rewind undoes, ascending. It will pass over them.
+    /// The versions of its table that the same rewind undoes, oldest first. It will pass over them.
     pub undone: &'a [u64],
     /// In a dry run of several jobs, those that the other jobs will have undone by then, ascending.
     pub undone_by_others: &'a [u64],

@@ -20,6 +20,7 @@ use andiron_values::{Options, SparkError};
 use futures::future::BoxFuture;
 
 use self::deleted::DeletedTable;
+pub(crate) use self::deleted::deleted_keys;
 use self::upkeep::Upkeep;
 use super::{epoch, is_written, write_batch};
 use crate::files::settings::Settings;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use andiron_connector_api::connector::{ConnectorSession, WriteInput};
 use andiron_iceberg_metadata::catalog::{Catalog, Identifier, Table};
-use andiron_iceberg_metadata::commit::Change;
+use andiron_iceberg_metadata::commit::{Change, Epoch};
 use andiron_iceberg_metadata::evolution::Definition;
 use andiron_planner::Resolved;
 use andiron_tables::mirror::DELETED_KEYS;
@@ -19,6 +19,11 @@ pub(super) struct DeletedTable {
     identifier: Identifier,
     /// The version after the last append, if there was one.
     pub(super) changed: Option<Table>,
+}
+
+/// None unless the table is that of a mirror that has deleted a key.
+pub(crate) async fn deleted_keys(table: &Table) -> Result<Option<Table>, SparkError> {
+    DeletedTable::of(table)?.load().await
 }
 
 impl DeletedTable {
@@ -59,7 +64,11 @@ impl DeletedTable {
         };
         let rows = WriteInput::new(session, &write::assigned(session, &table.metadata, rows.clone()).await?).await?;
         let added = files::write(session, &table, &table.metadata, rows, &Options::default()).await?;
-        let latest = files::commit(&table, &Change { added, ..Change::default() }).await?;
+        // Each attempt of a batch may add keys, so the snapshot names the batch without being its only one.
+        let epoch =
+            session.statement().writes().map(|it| Epoch { query_id: it.query_id().to_owned(), batch_id: it.batch() });
+        let summary = epoch.map(|epoch| epoch.summary()).unwrap_or_default();
+        let latest = files::commit(&table, &Change { added, summary, ..Change::default() }).await?;
         self.changed = Some(latest);
         Ok(())
     }
