@@ -107,3 +107,26 @@ def test_a_page_with_the_header_of_another_kind_is_an_error(spark, tmp_path):
     path.write_bytes(path.read_bytes().replace(dictionary_page, data_page, 1))
     with pytest.raises(PySparkException, match="Missing V1 data page header"):
         spark.read.parquet(str(path)).collect()
+
+
+def test_a_sort_with_a_limit_does_not_read_row_groups_after_its_last_row(spark, tmp_path):
+    path = tmp_path / "sorted.parquet"
+    pq.write_table(pa.table({"text": [f"{n:05}" for n in range(ROWS)]}), path, row_group_size=10_000)
+    with open(path, "r+b") as file:
+        file.seek(pq.read_metadata(path).row_group(2).column(0).data_page_offset)
+        file.write(b"\xff" * 20)
+    rows = spark.read.parquet(str(path))
+
+    assert rows.orderBy("text").take(2) == [("00000",), ("00001",)]
+    with pytest.raises(PySparkException, match="Cannot read the file"):
+        rows.orderBy("text", ascending=False).take(2)
+
+
+def test_a_sort_with_a_limit_finds_nulls_ties_and_nan_in_later_row_groups(spark, tmp_path):
+    path = tmp_path / "sorted.parquet"
+    ids = list(range(ROWS))
+    columns = {"id": ids, "missing": [*ids[:-1], None], "tied": [*ids[:-1], 0], "nan": [*(-1.0 * n for n in ids[:-1]), float("nan")]}
+    pq.write_table(pa.table(columns), path, row_group_size=10_000)
+
+    for order in "missing", "tied, id DESC", "nan DESC":
+        assert spark.sql(f"SELECT id FROM parquet.`{path}` ORDER BY {order} LIMIT 1").collect() == [(ROWS - 1,)], order

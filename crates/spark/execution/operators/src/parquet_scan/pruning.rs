@@ -49,7 +49,8 @@ impl Pruner {
     }
 
     fn by_bounds(&self, predicate: &PruningPredicate, rows: ParquetAccessPlan) -> RowGroupAccessPlanFilter {
-        let (mut rows, groups) = (RowGroupAccessPlanFilter::new(rows), self.metadata.metadata().row_groups());
+        let mut rows = RowGroupAccessPlanFilter::new(rows);
+        let groups = self.metadata.metadata().row_groups();
         rows.prune_by_statistics(&self.schema, self.metadata.parquet_schema(), groups, predicate, &self.metrics);
         rows
     }
@@ -58,7 +59,7 @@ impl Pruner {
     pub(super) fn excludes(&self, group: usize) -> bool {
         let mut rows = ParquetAccessPlan::new_none(self.metadata.metadata().num_row_groups());
         rows.scan(group);
-        self.predicate().is_some_and(|predicate| self.by_bounds(&predicate, rows).is_empty())
+        self.predicate().is_some_and(|predicate| self.by_bounds(&predicate, rows).remaining_row_group_count() == 0)
     }
 
     /// The leaf of a column, if one of its chunks passes a test.
