@@ -51,6 +51,11 @@ pub struct Pipeline {
 }
 
 impl Pipeline {
+    /// Whether its flows run one after another, and end.
+    pub(crate) fn is_finite(&self) -> bool {
+        self.graph.is_finite
+    }
+
     /// Starts the flows of empty topics once these have a record. With `availableNow`, it starts each flow when the one
     /// before it has ended, and returns early if that has failed.
     pub fn start_rest(mut self) -> Pending<'static, ()> {

@@ -71,12 +71,12 @@ impl<'a> QueryWatch<'a> {
         outcome
     }
 
-    /// For a run that may start further queries, but need not in order to count as started.
-    pub(crate) async fn first_failure(&mut self) -> anyhow::Error {
+    /// For a run that may start further queries. If it `is_complete`, it need not in order to count as started.
+    pub(crate) async fn first_failure(&mut self, is_complete: bool) -> anyhow::Error {
         loop {
             self.pause().await;
             let queries = self.run.queries();
-            self.check(&queries, true);
+            self.check(&queries, is_complete);
             if let Some(error) = queries.iter().find_map(|query| failure(query)).or_else(|| self.check_stall()) {
                 return error;
             }
@@ -91,7 +91,7 @@ impl<'a> QueryWatch<'a> {
             let queries = self.run.queries();
             let now = now_ms();
             let newest_ms = queries.iter().map(|query| query.started_ms()).max();
-            let is_complete = queries.iter().any(|query| query.is_awaited());
+            let is_complete = queries.iter().any(|query| query.is_awaited() && query.is_active());
             self.check(&queries, is_complete || newest_ms.is_some_and(|newest_ms| now - newest_ms >= LAST_QUERY_MS));
 
             if let Some(error) = self.check_stall() {
