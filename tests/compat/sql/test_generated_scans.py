@@ -118,7 +118,7 @@ def test_a_sort_with_a_limit_does_not_read_row_groups_after_its_last_row(spark, 
     rows = spark.read.parquet(str(path))
 
     assert rows.orderBy("text").take(2) == [("00000",), ("00001",)]
-    with pytest.raises(PySparkException, match="Cannot read the file"):
+    with pytest.raises(PySparkException, match="Parquet error"):
         rows.orderBy("text", ascending=False).take(2)
 
 
