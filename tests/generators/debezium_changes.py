@@ -169,7 +169,8 @@ class Table:
     def update(self, row: Row, changed: Row) -> None:
         self.lsn += 1
         large = {name: of for name, of in [("note", PLACEHOLDER), ("tags", [PLACEHOLDER])] if "large" in str(row[name]) and name not in changed}
-        large = large if self.connector == "postgresql" else {}
+        # A row that moves to another partition of its table is inserted there with all values.
+        large = large if self.connector == "postgresql" and self.origin(row) == self.origin(row | changed) else {}
         if "id" in changed:
             self.emit("d", {**dict.fromkeys(row), "id": row["id"]}, "__debezium.newkey")
         row |= changed

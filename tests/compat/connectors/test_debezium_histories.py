@@ -51,7 +51,7 @@ class Mirror:
         self.jobs.ok("sql", f"UPDATE {self.name} SET _source.run = split_part(_source.run, '|', 1)")
 
 
-@pytest.mark.parametrize("seed", sample(SEEDS, SEEDS[:4]))
+@pytest.mark.parametrize("seed", sample(SEEDS, SEEDS[:3]))
 def test_a_mirror_follows_routed_tables_through_failovers_and_replays(andiron, tmp_path, seed):
     mirror = Mirror(andiron, tmp_path, FORMATS[seed % 7 % 2], ["schemas", "avro", "plain"][seed // 4 % 3], seed,
                     has_key=seed % 5 not in (2, 4), connector=CONNECTORS[seed % 4], origins=3 - seed % 11 % 3)
@@ -94,7 +94,7 @@ def test_two_tables_with_one_key_are_refused_unless_they_are_declared_one(andiro
 
 
 @pytest.mark.parametrize("format", sample(FORMATS, FORMATS[:1]))
-@pytest.mark.parametrize("origins", [1, 2])
+@pytest.mark.parametrize("origins", sample([1, 2], [2]))
 def test_rows_without_an_origin_are_truncated_only_in_a_topic_of_one_table(andiron, tmp_path, format, origins):
     mirror = Mirror(andiron, tmp_path, format, origins=origins)
     mirror.table.change(20)
@@ -108,7 +108,7 @@ def test_rows_without_an_origin_are_truncated_only_in_a_topic_of_one_table(andir
         assert "stored without their origin" in mirror.run()
 
 
-@pytest.mark.parametrize("pair", sample(PAIRS, [("int", "varchar"), ("timestamptz", "varchar"), ("timestamp", "datetime2")]), ids="-".join)
+@pytest.mark.parametrize("pair", sample(PAIRS, [("int", "varchar"), ("timestamp", "datetime2")]), ids="-".join)
 def test_a_column_of_another_type_has_its_values_at_the_latest_with_a_hint(andiron, tmp_path, pair):
     mirror = Mirror(andiron, tmp_path, FORMATS[PAIRS.index(pair) % 2])
     types = [TYPES[name] for name in pair]
@@ -130,7 +130,7 @@ def test_hints_give_a_date_a_time_and_then_a_zone(andiron, tmp_path, format):
     assert mirror.select("typeof(v) AS type, string(v) AS v") == [{"type": "timestamp", "v": "2024-01-02 00:00:00"}] * 3
 
 
-@pytest.mark.parametrize("pair", sample(PAIRS, [("int", "varchar"), ("date", "timestamp"), ("int", "numeric")]), ids="-".join)
+@pytest.mark.parametrize("pair", sample(PAIRS, [("int", "varchar"), ("date", "timestamp")]), ids="-".join)
 def test_a_key_of_another_type_finds_its_row_or_fails(andiron, tmp_path, pair):
     mirror = Mirror(andiron, tmp_path)
     old, new = (TYPES[name] for name in pair)
