@@ -24,7 +24,7 @@ use andiron_engine::distributed::{DriverStatus, Node, TaskCounts, WorkerStatus};
 use crate::{
     access::Access,
     limits::WORKER_CHECK_MAX,
-    service::{Handler, grpc},
+    service::{Handler, dispatch, grpc},
     service_state::ServiceState,
     session::{described, without_secrets},
 };
@@ -46,17 +46,8 @@ impl NamedService for QueriesService {
 
 /// Dispatches a method about the whole server.
 macro_rules! unary {
-    ($service_state:expr, $request:expr, $input:ty => $output:ty, $method:ident) => {
-        Box::pin(async move {
-            let handler = Handler(move |request: Request<$input>| {
-                let service_state = Arc::clone(&$service_state);
-                async move {
-                    Access::of(request.extensions())?.check_server()?;
-                    service_state.$method(request.into_inner()).await.map(Response::new)
-                }
-            });
-            Ok(grpc::<$output, $input>().unary(handler, $request).await)
-        })
+    ($($call:tt)*) => {
+        dispatch!(unary, |access, _| access.check_server(), $($call)*)
     };
 }
 

@@ -62,35 +62,36 @@ where
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-/// Dispatches a unary method of a session.
-macro_rules! unary {
-    ($service_state:expr, $request:expr, $input:ty => $output:ty, $method:ident) => {
+/// Dispatches a `unary` or `server_streaming` method, if `$check` accepts the caller's access and message.
+macro_rules! dispatch {
+    ($kind:ident, $check:expr, $service_state:expr, $request:expr, $input:ty => $output:ty, $method:ident) => {
         Box::pin(async move {
             let handler = Handler(move |request: Request<$input>| {
                 let service_state = Arc::clone(&$service_state);
                 async move {
-                    Access::of(request.extensions())?.check_user(request.get_ref().user_context.as_ref())?;
+                    let check: fn(&Access, &$input) -> Result<(), Status> = $check;
+                    check(Access::of(request.extensions())?, request.get_ref())?;
                     service_state.$method(request.into_inner()).await.map(Response::new)
                 }
             });
-            Ok(grpc::<$output, $input>().unary(handler, $request).await)
+            Ok(grpc::<$output, $input>().$kind(handler, $request).await)
         })
+    };
+}
+
+pub(super) use dispatch;
+
+/// Dispatches a unary method of a session.
+macro_rules! unary {
+    ($($call:tt)*) => {
+        dispatch!(unary, |access, message| access.check_user(message.user_context.as_ref()), $($call)*)
     };
 }
 
 /// Dispatches a server-streaming method of a session.
 macro_rules! streaming {
-    ($service_state:expr, $request:expr, $input:ty => $output:ty, $method:ident) => {
-        Box::pin(async move {
-            let handler = Handler(move |request: Request<$input>| {
-                let service_state = Arc::clone(&$service_state);
-                async move {
-                    Access::of(request.extensions())?.check_user(request.get_ref().user_context.as_ref())?;
-                    service_state.$method(request.into_inner()).await.map(Response::new)
-                }
-            });
-            Ok(grpc::<$output, $input>().server_streaming(handler, $request).await)
-        })
+    ($($call:tt)*) => {
+        dispatch!(server_streaming, |access, message| access.check_user(message.user_context.as_ref()), $($call)*)
     };
 }
 
