@@ -19,9 +19,6 @@ pub(crate) const START_MS_MAX: i64 = 30_000;
 /// A script that does not wait for its queries has started them all if no further one comes for so long.
 pub(crate) const LAST_QUERY_MS: i64 = 5_000;
 
-/// A longer batch makes its job stalled, unless the job sets another time.
-pub(crate) const BATCH_WARNING_MS: i64 = 60_000;
-
 /// The time between SIGTERM and SIGKILL for a script, and that for the rest of its output.
 pub(crate) const SCRIPT_STOP_MAX: Duration = Duration::from_millis(500);
 

@@ -8,13 +8,8 @@ use andiron_engine::conf::Conf;
 use andiron_engine::job::StartedQuery;
 use andiron_engine::query::StreamingQuery;
 use andiron_jobs::endpoint::Endpoint;
+use andiron_values::settings::{JOB_BATCH_TIMEOUT, JOB_BATCH_WARNING, Setting};
 use andiron_values::{SparkError, units};
-
-use crate::limits::BATCH_WARNING_MS;
-
-/// The settings with the durations of a batch at which its job is stalled, and at which it fails.
-const BATCH_WARNING: &str = "spark.andiron.job.batchWarning";
-pub(crate) const BATCH_TIMEOUT: &str = "spark.andiron.job.batchTimeout";
 
 #[derive(Default)]
 pub(crate) struct StartedQueries(Vec<Entry>);
@@ -34,8 +29,9 @@ pub(crate) struct Stall {
 }
 
 /// A setting of 0 means no limit.
-fn limit_ms(conf: &Conf, key: &str, default_ms: i64) -> Result<i64, SparkError> {
-    let Some(text) = conf.get(key) else { return Ok(default_ms) };
+fn limit_ms(conf: &Conf, setting: Setting<String>) -> Result<i64, SparkError> {
+    let key = setting.key;
+    let text = conf.value(setting);
     match units::time_ms(&text, 1_000) {
         Some(0) => Ok(i64::MAX),
         Some(ms @ 1..) => Ok(ms),
@@ -48,8 +44,8 @@ fn limit_ms(conf: &Conf, key: &str, default_ms: i64) -> Result<i64, SparkError> 
 impl StartedQueries {
     pub(crate) fn add(&mut self, started: StartedQuery<'_>) -> Result<(), SparkError> {
         let StartedQuery { query, checkpoint, batch_ms, conf } = started;
-        let warning_ms = limit_ms(conf, BATCH_WARNING, BATCH_WARNING_MS)?.saturating_add(batch_ms);
-        let timeout_ms = limit_ms(conf, BATCH_TIMEOUT, i64::MAX)?.saturating_add(batch_ms);
+        let warning_ms = limit_ms(conf, JOB_BATCH_WARNING)?.saturating_add(batch_ms);
+        let timeout_ms = limit_ms(conf, JOB_BATCH_TIMEOUT)?.saturating_add(batch_ms);
         let new = Entry { query: Arc::clone(query), checkpoint, warning_ms, timeout_ms };
         self.0.retain(|old| old.query.is_active() || old.has_failed() && !new.repeats(old));
         self.0.push(new);

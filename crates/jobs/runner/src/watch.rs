@@ -8,11 +8,12 @@ use andiron_connect_client::summary::batch_summary;
 use andiron_engine::job::{JobLease as _, JobRun as _};
 use andiron_engine::query::StreamingQuery;
 use andiron_values::datetime::now_ms;
+use andiron_values::settings::JOB_BATCH_TIMEOUT;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
 use crate::limits::{LAST_QUERY_MS, RUNNING_CHECK_MS, START_MS_MAX, STARTING_CHECK};
 use crate::run::Run;
-use crate::started::{BATCH_TIMEOUT, Stall};
+use crate::started::Stall;
 
 pub(crate) struct QueryWatch<'a> {
     run: &'a Run,
@@ -130,11 +131,12 @@ impl<'a> QueryWatch<'a> {
         if let Some(Stall { query, since, is_timeout }) = stall {
             let text =
                 format!("has been in one batch of the query {} for {} s", label(&query), since.elapsed().as_secs());
+            let setting = JOB_BATCH_TIMEOUT.key;
             if is_timeout {
-                return Some(anyhow::anyhow!("the job {text}, which exceeds {BATCH_TIMEOUT}"));
+                return Some(anyhow::anyhow!("the job {text}, which exceeds {setting}"));
             }
             if self.logged_stall.replace(since).is_none_or(|logged| logged != since) {
-                self.run.print(&format!("WARNING: the job {text}; {BATCH_TIMEOUT} restarts a job that hangs"));
+                self.run.print(&format!("WARNING: the job {text}; {setting} restarts a job that hangs"));
             }
             detail = Some(self.run.without_secrets(text));
         }

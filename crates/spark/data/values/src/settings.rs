@@ -140,6 +140,8 @@ constants! {
     SINK_LOG_DELETION: bool = "spark.sql.streaming.fileSink.log.deletion";
     IGNORE_SINK_LOG: bool = "spark.sql.streaming.fileStreamSink.ignoreMetadata";
     COMMIT_OFFSETS: bool = "spark.andiron.kafka.commitOffsets";
+    JOB_BATCH_TIMEOUT: String = "spark.andiron.job.batchTimeout";
+    JOB_BATCH_WARNING: String = "spark.andiron.job.batchWarning";
     REWIND_HOURS: i64 = "spark.andiron.rewind.hours";
 
     // Addresses stand for others in `bootstrap.servers`: `ALIAS=ADDRESS`, separated by commas.
