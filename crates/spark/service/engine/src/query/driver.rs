@@ -202,10 +202,11 @@ impl Driver {
             }
             Ok(())
         };
-        if let Some((_, seq)) = &mut state.latest_offsets {
-            normalize_all(seq)?;
-        }
-        if let Some(seq) = &mut state.previous_offsets {
+        let Some((batch, latest)) = &mut state.latest_offsets else { return Ok(state) };
+        normalize_all(latest)?;
+        // Only a batch that runs again needs the offsets before it. Others may be of a table that is gone.
+        let runs_again = state.latest_commit.as_ref().is_none_or(|(committed, _)| *committed < *batch);
+        if runs_again && let Some(seq) = &mut state.previous_offsets {
             normalize_all(seq)?;
         }
         Ok(state)
