@@ -1,3 +1,5 @@
+//! Which values of Debezium's records fit the columns of a table.
+
 use andiron_plan::types::from_ddl;
 use andiron_values::Options;
 
