@@ -362,7 +362,7 @@ def test_a_full_refresh_reads_what_retention_has_left_with_new_types(jobs):
 
 
 def test_a_running_reader_goes_back_with_its_writer_to_a_point_that_the_default_keeps(jobs):
-    few = ("--conf", "spark.sql.streaming.minBatchesToRetain=1", *ONE_POINT)
+    few = ("--conf", "spark.sql.streaming.minBatchesToRetain=1", "--conf", f"spark.andiron.rewind.hourMs={10**15}")
     times = three_runs(jobs, "upper", *few)
     jobs.submit("lower", "lower.sql", "CREATE STREAMING TABLE lower AS SELECT v FROM STREAM upper;")
     wait_for("the rows", lambda: jobs.values("lower") == [1, 2, 3])
