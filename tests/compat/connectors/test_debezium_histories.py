@@ -143,7 +143,8 @@ def test_a_key_of_another_type_finds_its_row_or_fails(andiron, tmp_path, pair):
         assert not mirror.run()
         assert mirror.select("id") == []
     else:
-        assert "key have changed" in mirror.run() and "key have changed" in mirror.query_error()
+        assert "key have changed" in mirror.run()
+        assert re.search("key have changed|the column id has the type", mirror.query_error())
 
 
 def test_a_change_that_does_not_fit_is_the_error_of_its_job(andiron, tmp_path):

@@ -123,7 +123,7 @@ fn has_other_form(form: &str) -> String {
     let value = |letter| match letter {
         'b' => "(null|true|false)",
         'n' => r#"(null|-?\d+|"(-?\d+e-?\d+|NaN|-?inf)")"#,
-        'd' => r#"(null|"[-+\d]+")"#,
+        'd' => r#"(null|"[-+]?\d+-\d\d-\d\d")"#,
         'l' => r#"(null|"[-+\d]+T[:.\d]+")"#,
         'z' => r#"(null|"[-+\d]+T[:.\d]+Z")"#,
         _ => r#"(null|"([^"\\]|\\.)*")"#,
