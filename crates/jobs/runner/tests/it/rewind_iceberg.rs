@@ -106,6 +106,14 @@ async fn a_reader_in_another_job_fails_only_if_it_has_read_undone_rows() {
     reader.rewind("follows", time_between_batches()).await.unwrap();
     fill_gold(&reader).await.unwrap();
     assert_eq!(rows(&job, "gold").await, ["1 1"]);
+
+    rewind_all(&[&job], 0, &full_refresh(&[])).await.unwrap();
+    assert!(refusal(&reader, 0).await.contains("--full-refresh"));
+    rewind_all(&[&reader], 0, &full_refresh(&[])).await.unwrap();
+    fill_silver(&job, 4).await;
+    fill_gold(&reader).await.unwrap();
+    assert_eq!(rows(&job, "gold").await, ["1 4", "2 4", "3 4", "4 4"]);
+    reader.rewind("after-both", 0).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

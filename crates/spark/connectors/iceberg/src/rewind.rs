@@ -10,6 +10,7 @@ use andiron_connector_api::connector::rewind::{
     FoundTable, RewindableFormat, TableChange, TableRewind, Versions, obstacle,
 };
 use andiron_connector_api::connector::{ConnectorSession, Endpoint, Pending};
+use andiron_iceberg_metadata::Properties;
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::commit::Change;
 use andiron_iceberg_metadata::draft::Draft;
@@ -18,8 +19,8 @@ use andiron_iceberg_metadata::scan::plan;
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
 
-pub(crate) use self::undo::has_whole_history;
-use self::undo::{REWIND_ID, Undo, check_keys};
+use self::undo::{FULL_REFRESH, REWIND_ID, Undo, check_keys};
+pub(crate) use self::undo::{has_whole_history, is_refreshed_since};
 use crate::sink::deleted_keys;
 use crate::{Iceberg, files, reference};
 
@@ -117,7 +118,10 @@ async fn commit(table: &Table, rewind: &TableRewind, id: &str) -> Result<(), Spa
         draft.set_parent(Undo::of(draft.metadata(), rewind)?.parent);
         Ok(())
     };
-    let summary = [(REWIND_ID.to_owned(), id.to_owned())].into();
+    let mut summary = Properties::from([(REWIND_ID.to_owned(), id.to_owned())]);
+    if rewind.empties {
+        summary.insert(FULL_REFRESH.to_owned(), true.to_string());
+    }
     files::commit(table, &Change { summary, edit: Some(&edit), ..Change::default() }).await.map(drop)
 }
 

@@ -9,6 +9,9 @@ use andiron_values::SparkError;
 /// The key of a summary with the id of the rewind that has made the snapshot.
 pub(super) const REWIND_ID: &str = "andiron.rewind.id";
 
+/// The key that the summary of such a snapshot has after a full refresh.
+pub(super) const FULL_REFRESH: &str = "andiron.rewind.full-refresh";
+
 pub(super) struct Undo {
     /// The last snapshot that stays; none if the table becomes empty.
     pub parent: Option<i64>,
@@ -66,6 +69,15 @@ pub(crate) fn has_whole_history(metadata: &TableMetadata) -> bool {
     let is_first =
         oldest.sequence_number <= 1 && metadata.snapshots.iter().all(|it| it.timestamp_ms >= oldest.timestamp_ms);
     oldest.parent_snapshot_id.is_none() && (is_first || oldest.summary.contains_key(REWIND_ID))
+}
+
+/// Whether a full refresh has emptied the table since this snapshot, whose rows may then never be computed again.
+pub(crate) fn is_refreshed_since(metadata: &TableMetadata, snapshot_id: i64) -> bool {
+    let refresh_before = |id| {
+        let refresh = metadata.ancestors(id).find(|snapshot| snapshot.summary.contains_key(FULL_REFRESH));
+        refresh.map(|snapshot| snapshot.snapshot_id)
+    };
+    refresh_before(metadata.current_snapshot_id) != refresh_before(Some(snapshot_id))
 }
 
 /// Whether the snapshots show that they have all batches after the cut.

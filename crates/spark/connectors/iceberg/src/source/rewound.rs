@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::offset::Offset;
 use super::stored_initial;
 use crate::Iceberg;
-use crate::rewind::{has_whole_history, locate};
+use crate::rewind::{has_whole_history, is_refreshed_since, locate};
 
 impl RewindableSource for Iceberg {
     /// The endpoint and the checkpoint have all that is needed.
@@ -35,7 +35,7 @@ impl RewindableSource for Iceberg {
             };
             let until = rewind.until.map(Offset::parse).transpose()?;
             let is_lost = !can_read(&table.metadata, from, rewind)
-                || until.is_some_and(|until| !is_known(&table.metadata, until));
+                || until.is_some_and(|until| !is_continued(&table.metadata, until));
             if is_lost && !rewind.is_full_refresh {
                 return Err(obstacle(format!(
                     "the table {name} cannot be read again: its snapshots of that time have expired or were rolled back; {REFRESH_ADVICE}"
@@ -77,9 +77,10 @@ fn stays(metadata: &TableMetadata, offset: Offset, rewind: &SourceRewind<'_>) ->
     !is_undone && metadata.ancestors(metadata.current_snapshot_id).any(|it| it.snapshot_id == offset.snapshot_id)
 }
 
-/// A table that was dropped and created again does not know the snapshots of the first.
-fn is_known(metadata: &TableMetadata, offset: Offset) -> bool {
-    offset == Offset::START || metadata.snapshot(offset.snapshot_id).is_some()
+/// Whether the table is still the one that a stream has read up to an offset, and was neither created again nor refreshed.
+fn is_continued(metadata: &TableMetadata, offset: Offset) -> bool {
+    offset == Offset::START
+        || metadata.snapshot(offset.snapshot_id).is_some() && !is_refreshed_since(metadata, offset.snapshot_id)
 }
 
 /// Whether the table has all appends from an offset on, once the rewind is done. A snapshot keeps its files until it expires.
