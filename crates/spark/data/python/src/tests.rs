@@ -1,8 +1,8 @@
 //! Tests of the foreachBatch worker protocol, with a stub package in place of PySpark.
 
 use std::ffi::OsString;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::process::Command;
 
 use bytes::Bytes;
 
@@ -48,9 +48,11 @@ fn install(folder: &Path, version: &str) -> OsString {
     std::fs::write(package.join("foreach_batch_worker.py"), stand_in).unwrap();
 
     // A wrapper of the interpreter that finds the stub before any installed PySpark.
+    let script = folder.join("python.sh");
+    std::fs::write(&script, format!("#!/bin/sh\nPYTHONPATH={} exec python3 \"$@\"\n", folder.display())).unwrap();
+    // A file cannot run while it is open for writing, as it may be in the child that another test has just forked.
     let python = folder.join("python");
-    std::fs::write(&python, format!("#!/bin/sh\nPYTHONPATH={} exec python3 \"$@\"\n", folder.display())).unwrap();
-    std::fs::set_permissions(&python, std::fs::Permissions::from_mode(0o755)).unwrap();
+    assert!(Command::new("install").args(["-m", "755"]).args([&script, &python]).status().unwrap().success());
     python.into()
 }
 
