@@ -6,6 +6,7 @@ import subprocess
 import sys
 
 import pytest
+from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
 from letters import Topic
 from pyspark.errors import PySparkException
@@ -14,8 +15,9 @@ pytestmark = pytest.mark.spark
 
 
 def copy(spark, topic, folder, format="text", **options):
+    options.setdefault("subscribe", topic.name)
     options |= {"kafka.bootstrap.servers": topic.server.bootstrap, "fetchOffset.retryIntervalMs": 10}
-    rows = spark.readStream.load(format="kafka", subscribe=topic.name, startingOffsets="earliest", **options).selectExpr("string(value) AS value")
+    rows = spark.readStream.load(format="kafka", startingOffsets="earliest", **options).selectExpr("string(value) AS value")
     rows.writeStream.trigger(availableNow=True).start(str(folder / "out"), format, checkpointLocation=str(folder / "checkpoint")).awaitTermination()
 
 
@@ -42,6 +44,26 @@ def test_a_checkpoint_of_a_deleted_topic_is_named_in_the_error_or_in_a_warning(t
     copy(spark, topic, tmp_path, failOnDataLoss=False)
     [warning] = warnings(andiron, tmp_path)
     assert f"the topic {topic.name} is gone" in warning
+
+
+def test_the_earlier_subscription_goes_on_after_a_changed_one_has_failed(topic, andiron, spark, tmp_path):
+    second = Topic(andiron)
+    second.send([b"b"])
+    trimmed = Topic(andiron)
+    trimmed.send([b"x", b"y"])
+    admin = AdminClient(topic.client)
+    for deletion in admin.delete_records([TopicPartition(trimmed.name, 0, 1)]).values():
+        deletion.result()
+    both = f"{topic.name},{second.name}"
+    copy(spark, topic, tmp_path, subscribe=both)
+
+    topic.send([b"c"])
+    with pytest.raises(PySparkException, match="PARTITIONS_DELETED"):
+        copy(spark, topic, tmp_path)
+    with pytest.raises(PySparkException, match="ADDED_PARTITION_DOES_NOT_START_FROM_OFFSET_ZERO"):
+        copy(spark, topic, tmp_path, subscribe=f"{both},{trimmed.name}")
+    copy(spark, topic, tmp_path, subscribe=both)
+    assert sorted(row.value for row in spark.read.text(str(tmp_path / "out")).collect()) == ["a", "b", "c"]
 
 
 @pytest.mark.parametrize("format", ["text", "delta"])

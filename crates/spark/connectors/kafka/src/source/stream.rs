@@ -145,6 +145,14 @@ fn parse(text: &str) -> Result<Position, SparkError> {
     Position::parse(text).map_err(|e| SparkError::illegal_argument(e.to_string()))
 }
 
+/// A batch of other partitions must fail before its offsets are written, or the earlier subscription could not go on either.
+fn check_changed_partitions(start: &Offsets, end: &Offsets, earliest: &Offsets) -> Result<(), SparkError> {
+    if start.keys().eq(end.keys()) {
+        return Ok(());
+    }
+    planning::ranges(start, end, earliest).losses.first().map_or(Ok(()), |loss| Err(data_loss(loss)))
+}
+
 #[async_trait]
 impl MicroBatchSource for KafkaSource {
     fn description(&self) -> String {
@@ -217,6 +225,11 @@ impl MicroBatchSource for KafkaSource {
         if let (Some(end), Some(_)) = (&end, self.admission.available_now()) {
             planning::verify_available_now(end, latest)
                 .map_err(|e| SparkError::new(Exception::Spark, e.class(), "22000", e.to_string()))?;
+        }
+        if let Some(end) = &end
+            && self.cluster.options.fail_on_data_loss
+        {
+            check_changed_partitions(&start, end, &earliest)?;
         }
 
         self.is_behind = end.as_ref().is_some_and(|end| end != latest);
