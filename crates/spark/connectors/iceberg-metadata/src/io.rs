@@ -4,15 +4,37 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use andiron_store::{Location, Store};
+use andiron_store::{Location, Remote, Router, Store};
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
 
+use crate::catalog::Pending;
 use crate::errors::damaged;
 
-/// Settings with the credentials of a table's store, and the lease of the session's job.
+/// The credentials that a catalog vends for the files of a table.
+pub(crate) trait CredentialProvider: Send + Sync {
+    /// The settings with the present credentials for a file or folder.
+    fn settings(&self, path: &str) -> Arc<Conf>;
+
+    /// Fetches new credentials if that is due.
+    fn renew(&self) -> Pending<'_, ()>;
+}
+
+/// The access to a table's stores.
 #[derive(Clone)]
-pub struct FileIo(Arc<Conf>);
+pub struct FileIo {
+    conf: Arc<Conf>,
+    provider: Option<Arc<dyn CredentialProvider>>,
+}
+
+impl Router for FileIo {
+    fn route(&self, object: Remote) -> Pending<'_, Remote> {
+        Box::pin(async move {
+            self.renew().await?;
+            Ok(self.with_present_credentials(&object.to_string())?.remote().cloned().unwrap_or(object))
+        })
+    }
+}
 
 impl fmt::Debug for FileIo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -22,16 +44,42 @@ impl fmt::Debug for FileIo {
 
 impl FileIo {
     pub fn new(conf: Conf) -> Self {
-        Self(Arc::new(conf))
+        Self { conf: Arc::new(conf), provider: None }
     }
 
+    pub(crate) fn with_provider(self, provider: Arc<dyn CredentialProvider>) -> Self {
+        Self { provider: Some(provider), ..self }
+    }
+
+    /// The session's settings, with the lease of its job. They may lack the credentials for the table's files.
     pub fn conf(&self) -> &Conf {
-        &self.0
+        &self.conf
+    }
+
+    async fn renew(&self) -> Result<(), SparkError> {
+        match &self.provider {
+            Some(provider) => provider.renew().await,
+            None => Ok(()),
+        }
+    }
+
+    fn with_present_credentials(&self, path: &str) -> Result<Location, SparkError> {
+        let vended = self.provider.as_ref().map(|provider| provider.settings(path));
+        Location::parse_catalog(path, vended.as_ref().unwrap_or(&self.conf))
     }
 
     /// As in Hadoop, a path is not percent-decoded.
     pub fn location(&self, path: &str) -> Result<Location, SparkError> {
-        Location::parse_catalog(path, &self.0)
+        Ok(match self.with_present_credentials(path)? {
+            Location::Remote(object) if self.provider.is_some() => object.routed(Arc::new(self.clone())).into(),
+            location => location,
+        })
+    }
+
+    /// A location that may be sent to workers, which cannot renew its credentials.
+    pub async fn location_for_tasks(&self, path: &str) -> Result<Location, SparkError> {
+        self.renew().await?;
+        self.location(path)
     }
 
     /// The folder of a file, and its name there.
@@ -46,9 +94,12 @@ impl FileIo {
         folder.get(name).await?.ok_or_else(|| damaged(path, "the file does not exist"))
     }
 
-    /// Creates a file with a unique name, durably.
+    /// Creates a file with a unique name, durably. An object store needs no conditional writes for that.
     pub async fn create(&self, path: &str, content: Vec<u8>) -> Result<(), SparkError> {
         let (folder, name) = self.folder(path)?;
+        if folder.root().remote().is_some() {
+            return andiron_store::catalog::replace(&folder.root().join(name), content).await;
+        }
         match folder.put_if_absent(name, content, &[]).await? {
             true => Ok(()),
             false => Err(SparkError::internal(format!("The new file {path} exists already."))),

@@ -60,7 +60,7 @@ pub(crate) async fn write(
     let (rows, sort_order_id) = arrangement::arranged(rows, settings, &target.keys)?;
     target.sort_order_id = sort_order_id;
 
-    let root = table.io.location(&target.folders.root)?;
+    let root = table.io.location_for_tasks(&target.folders.root).await?;
     let new_root = root.local().filter(|root| metadata.snapshots.is_empty() || !local::exists(root));
     let above = Vec::from_iter(new_root.iter().flat_map(|root| root.ancestors().map(ToOwned::to_owned)));
     let files = Uncommitted(Arc::new(NewFiles::new(root)));

@@ -7,6 +7,7 @@ use andiron_connector_api::connector::Endpoint;
 use andiron_connector_api::connector::catalog_plugin::{self, SESSION_CATALOG};
 use andiron_iceberg_metadata::catalog::{Catalog, Identifier, Table};
 use andiron_iceberg_metadata::catalogs::{at_path, is_implicit, named};
+use andiron_iceberg_metadata::io::FileIo;
 use andiron_iceberg_metadata::metadata::TableMetadata;
 use andiron_plan::sql::name_parts;
 use andiron_values::conf::Conf;
@@ -77,7 +78,7 @@ pub(crate) fn identifier(levels: &[String]) -> Identifier {
 pub(crate) fn locate(conf: &Conf, reference: &str) -> Result<(Arc<dyn Catalog>, Identifier), SparkError> {
     if reference.contains('/') {
         conf.check(settings::ICEBERG_TABLES)?;
-        return at_path(conf, reference);
+        return Ok(at_path(FileIo::new(conf.clone()), reference));
     }
     let is_catalog = |name: &str| catalog_plugin::class(conf, name).is_some() || is_implicit(conf, name);
     let name =

@@ -245,7 +245,7 @@ fn shortened(error: Error) -> Error {
     }
 }
 
-fn generic(error: SparkError) -> Error {
+pub(crate) fn generic(error: SparkError) -> Error {
     Error::Generic { store: "object store", source: Box::new(error) }
 }
 

@@ -12,6 +12,7 @@ pub mod local;
 mod location;
 mod remote;
 mod removal;
+mod routed;
 mod serialized;
 mod settings;
 
@@ -32,6 +33,7 @@ pub use self::remote::Remote;
 #[cfg(feature = "tested")]
 pub use self::remote::TEST_CLIENTS;
 pub use self::removal::SUCCESS_MARKER;
+pub use self::routed::Router;
 pub use self::serialized::Locations;
 
 /// The files below a location, with only the operations that an object store has too: files appear and are

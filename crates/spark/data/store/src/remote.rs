@@ -10,6 +10,7 @@ use object_store::path::{Path, PathPart};
 use url::Url;
 
 use crate::aliases::unaliased;
+use crate::routed::{Routed, Router};
 use crate::settings::{self, ClientSettings, Service};
 
 /// Returns the client for the URL of a bucket; none for the real client.
@@ -75,6 +76,12 @@ impl Remote {
         }
         let root = Self::with_settings(service, bucket.clone(), settings::resolve(service, &bucket, conf)?)?;
         Ok(Some(root.join(key)))
+    }
+
+    /// The same object, whose requests in this process go through the router. A worker gets the present credentials.
+    pub fn routed(self, router: Arc<dyn Router>) -> Self {
+        let client = Arc::new(Routed { root: self.clone(), router });
+        Self { client, ..self }
     }
 
     /// The client, whose paths start at the root of the bucket.

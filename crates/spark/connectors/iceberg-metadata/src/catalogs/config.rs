@@ -10,6 +10,7 @@ use crate::Properties;
 use crate::catalog::{Catalog, Identifier};
 use crate::catalogs::hadoop::Hadoop;
 use crate::catalogs::rest::Rest;
+use crate::io::FileIo;
 
 /// The catalog over the server's warehouse, unless a session defines one of this name.
 pub const DEFAULT_CATALOG: &str = "iceberg";
@@ -77,8 +78,8 @@ pub fn named(conf: &Conf, name: &str) -> Result<Option<Arc<dyn Catalog>>, SparkE
 }
 
 /// A catalog with an empty name, and in it the table in a folder or of a `.metadata.json` file.
-pub fn at_path(conf: &Conf, path: &str) -> Result<(Arc<dyn Catalog>, Identifier), SparkError> {
-    Ok((Arc::new(Hadoop::of_paths(conf)), Identifier { namespace: Vec::new(), name: path.to_owned() }))
+pub fn at_path(io: FileIo, path: &str) -> (Arc<dyn Catalog>, Identifier) {
+    (Arc::new(Hadoop::of_paths(io)), Identifier { namespace: Vec::new(), name: path.to_owned() })
 }
 
 fn properties(conf: &Conf, name: &str) -> Properties {

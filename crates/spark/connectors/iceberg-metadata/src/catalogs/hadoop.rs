@@ -53,11 +53,11 @@ impl Hadoop {
             )
         })?;
         let io = FileIo::new(storage::settings(conf, &properties)?);
-        Ok(Self { name: name.to_owned(), warehouse: Some(Folder::parse(path, io.conf())?), properties, io })
+        Ok(Self { name: name.to_owned(), warehouse: Some(Folder::parse(path, &io)?), properties, io })
     }
 
-    pub(crate) fn of_paths(conf: &Conf) -> Self {
-        Self { name: String::new(), warehouse: None, properties: Properties::new(), io: FileIo::new(conf.clone()) }
+    pub(crate) fn of_paths(io: FileIo) -> Self {
+        Self { name: String::new(), warehouse: None, properties: Properties::new(), io }
     }
 
     fn namespace_folder(&self, namespace: &[String]) -> Result<Folder, SparkError> {
@@ -68,7 +68,7 @@ impl Hadoop {
         match &self.warehouse {
             Some(warehouse) => warehouse.below(identifier.namespace.iter().chain([&identifier.name])),
             None if self.is_static(identifier) => Err(refused("Cannot modify a static table")),
-            None => Folder::parse(&identifier.name, self.io.conf()),
+            None => Folder::parse(&identifier.name, &self.io),
         }
     }
 
@@ -317,7 +317,7 @@ impl Catalog for Hadoop {
         Box::pin(async move {
             let folder = self.table_folder(identifier)?;
             let given = std::mem::replace(&mut metadata.location, folder.path.clone());
-            if !given.is_empty() && Folder::parse(&given, self.io.conf())?.location != folder.location {
+            if !given.is_empty() && Folder::parse(&given, &self.io)?.location != folder.location {
                 return Err(SparkError::illegal_argument(format!(
                     "Cannot set a custom location for a path-based table. Expected {} but got {given}",
                     folder.path
@@ -344,7 +344,7 @@ impl Catalog for Hadoop {
             // Those in the folder are deleted in any case.
             let mut elsewhere = Vec::new();
             let path = Identifier { namespace: Vec::new(), name: folder.path.clone() };
-            if purges && let Some(table) = Arc::new(Self::of_paths(self.io.conf())).load(&path).await? {
+            if purges && let Some(table) = Arc::new(Self::of_paths(self.io.clone())).load(&path).await? {
                 properties::check_purgeable(&table.metadata)?;
                 elsewhere = reachable_files(&table).await?;
                 elsewhere.retain(|path| !path.starts_with(&format!("{}/", folder.path)));

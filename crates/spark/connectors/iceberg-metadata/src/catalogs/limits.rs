@@ -25,6 +25,8 @@ pub(crate) const CACHED_CLIENTS_MAX: usize = 64;
 pub(crate) const CLIENT_AGE_MAX: Duration = Duration::from_secs(600);
 /// How long the credentials that came with a table are used without asking for new ones.
 pub(crate) const TABLE_CONFIG_AGE_MAX: Duration = Duration::from_secs(60);
+/// The shortest time between two renewals of credentials that have not expired.
+pub(crate) const RENEWAL_PAUSE_MS_MIN: i64 = 500;
 /// The defaults of `rest.client.connection-timeout-ms` and `rest.client.socket-timeout-ms`.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(60);

@@ -2,6 +2,7 @@
 
 mod auth;
 mod client;
+mod credentials;
 mod http;
 
 use std::collections::HashMap;
@@ -18,14 +19,14 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use self::client::{Call, Client};
+use self::credentials::{Issuer, StorageCredential};
 use self::http::{Failure, Response};
 use crate::Properties;
 use crate::catalog::{Catalog, CommitError, Identifier, Pending, Table};
 use crate::catalogs::limits::TABLE_CONFIG_AGE_MAX;
 use crate::catalogs::properties::{self, is_true};
-use crate::catalogs::{routes, storage};
+use crate::catalogs::routes;
 use crate::draft::Draft;
-use crate::io::FileIo;
 use crate::maintenance::reachable_files;
 use crate::metadata::TableMetadata;
 
@@ -51,12 +52,6 @@ struct TableResponse {
     metadata: Value,
     config: Option<Properties>,
     storage_credentials: Option<Vec<StorageCredential>>,
-}
-
-#[derive(Deserialize)]
-struct StorageCredential {
-    prefix: String,
-    config: Properties,
 }
 
 impl fmt::Debug for Rest {
@@ -121,17 +116,19 @@ impl Rest {
 
         let config = config.unwrap_or_default();
         let authorization = config.get(auth::TOKEN).map(|token| auth::bearer(token)).transpose()?;
-        let (mut properties, mut credentials) = (client.properties.clone(), storage_credentials.unwrap_or_default());
-        // The longest prefix of the table's location prevails.
-        let folder = format!("{}/", metadata.location);
-        credentials.sort_by_key(|it| (folder.starts_with(&it.prefix), it.prefix.len()));
-        storage::overlay(&mut properties, config);
-        credentials.into_iter().for_each(|it| storage::overlay(&mut properties, it.config));
-        if properties.get("scan-planning-mode").is_some_and(|mode| mode.eq_ignore_ascii_case("server")) {
+        let planning = [&config, &client.properties].into_iter().find_map(|it| it.get("scan-planning-mode"));
+        if planning.is_some_and(|mode| mode.eq_ignore_ascii_case("server")) {
             return Err(SparkError::unsupported("the planning of scans by an Iceberg catalog (`scan-planning-mode`)"));
         }
 
-        let io = FileIo::new(storage::settings(&self.conf, &properties)?);
+        let issuer = Issuer {
+            session: self.conf.clone(),
+            catalog: self.properties.clone(),
+            identifier: identifier.clone(),
+            table_uuid: metadata.table_uuid.clone(),
+            location: metadata.location.clone(),
+        };
+        let io = issuer.file_io(&client, config, storage_credentials.unwrap_or_default())?;
         self.grants.lock().insert(identifier.clone(), Grant { time: Instant::now(), authorization });
         let (identifier, version_tag) = (identifier.clone(), response.tag);
         Ok(Table { catalog, identifier, metadata, metadata_file: metadata_location, version_tag, io })

@@ -12,6 +12,7 @@ pub(crate) const ALTER_NAMESPACE: &str = "POST /v1/{prefix}/namespaces/{namespac
 pub(crate) const LIST_TABLES: &str = "GET /v1/{prefix}/namespaces/{namespace}/tables";
 pub(crate) const CREATE_TABLE: &str = "POST /v1/{prefix}/namespaces/{namespace}/tables";
 pub(crate) const LOAD_TABLE: &str = "GET /v1/{prefix}/namespaces/{namespace}/tables/{table}";
+pub(crate) const LOAD_CREDENTIALS: &str = "GET /v1/{prefix}/namespaces/{namespace}/tables/{table}/credentials";
 pub(crate) const TABLE_EXISTS: &str = "HEAD /v1/{prefix}/namespaces/{namespace}/tables/{table}";
 pub(crate) const COMMIT: &str = "POST /v1/{prefix}/namespaces/{namespace}/tables/{table}";
 pub(crate) const DROP_TABLE: &str = "DELETE /v1/{prefix}/namespaces/{namespace}/tables/{table}";

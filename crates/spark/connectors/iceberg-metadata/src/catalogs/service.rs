@@ -13,6 +13,7 @@ use crate::catalog::Pending;
 use crate::catalogs::hadoop::warehouse::{Folder, is_valid_name};
 use crate::catalogs::limits::LOOKUPS_MAX;
 use crate::catalogs::{routes, storage};
+use crate::io::FileIo;
 use crate::metadata::TableMetadata;
 
 /// The namespace whose tables are named after topics.
@@ -104,7 +105,7 @@ impl Service {
                     "this catalog is read-only; its tables are written through Spark Connect or by mirrors",
                 );
             }
-            let warehouse = match Folder::parse(&self.warehouse, &Conf::default()) {
+            let warehouse = match Folder::parse(&self.warehouse, &FileIo::new(Conf::default())) {
                 Ok(warehouse) => warehouse,
                 Err(error) => return error.into(),
             };

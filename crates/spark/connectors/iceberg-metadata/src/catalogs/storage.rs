@@ -23,6 +23,9 @@ const S3_REGION: &str = "s3.region";
 const GCS_ENDPOINT: &str = "gcs.service.host";
 const S3_SESSION_TOKEN: &str = "s3.session-token";
 const S3_ACCESS_KEY: &str = "s3.access-key-id";
+const S3_SECRET_KEY: &str = "s3.secret-access-key";
+/// Followed by an account.
+const ADLS_TOKEN: &str = "adls.sas-token.";
 
 /// Properties with the setting below `fs.s3a.` that means the same. A later line prevails.
 const S3_SETTINGS: [(&str, &str); 9] = [
@@ -31,7 +34,7 @@ const S3_SETTINGS: [(&str, &str); 9] = [
     (S3_REGION, "endpoint.region"),
     (REGION, "endpoint.region"),
     (S3_ACCESS_KEY, "access.key"),
-    ("s3.secret-access-key", "secret.key"),
+    (S3_SECRET_KEY, "secret.key"),
     (S3_SESSION_TOKEN, "session.token"),
     ("s3.sse.key", "encryption.key"),
     ("client.credentials-provider", "aws.credentials.provider"),
@@ -90,6 +93,20 @@ pub(crate) fn overlay(properties: &mut Properties, later: Properties) {
         properties.remove(REGION);
     }
     properties.extend(later);
+}
+
+/// Whether a property is a part of the credentials that catalogs vend.
+fn is_credential(key: &str) -> bool {
+    [S3_ACCESS_KEY, S3_SECRET_KEY, S3_SESSION_TOKEN, ADLS_TOKEN].iter().any(|name| key.starts_with(name))
+}
+
+pub(crate) fn has_credentials(properties: &Properties) -> bool {
+    properties.keys().any(|key| is_credential(key))
+}
+
+pub(crate) fn without_credentials(mut properties: Properties) -> Properties {
+    properties.retain(|key, _| !is_credential(key));
+    properties
 }
 
 /// The properties by which other programs find a store. They have no credentials.
@@ -176,7 +193,7 @@ fn azure(conf: &Conf, properties: &Properties) {
         set("account.key", account, key);
     }
     for (key, value) in properties {
-        if let Some(account) = key.strip_prefix("adls.sas-token.") {
+        if let Some(account) = key.strip_prefix(ADLS_TOKEN) {
             set("account.auth.type", account, "SAS");
             set("sas.fixed.token", account, value);
         } else if let Some(account) = key.strip_prefix("adls.connection-string.") {

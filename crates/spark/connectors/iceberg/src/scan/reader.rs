@@ -245,11 +245,12 @@ impl ListedFiles for Reader {
 
     fn open<'a>(&'a self, rows: &'a FileRows) -> Pending<'a, Option<OpenedFile>> {
         let (file, deleted) = (&rows.entry.file, &rows.deleted);
-        let opened = check_readable(file).and_then(|()| self.table.io.location(&file.path)).map(|location| {
+        Box::pin(async move {
+            check_readable(file)?;
+            let location = self.table.io.location_for_tasks(&file.path).await?;
             let kept = (!deleted.is_empty()).then(|| without(deleted.iter(), file.record_count));
-            Some((FoundFile::new(location, file.size), kept))
-        });
-        Box::pin(std::future::ready(opened))
+            Ok(Some((FoundFile::new(location, file.size), kept)))
+        })
     }
 
     /// The column of positions has metadata that the table's lacks, and that a computed one does not keep.

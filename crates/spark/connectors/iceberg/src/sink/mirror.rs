@@ -152,7 +152,7 @@ impl MirrorTable for IcebergMirror {
                 return Ok(false);
             }
             if self.upserts {
-                let deleted = self.deleted.insert(DeletedTable::of(table)?);
+                let deleted = self.deleted.insert(DeletedTable::of(table));
                 if batch.id == 0 && table.metadata.snapshots.is_empty() {
                     deleted.clear().await?;
                 }

@@ -2,11 +2,11 @@
 
 use andiron_store::{Location, Store, catalog, local, remote_error};
 use andiron_values::SparkError;
-use andiron_values::conf::Conf;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::versions::Versions;
 use crate::catalogs::limits::{CONCURRENT_LOOKUPS_MAX, NAME_BYTES_MAX};
+use crate::io::FileIo;
 
 /// A directory, and its path as metadata names it.
 #[derive(Debug, Clone)]
@@ -23,8 +23,8 @@ pub(crate) fn is_valid_name(name: &str) -> bool {
 
 impl Folder {
     /// A relative path is made absolute, because readers in other directories must find the files.
-    pub(crate) fn parse(path: &str, conf: &Conf) -> Result<Self, SparkError> {
-        let location = Location::parse_catalog(path, conf)?;
+    pub(crate) fn parse(path: &str, io: &FileIo) -> Result<Self, SparkError> {
+        let location = io.location(path)?;
         let (path, location) = match location.local() {
             Some(local) if local.is_relative() => (location.absolute().plain(), location.absolute()),
             _ => (path.to_owned(), location),

@@ -10,7 +10,7 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::{Duration, Instant};
 
-use super::http::{Http, failure, header_value, parse_url};
+use super::http::{Http, failure, header_value, parse_url, resolved};
 use crate::Properties;
 use crate::catalogs::limits::TOKEN_LIFETIME;
 use crate::catalogs::properties::is_true;
@@ -75,10 +75,7 @@ impl Auth {
             .append_pair("scope", given("scope").unwrap_or("catalog"))
             .extend_pairs(["audience", "resource"].into_iter().filter_map(|key| Some((key, given(key)?))));
 
-        let server = match given(SERVER).unwrap_or("v1/oauth/tokens") {
-            absolute if absolute.contains("://") => absolute.to_owned(),
-            relative => format!("{}/{}", uri.trim().trim_end_matches('/'), relative.trim_start_matches('/')),
-        };
+        let server = resolved(uri, given(SERVER).unwrap_or("v1/oauth/tokens"));
         Ok(Self::Client(Box::new(OAuthClient {
             server: parse_url(&server, SERVER)?,
             form: Secret::new(&form.finish()),

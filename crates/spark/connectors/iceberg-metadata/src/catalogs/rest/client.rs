@@ -50,6 +50,8 @@ type NullableProperties = BTreeMap<String, Option<String>>;
 pub(super) struct Call<'a> {
     /// Such as `GET /v1/{prefix}/namespaces/{namespace}`.
     pub(super) route: &'static str,
+    /// Where the catalog has said that it serves the route.
+    pub(super) endpoint: Option<&'a str>,
     pub(super) namespace: &'a [String],
     pub(super) table: &'a str,
     pub(super) query: Vec<(&'static str, String)>,
@@ -59,7 +61,7 @@ pub(super) struct Call<'a> {
 
 impl<'a> Call<'a> {
     pub(super) fn new(route: &'static str, namespace: &'a [String], table: &'a str) -> Self {
-        Self { route, namespace, table, query: Vec::new(), headers: HeaderMap::new(), body: None }
+        Self { route, endpoint: None, namespace, table, query: Vec::new(), headers: HeaderMap::new(), body: None }
     }
 
     pub(super) fn with_body(self, body: &Value) -> Self {
@@ -121,6 +123,10 @@ impl Client {
 
     fn target(&self, call: &Call<'_>) -> Result<(Method, reqwest::Url), SparkError> {
         let (method, template) = call.route.split_once(' ').unwrap_or_default();
+        let method = method.parse().map_err(SparkError::unexpected)?;
+        if let Some(endpoint) = call.endpoint {
+            return Ok((method, parse_url(&http::resolved(&self.uri, endpoint), "refresh-credentials-endpoint")?));
+        }
         let segment = |name: &str| match name {
             // A URL would resolve these, also if they are escaped.
             "" | "." | ".." => Err(SparkError::illegal_argument(format!("`{name}` is not a name in a REST catalog."))),
@@ -140,7 +146,7 @@ impl Client {
         if !call.query.is_empty() {
             url.query_pairs_mut().extend_pairs(&call.query);
         }
-        Ok((method.parse().map_err(SparkError::unexpected)?, url))
+        Ok((method, url))
     }
 
     /// Fails if the server lists its routes, and not this one.
@@ -157,7 +163,9 @@ impl Client {
 
     /// A request whose token is refused has changed nothing, and is sent once more with a new one.
     pub(super) async fn send(&self, call: &Call<'_>) -> Result<Response, Failure> {
-        self.check_route(call.route)?;
+        if call.endpoint.is_none() {
+            self.check_route(call.route)?;
+        }
         let (method, url) = self.target(call)?;
         let mut is_renewed = false;
         loop {

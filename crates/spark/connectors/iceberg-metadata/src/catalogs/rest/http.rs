@@ -219,3 +219,11 @@ impl Response {
         text.chars().take(MESSAGE_CHARS_MAX).collect()
     }
 }
+
+/// An endpoint that may be relative to the catalog's URI.
+pub(super) fn resolved(uri: &str, endpoint: &str) -> String {
+    if endpoint.contains("://") {
+        return endpoint.to_owned();
+    }
+    format!("{}/{}", uri.trim().trim_end_matches('/'), endpoint.trim_start_matches('/'))
+}

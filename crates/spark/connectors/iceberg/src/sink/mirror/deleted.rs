@@ -23,15 +23,15 @@ pub(super) struct DeletedTable {
 
 /// None unless the table is that of a mirror that has deleted a key.
 pub(crate) async fn deleted_keys(table: &Table) -> Result<Option<Table>, SparkError> {
-    DeletedTable::of(table)?.load().await
+    DeletedTable::of(table).load().await
 }
 
 impl DeletedTable {
     /// It is opened with the credentials of the mirror's table.
-    pub(super) fn of(table: &Table) -> Result<Self, SparkError> {
+    pub(super) fn of(table: &Table) -> Self {
         let path = format!("{}/{DELETED_KEYS}", table.metadata.location.trim_end_matches('/'));
-        let (catalog, identifier) = andiron_iceberg_metadata::catalogs::at_path(table.io.conf(), &path)?;
-        Ok(Self { catalog, identifier, changed: None })
+        let (catalog, identifier) = andiron_iceberg_metadata::catalogs::at_path(table.io.clone(), &path);
+        Self { catalog, identifier, changed: None }
     }
 
     /// A REST catalog keeps the files of a dropped table, and may give its folder to the next one of that name.
