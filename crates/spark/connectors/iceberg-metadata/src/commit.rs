@@ -1,6 +1,7 @@
 //! Commits: of new snapshots, and of other changes to a table's metadata.
 
 mod conflicts;
+mod epochs;
 mod manifests;
 mod retry;
 mod summary;
@@ -12,6 +13,8 @@ use std::collections::HashSet;
 use andiron_values::SparkError;
 use futures::future::BoxFuture;
 
+pub(crate) use self::epochs::record_epochs;
+pub use self::epochs::{Epoch, has_written, last_epoch};
 use self::manifests::Manifests;
 use self::retry::{Attempt, with_retries};
 use crate::Properties;
@@ -22,13 +25,6 @@ use crate::manifest::{DataFile, Entry, Manifest};
 use crate::metadata::TableMetadata;
 use crate::predicate::Predicate;
 use crate::snapshot::{Operation, Snapshot};
-
-/// The keys of a summary by which Spark's sink recognises a batch.
-const QUERY_ID: &str = "spark.sql.streaming.queryId";
-const EPOCH_ID: &str = "spark.sql.streaming.epochId";
-
-/// With a query's id, the table property that has its last batch. Unlike a summary it does not expire.
-const EPOCH_PROPERTY: &str = "andiron.streaming.epoch.";
 
 /// Changes a draft. After a conflict it is called again, with a draft of the latest version.
 pub type Edit<'a> = &'a (dyn Fn(&mut Draft) -> Result<(), SparkError> + Send + Sync);
@@ -90,37 +86,6 @@ pub struct ReadSet {
     pub is_serializable: bool,
 }
 
-/// A batch of a streaming query.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Epoch {
-    pub query_id: String,
-    pub batch_id: i64,
-}
-
-impl Epoch {
-    /// The batch that a snapshot names in its summary.
-    pub fn of(snapshot: &Snapshot) -> Option<Self> {
-        Some(Self { query_id: snapshot.summary.get(QUERY_ID)?.clone(), batch_id: snapshot.count(EPOCH_ID)? })
-    }
-
-    pub fn summary(&self) -> Properties {
-        [(QUERY_ID.to_owned(), self.query_id.clone()), (EPOCH_ID.to_owned(), self.batch_id.to_string())].into()
-    }
-
-    /// Whether a table has this batch or a later one.
-    pub fn is_in(&self, metadata: &TableMetadata) -> bool {
-        last_epoch(metadata, &self.query_id) >= Some(self.batch_id)
-    }
-}
-
-/// The last batch of a query that a table has, even if its snapshot has expired.
-pub fn last_epoch(metadata: &TableMetadata, query_id: &str) -> Option<i64> {
-    let kept = metadata.properties.get(&format!("{EPOCH_PROPERTY}{query_id}")).and_then(|id| id.parse().ok());
-    let mut ancestors = metadata.ancestors(metadata.current_snapshot_id);
-    let last = ancestors.find(|snapshot| snapshot.summary.get(QUERY_ID).is_some_and(|id| id == query_id));
-    kept.max(last.and_then(|snapshot| snapshot.count(EPOCH_ID)))
-}
-
 impl Change<'_> {
     /// Commits to `table`, the version that the writer has read, or after a conflict to the latest one. A staged table
     /// is created. The lease of the session's job is checked before each attempt.
@@ -146,9 +111,9 @@ impl Change<'_> {
         conflicts::check(&base, self).await?;
 
         let mut summary = self.summary.clone();
-        if let Some(epoch @ Epoch { query_id, batch_id }) = &self.epoch {
+        if let Some(epoch) = &self.epoch {
             summary.extend(epoch.summary());
-            draft.set_properties([(format!("{EPOCH_PROPERTY}{query_id}"), batch_id.to_string())].into());
+            draft.set_properties(epoch.property());
         }
         if matches!(self.removed, Removal::Partitions) {
             summary.insert("replace-partitions".to_owned(), true.to_string());

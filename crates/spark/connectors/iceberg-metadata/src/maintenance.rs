@@ -10,7 +10,7 @@ use andiron_values::datetime::now_ms;
 use futures::{StreamExt as _, TryStreamExt as _};
 
 use crate::catalog::{Pending, Table};
-use crate::commit::update;
+use crate::commit::{record_epochs, update};
 use crate::draft::Draft;
 use crate::errors::validation;
 use crate::limits::REQUESTS_CONCURRENT_MAX;
@@ -99,6 +99,7 @@ impl Expiry {
             !self.snapshot_ids.contains(id)
                 && (kept.contains(id) || !referenced.contains(id) && *timestamp_ms >= older_than)
         };
+        record_epochs(draft);
         draft.remove_snapshots(&metadata.snapshots.iter().filter(|it| !stays(it)).map(|it| it.snapshot_id).collect());
         Ok(())
     }

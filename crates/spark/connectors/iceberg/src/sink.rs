@@ -7,7 +7,7 @@ use andiron_connector_api::connector::{
     Batch, ConnectorSession, Endpoint, MicroBatchSink, OutputMode, Pending, StreamWrite, WriteInput,
 };
 use andiron_iceberg_metadata::catalog::Table;
-use andiron_iceberg_metadata::commit::{Change, Epoch, Removal, last_epoch};
+use andiron_iceberg_metadata::commit::{Change, Epoch, Removal, has_written};
 use andiron_iceberg_metadata::predicate::Predicate;
 use andiron_planner::Resolved;
 use andiron_tables::mirror::MirrorOptions;
@@ -65,7 +65,7 @@ impl MicroBatchSink for IcebergSink {
     }
 
     fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {
-        Box::pin(async move { Ok(last_epoch(&self.table.metadata, query_id).is_some()) })
+        Box::pin(async move { Ok(has_written(&self.table.metadata, query_id)) })
     }
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {

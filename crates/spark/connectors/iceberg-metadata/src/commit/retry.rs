@@ -3,6 +3,7 @@
 use andiron_backoff::Backoff;
 use andiron_values::SparkError;
 
+use super::record_epochs;
 use crate::catalog::{CommitError, Pending, Table};
 use crate::draft::Draft;
 use crate::errors::{exception, table_exists};
@@ -54,7 +55,7 @@ async fn attempts(
 
     let (mut base, mut failures) = (table.clone(), 0);
     loop {
-        let Attempt { draft, files } = match prepare(base.clone()).await {
+        let Attempt { mut draft, files } = match prepare(base.clone()).await {
             Ok(attempt) => attempt,
             // The manifests of a version that is no longer the latest may have expired.
             Err(error) if *doubts == 0 && failures < retries => match base.refresh().await {
@@ -71,6 +72,7 @@ async fn attempts(
             discard(*doubts).await;
             return Ok(base);
         }
+        record_epochs(&mut draft);
         let (error, is_conflict) = match send(&base, &draft).await {
             Ok(committed) => return Ok(committed),
             Err(CommitError::Conflict(error)) => (error, true),

@@ -8,7 +8,7 @@ use andiron_connector_api::connector::{
     Batch, ConnectorSession, OutputMode, Pending, SinkWrite, StreamWrite, TableWrite,
 };
 use andiron_iceberg_metadata::catalog::Table;
-use andiron_iceberg_metadata::commit::{Removal, last_epoch};
+use andiron_iceberg_metadata::commit::{Removal, has_written};
 use andiron_plan::spec::{CreateTable, MergeIntoTable, SaveMode, StructType, Transform};
 use andiron_plan::sql;
 use andiron_planner::Resolved;
@@ -209,7 +209,7 @@ impl MirrorTable for IcebergMirror {
     }
 
     fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {
-        let has_output = |table: &Table| self.upserts || last_epoch(&table.metadata, query_id).is_some();
+        let has_output = |table: &Table| self.upserts || has_written(&table.metadata, query_id);
         Box::pin(std::future::ready(Ok(self.table.as_ref().is_some_and(has_output))))
     }
 
