@@ -13,6 +13,7 @@ pub mod limits;
 pub mod maintenance;
 pub mod manifest;
 pub mod metadata;
+pub mod ownership;
 pub mod partition;
 pub mod predicate;
 pub mod scan;

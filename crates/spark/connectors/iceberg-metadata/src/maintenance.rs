@@ -24,6 +24,8 @@ pub const DAY_MS: i64 = 86_400_000;
 #[derive(Debug, Clone, Default)]
 pub struct Expiry {
     pub older_than_ms: Option<i64>,
+    /// Stands in for `older_than_ms` on the branch `main` alone.
+    pub main_older_than_ms: Option<i64>,
     pub retain_last: Option<usize>,
     pub snapshot_ids: BTreeSet<i64>,
 }
@@ -86,6 +88,7 @@ impl Expiry {
             }
             kept.insert(id);
             if reference.kind == ReferenceKind::Branch {
+                let older_than = self.main_older_than_ms.filter(|_| name == MAIN).unwrap_or(older_than);
                 let older_than = reference.max_snapshot_age_ms.map_or(older_than, |age| now.saturating_sub(age));
                 let count = reference.min_snapshots_to_keep.map_or(count, |count| count.max(1) as usize);
                 let ancestors = Vec::from_iter(metadata.ancestors(Some(id)));

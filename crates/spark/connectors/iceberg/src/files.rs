@@ -20,6 +20,7 @@ use andiron_iceberg_metadata::catalog::{CommitError, Table};
 use andiron_iceberg_metadata::commit::Change;
 use andiron_iceberg_metadata::manifest::DataFile;
 use andiron_iceberg_metadata::metadata::TableMetadata;
+use andiron_iceberg_metadata::ownership::mark;
 use andiron_iceberg_metadata::partition::{Partition, PartitionSpec};
 use andiron_iceberg_metadata::scan::ScanFile;
 use andiron_iceberg_metadata::schema::{Schema, Type};
@@ -113,6 +114,8 @@ pub(crate) struct Target {
     keys: Vec<Key>,
     sort_order_id: i32,
     folders: Folders,
+    /// Stands for the table in the names of its files.
+    mark: String,
     encoding: Encoding,
     modes: Modes,
     file_bytes: usize,
@@ -134,6 +137,7 @@ impl Target {
             keys: keys.collect::<Result<_, _>>()?,
             sort_order_id: 0,
             folders: Folders::of(metadata),
+            mark: mark(metadata),
             encoding: Encoding::of(settings)?,
             modes: Modes::of(metadata)?,
             file_bytes: settings
@@ -180,7 +184,7 @@ impl DataWriter for IcebergWriter {
 
     fn write(&self, task: WriteTask, mut rows: BatchStream) -> Pending<'_, Vec<Written>> {
         Box::pin(async move {
-            let prefix = format!("{0:05}-{0}-{1}-0", task.partition, self.files.next_id());
+            let prefix = format!("{0:05}-{0}-{1}{2}-0", task.partition, self.files.next_id(), self.target.mark);
             let mut files =
                 PartitionedWriter::new(TaskFiles { writer: self, prefix, count: AtomicUsize::new(0) }, task);
             while let Some(rows) = rows.try_next().await? {

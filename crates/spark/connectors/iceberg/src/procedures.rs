@@ -136,6 +136,7 @@ async fn expire(table: &Table, given: &Value) -> Result<Relation, SparkError> {
     }
     let expiry = Expiry {
         older_than_ms: given["older_than"].as_i64(),
+        main_older_than_ms: None,
         retain_last: given["retain_last"].as_u64().map(|count| count as usize),
         snapshot_ids: given["snapshot_ids"].as_array().into_iter().flatten().filter_map(Value::as_i64).collect(),
     };

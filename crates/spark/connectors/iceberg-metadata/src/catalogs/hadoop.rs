@@ -22,8 +22,9 @@ use crate::catalogs::{properties, storage};
 use crate::draft::Draft;
 use crate::errors::exception;
 use crate::io::FileIo;
-use crate::maintenance::reachable_files;
+use crate::maintenance::{is_deletable, reachable_files};
 use crate::metadata::TableMetadata;
+use crate::ownership::MIRROR_CREATED;
 
 type Loaded = (Version, Arc<TableMetadata>);
 
@@ -136,7 +137,10 @@ impl Hadoop {
         };
 
         let oldest_kept = version.number.saturating_sub(metadata.metadata_log.len().max(1) as u64);
+        // A mirror sets the property without being asked.
+        let is_protected = metadata.properties.contains_key(MIRROR_CREATED) && !is_deletable(&metadata);
         if metadata.flag("write.metadata.delete-after-commit.enabled", false)
+            && !is_protected
             && let Err(error) = folder.versions().delete_before(oldest_kept).await
         {
             tracing::warn!(table = base.name(), %error, "cannot delete old Iceberg metadata; the next commit tries again");

@@ -16,6 +16,7 @@ use crate::draft::Draft;
 use crate::errors::validation;
 use crate::limits::{MANIFEST_ENTRIES_MAX, REQUESTS_CONCURRENT_MAX};
 use crate::manifest::{Content, Entry, Manifest, Status, encode_list, encode_manifest, read_entries, read_list};
+use crate::ownership::mark;
 use crate::predicate::Predicate;
 use crate::scan::applies;
 use crate::snapshot::{Operation, Snapshot};
@@ -79,7 +80,7 @@ impl Manifests {
         if entries.is_empty() {
             return Ok(None);
         }
-        let path = self.table.metadata.metadata_path(&format!("{}-m0.avro", uuid::Uuid::new_v4()));
+        let path = self.table.metadata.metadata_path(&format!("{}-m0.avro", unique_name(&self.table)));
         let (manifest, content) = encode_manifest(&self.table.metadata, &self.snapshot, path, &entries)?;
         Ok(Some(Part { manifest, new: Some((entries, content)) }))
     }
@@ -295,7 +296,7 @@ impl Manifests {
         ];
         summary.extend(described.map(|(key, value)| (key.to_owned(), value)));
         let list =
-            table.metadata.metadata_path(&format!("snap-{}-1-{}.avro", snapshot.snapshot_id, uuid::Uuid::new_v4()));
+            table.metadata.metadata_path(&format!("snap-{}-1-{}.avro", snapshot.snapshot_id, unique_name(&table)));
         contents.push((list.clone(), encode_list(&table.metadata, &snapshot, &manifests)?));
         (snapshot.summary, snapshot.manifest_list) = (summary, Some(list));
 
@@ -310,4 +311,8 @@ impl Manifests {
         draft.add_snapshot(snapshot);
         Ok(Attempt { draft, files })
     }
+}
+
+fn unique_name(table: &Table) -> String {
+    format!("{}{}", uuid::Uuid::new_v4(), mark(&table.metadata))
 }

@@ -152,10 +152,10 @@ impl MirrorTable for IcebergMirror {
                 return Ok(false);
             }
             if self.upserts {
-                let deleted = self.deleted.insert(DeletedTable::of(table));
                 if batch.id == 0 && table.metadata.snapshots.is_empty() {
-                    deleted.clear().await?;
+                    *table = DeletedTable::start(table.clone()).await?;
                 }
+                self.deleted = Some(DeletedTable::of(table));
             }
             self.reruns = 0;
             Ok(true)

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use andiron_connector_api::connector::{ConnectorSession, WriteInput};
 use andiron_iceberg_metadata::catalog::{Catalog, Identifier, Table};
-use andiron_iceberg_metadata::commit::{Change, Epoch};
-use andiron_iceberg_metadata::evolution::Definition;
+use andiron_iceberg_metadata::commit::{Change, Epoch, update};
+use andiron_iceberg_metadata::evolution::{Definition, set_properties};
+use andiron_iceberg_metadata::ownership::mark;
 use andiron_planner::Resolved;
 use andiron_tables::mirror::DELETED_KEYS;
 use andiron_values::types::nullable_schema;
@@ -13,6 +14,9 @@ use andiron_values::{Options, SparkError};
 
 use super::{all_rows, upkeep};
 use crate::{files, types, write};
+
+/// The property of a mirror's table whose deleted keys are in a folder with its [`mark`].
+const HAS_MARKED_FOLDER: &str = "andiron.mirror.marks-deleted-keys";
 
 pub(super) struct DeletedTable {
     catalog: Arc<dyn Catalog>,
@@ -29,14 +33,22 @@ pub(crate) async fn deleted_keys(table: &Table) -> Result<Option<Table>, SparkEr
 impl DeletedTable {
     /// It is opened with the credentials of the mirror's table.
     pub(super) fn of(table: &Table) -> Self {
-        let path = format!("{}/{DELETED_KEYS}", table.metadata.location.trim_end_matches('/'));
+        let suffix = if table.metadata.flag(HAS_MARKED_FOLDER, false) { mark(&table.metadata) } else { String::new() };
+        let path = format!("{}/{DELETED_KEYS}{suffix}", table.metadata.location.trim_end_matches('/'));
         let (catalog, identifier) = andiron_iceberg_metadata::catalogs::at_path(table.io.clone(), &path);
         Self { catalog, identifier, changed: None }
     }
 
-    /// A REST catalog keeps the files of a dropped table, and may give its folder to the next one of that name.
-    pub(super) async fn clear(&self) -> Result<(), SparkError> {
-        self.catalog.drop_table(&self.identifier, false).await.map(drop)
+    /// Leaves a table that has never had rows without deleted keys, and returns its latest version. A REST catalog may have
+    /// given it the folder of a renamed table, whose keys must stay.
+    pub(super) async fn start(mut table: Table) -> Result<Table, SparkError> {
+        if table.catalog.location(&table.identifier).is_none() {
+            let marked = [(HAS_MARKED_FOLDER.to_owned(), true.to_string())];
+            table = update(&table, &|draft| set_properties(draft, marked.clone().into())).await?;
+        }
+        let deleted = Self::of(&table);
+        deleted.catalog.drop_table(&deleted.identifier, false).await?;
+        Ok(table)
     }
 
     async fn load(&self) -> Result<Option<Table>, SparkError> {

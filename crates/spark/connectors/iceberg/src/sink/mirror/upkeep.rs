@@ -1,7 +1,7 @@
 //! What keeps a mirror's table small however long it runs: compaction, expiry of snapshots, and the deletion of files.
 //!
 //! Snapshots expire by their number, so one can expire while a reader still uses it. The files that an expiry frees are
-//! therefore listed in the table's folder `_upkeep`, and deleted later.
+//! therefore listed in the table's folder `_upkeep`, and deleted later. Only files that are surely the table's own are deleted.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -9,6 +9,7 @@ use andiron_connector_api::connector::{ConnectorSession, Pending};
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::maintenance::{self, Expiry, file_name};
 use andiron_iceberg_metadata::metadata::TableMetadata;
+use andiron_iceberg_metadata::ownership::{MIRROR_CREATED, Ownership};
 use andiron_iceberg_metadata::predicate::Predicate;
 use andiron_iceberg_metadata::scan::{ScanFile, plan};
 use andiron_store::Store;
@@ -28,14 +29,10 @@ const FREED: &str = "freed-";
 /// Followed by a time, the name of an empty file that marks the last search for orphans.
 const SEARCHED: &str = "searched-";
 
-/// The property with the time at which a mirror has created the table. Earlier files in its folder may be those of a table
-/// that was renamed, so they are no orphans.
-const CREATED: &str = "andiron.mirror.created-ms";
-
 /// The properties with which a mirror creates a table. Each commit then merges manifests and deletes old metadata.
 pub(super) fn table_properties() -> impl Iterator<Item = (String, String)> {
     let properties = [
-        (CREATED, now_ms().to_string()),
+        (MIRROR_CREATED, now_ms().to_string()),
         ("commit.manifest.min-count-to-merge", 30.to_string()),
         ("commit.manifest.target-size-bytes", (1 << 20).to_string()),
         ("write.metadata.delete-after-commit.enabled", true.to_string()),
@@ -138,29 +135,32 @@ fn expiry_time(metadata: &TableMetadata, now_ms: i64) -> Result<Option<i64>, Spa
     Ok(is_due.then(|| now_ms.saturating_sub(age_ms).max(times.get(count_max - 1).copied().unwrap_or(0))))
 }
 
-fn folder(table: &Table) -> Result<Store, SparkError> {
-    Ok(Store::new(table.io.location(&table.metadata.location)?.join(FOLDER)))
+fn folder(table: &Table, ownership: &Ownership) -> String {
+    format!("{}/{FOLDER}{}", table.metadata.location.trim_end_matches('/'), ownership.suffix())
 }
 
+/// None if no file may be deleted.
+fn deletable(table: &Table) -> Result<Option<Ownership>, SparkError> {
+    Ok(Ownership::of(table)?.filter(|_| maintenance::is_deletable(&table.metadata)))
+}
+
+/// Other branches and staged snapshots are those of other writers, and expire only as the table's properties say.
 async fn expire(table: &Table) -> Result<(), SparkError> {
     let table = table.refresh().await?;
-    let older_than_ms = expiry_time(&table.metadata, now_ms())?;
-    if older_than_ms.is_none() || !maintenance::is_deletable(&table.metadata) {
-        return Ok(());
-    }
-    let (_, freed) = maintenance::free(&table, &Expiry { older_than_ms, ..Expiry::default() }).await?;
+    let main_older_than_ms = expiry_time(&table.metadata, now_ms())?;
+    let Some(ownership) = deletable(&table)?.filter(|_| main_older_than_ms.is_some()) else { return Ok(()) };
+    let (_, freed) = maintenance::free(&table, &Expiry { main_older_than_ms, ..Expiry::default() }).await?;
     let list = serde_json::to_vec(&freed.into_paths()).map_err(SparkError::unexpected)?;
-    folder(&table)?.put_if_absent(&format!("{FREED}{}", now_ms()), list, &[]).await.map(drop)
+    table.io.create(&format!("{}/{FREED}{}", folder(&table, &ownership), now_ms()), list).await
 }
 
 /// Deletes the files that expiries have freed long enough ago, and now and then those that killed runs have left.
 async fn delete(table: &Table) -> Result<(), SparkError> {
+    let table = &table.refresh().await?;
     let metadata = &table.metadata;
-    let folder = folder(table)?;
+    let Some(ownership) = deletable(table)? else { return Ok(()) };
+    let folder = Store::new(table.io.location(&folder(table, &ownership))?);
     let now_ms = now_ms();
-    if !maintenance::is_deletable(metadata) {
-        return Ok(());
-    }
     let freed_age_ms = metadata.property("andiron.mirror.expired-file-age-ms", MIRROR_EXPIRED_FILE_AGE_MS)?;
     let orphan_age_ms = metadata.property("andiron.mirror.orphan-file-age-ms", MIRROR_ORPHAN_AGE_MS)?;
     let age_ms = |name: &str, kind| Some(now_ms.saturating_sub(name.strip_prefix(kind)?.parse().ok()?));
@@ -174,7 +174,9 @@ async fn delete(table: &Table) -> Result<(), SparkError> {
     let lists = names.iter().filter(|name| name.starts_with(FREED));
     let (due, waiting): (Vec<_>, Vec<_>) = lists.partition(|name| age_ms(name, FREED) >= Some(freed_age_ms));
     for name in due {
-        table.io.discard(&listed(name).await?).await;
+        let mut freed = listed(name).await?;
+        freed.retain(|path| ownership.owns_expired(path));
+        table.io.discard(&freed).await;
         folder.discard(name).await;
     }
 
@@ -184,17 +186,17 @@ async fn delete(table: &Table) -> Result<(), SparkError> {
     }
     // The mark comes first, so that a search that fails is not repeated in each round.
     folder.discard_many(&marks).await;
-    folder.put_if_absent(&format!("{SEARCHED}{now_ms}"), Vec::new(), &[]).await?;
+    folder.put_hint(&format!("{SEARCHED}{now_ms}"), Vec::new()).await?;
     let mut spared = HashSet::new();
     for name in waiting {
         spared.extend(listed(name).await?.iter().map(|path| file_name(path).to_owned()));
     }
-    let period_ms = metadata.property(CREATED, i64::MAX)?..now_ms.saturating_sub(orphan_age_ms);
+    let period_ms = metadata.property(MIRROR_CREATED, i64::MAX)?..now_ms.saturating_sub(orphan_age_ms);
     // Whatever else is in the table's folder may be another table, or a checkpoint.
     for part in ["data", "metadata"] {
         let part = format!("{}/{part}", metadata.location.trim_end_matches('/'));
         let mut orphans = maintenance::orphans(table, &part, period_ms.clone()).await?;
-        orphans.retain(|path| !spared.contains(file_name(path)));
+        orphans.retain(|path| ownership.owns_orphan(path) && !spared.contains(file_name(path)));
         table.io.discard(&orphans).await;
     }
     Ok(())

@@ -1,0 +1,83 @@
+//! Which files a table can show to be its own. Upkeep that no statement has asked for deletes no others.
+//!
+//! A folder proves little: a REST catalog gives that of a renamed table to the next table of the name, and a table can
+//! import files from anywhere. So the name of each new file has a mark that is made from the table's UUID.
+
+use andiron_store::{Location, local};
+use andiron_values::SparkError;
+
+use crate::catalog::Table;
+use crate::maintenance::file_name;
+use crate::metadata::TableMetadata;
+
+/// The property with the time at which a mirror has created the table.
+pub const MIRROR_CREATED: &str = "andiron.mirror.created-ms";
+
+/// The part of a file's name that stands for its table. Empty if that has no UUID, as format 1 allows.
+pub fn mark(metadata: &TableMetadata) -> String {
+    let halves = uuid::Uuid::try_parse(&metadata.table_uuid).map(|id| id.as_u64_pair());
+    halves.map_or_else(|_| String::new(), |(high, low)| format!("-t{:016x}", high ^ low))
+}
+
+pub struct Ownership {
+    mark: String,
+    /// The table's location, if its catalog can have no other table there.
+    exclusive_folder: Option<String>,
+}
+
+impl Ownership {
+    /// None for a copy of a table's folder. Its metadata has the UUID, the location and the files of the original.
+    pub fn of(table: &Table) -> Result<Option<Self>, SparkError> {
+        let location = table.metadata.location.trim_end_matches('/');
+        let folder = table.catalog.location(&table.identifier);
+        if let Some(folder) = &folder
+            && !is_same_folder(&table.io.location(folder)?, &table.io.location(location)?)
+        {
+            return Ok(None);
+        }
+        Ok(Some(Self { mark: mark(&table.metadata), exclusive_folder: folder.map(|_| location.to_owned()) }))
+    }
+
+    /// What tells the table's other files in its folder from those of a second table there.
+    pub fn suffix(&self) -> &str {
+        if self.exclusive_folder.is_some() { "" } else { &self.mark }
+    }
+
+    /// For a file that the table has never been known to have.
+    pub fn owns_orphan(&self, path: &str) -> bool {
+        let name = file_name(path);
+        let is_staged_version = name.starts_with(".v") && name.ends_with(".tmp");
+        self.is_marked(path) || is_staged_version && self.is_in_exclusive("/metadata/", path)
+    }
+
+    /// For a file of an expired snapshot. Without the mark it must be where, and named as, the table's writers put it.
+    pub fn owns_expired(&self, path: &str) -> bool {
+        let task = file_name(path).split_once('-').map_or("", |(task, _)| task);
+        let is_of_writer = task.len() == 5 && task.bytes().all(|byte| byte.is_ascii_digit());
+        let has_other_mark = file_name(path).contains("-t");
+        self.is_marked(path)
+            || !has_other_mark
+                && (self.is_in_exclusive("/metadata/", path) || is_of_writer && self.is_in_exclusive("/data/", path))
+    }
+
+    fn is_marked(&self, path: &str) -> bool {
+        !self.mark.is_empty() && file_name(path).contains(&self.mark)
+    }
+
+    fn is_in_exclusive(&self, part: &str, path: &str) -> bool {
+        let below = self.exclusive_folder.as_ref().and_then(|folder| path.strip_prefix(folder));
+        below.is_some_and(|below| below.starts_with(part) && !below.contains("/../"))
+    }
+}
+
+fn is_same_folder(one: &Location, other: &Location) -> bool {
+    match (one, other) {
+        (Location::Local(one), Location::Local(other)) => {
+            local::canonicalize(one).ok() == local::canonicalize(other).ok()
+        }
+        (Location::Remote(one), Location::Remote(other)) => {
+            one.url().authority() == other.url().authority() && one.key() == other.key()
+        }
+        _ => false,
+    }
+}
