@@ -65,7 +65,10 @@ impl Tables {
         let sink = Table::of_endpoint(session, &history.sink).await?;
         for records in history.tables.chunk_by(|one, other| one.path == other.path) {
             let [first, ..] = records else { continue };
-            let table = Table::find(session, &first.format, &first.path).await?;
+            // A sink that was noted by its name may be found only by its location.
+            let names_sink = matches!(&history.sink, Endpoint::Table { name: Some(name), .. } if *name == first.path);
+            let path = sink.as_ref().filter(|_| names_sink).map_or(&first.path, |sink| &sink.path);
+            let table = Table::find(session, &first.format, path).await?;
             // A path has a record for each table that has been there.
             let own = table.found.as_ref().and_then(|found| records.iter().find(|record| record.id == found.id));
 

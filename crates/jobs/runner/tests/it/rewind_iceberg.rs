@@ -56,7 +56,7 @@ async fn expire_snapshots(job: &Job, table: &str) {
 async fn after_random_runs_compactions_and_rewinds_each_row_is_there_once() {
     for seed in 0..std::env::var("ICEBERG_HISTORIES").map_or(4, |count| count.parse().unwrap()) {
         let mut random = Random::new(seed);
-        let (job, _folder) = new_job(1 + seed % 2).await;
+        let (job, _folder) = new_job(1 + seed % 3).await;
         let other = job.sibling("other");
         let jobs = if seed % 4 < 2 { vec![&job] } else { vec![&other, &job] };
         let mut bronze = Vec::new();
@@ -170,4 +170,18 @@ async fn a_mirror_goes_back_with_its_deleted_keys_however_often_it_is_interrupte
     *job.coordinator.checks_left.lock() = None;
     // Only the tombstone that stays keeps an older record of another partition out.
     assert_eq!(mirror("('b', 'late', 1, 2), ('c', 'late', 1, 3)", "p = 1").await, ["a x", "c late"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_that_was_created_again_can_only_be_filled_from_the_start() {
+    let (job, _folder) = new_job(2).await;
+    let time_ms = fill_silver(&job, 1).await;
+    fill_silver(&job, 2).await;
+    job.sql("DROP TABLE lake.db.silver").await;
+    job.sql("CREATE TABLE lake.db.silver (id INT, run INT) USING iceberg").await;
+    assert!(refusal(&job, time_ms).await.contains("was deleted or replaced"));
+
+    job.rewind("start", 0).await.unwrap();
+    fill_silver(&job, 3).await;
+    assert_eq!(rows(&job, "silver").await, ["1 3", "2 3", "3 3"]);
 }

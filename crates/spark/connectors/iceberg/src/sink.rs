@@ -15,7 +15,7 @@ use andiron_values::{Options, SparkError};
 
 pub(crate) use self::mirror::deleted_keys;
 use crate::files::settings::Settings;
-use crate::{files, reference, write};
+use crate::{files, reference, rewind, write};
 
 /// The sink of one query; `request.path` is the reference.
 pub(crate) async fn open(
@@ -71,6 +71,7 @@ impl MicroBatchSink for IcebergSink {
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
             self.table = self.table.refresh().await?;
+            rewind::note_sink(batch.session, &self.table).await?;
             if is_written(batch, &self.table) {
                 return Ok(None);
             }
