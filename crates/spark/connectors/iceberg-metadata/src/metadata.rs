@@ -13,7 +13,7 @@ use crate::Properties;
 use crate::errors::{damaged, validation};
 use crate::partition::{FIRST_FIELD_ID, PartitionField, PartitionSpec, SortOrder};
 use crate::schema::{Field, Schema, Type};
-use crate::snapshot::{HistoryEntry, MAIN, MetadataLogEntry, Reference, Snapshot};
+use crate::snapshot::{HistoryEntry, MAIN, MetadataLogEntry, Operation, Reference, Snapshot};
 
 /// The lists of files with statistics, which belong to snapshots.
 pub(crate) const STATISTICS: [&str; 2] = ["statistics", "partition-statistics"];
@@ -124,6 +124,13 @@ impl TableMetadata {
         }
         if self.default_sort_order_id == 0 && self.sort_orders.iter().all(|order| order.order_id != 0) {
             self.sort_orders.push(SortOrder::default());
+        }
+
+        // As in Iceberg, a summary that names no operation is that of an overwrite.
+        for snapshot in &mut self.snapshots {
+            if !snapshot.summary.is_empty() && !snapshot.summary.contains_key("operation") {
+                Arc::make_mut(snapshot).summary.insert("operation".to_owned(), Operation::Overwrite.name().to_owned());
+            }
         }
 
         self.current_snapshot_id = self.current_snapshot_id.filter(|id| *id != -1);
