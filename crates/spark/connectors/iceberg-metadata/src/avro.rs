@@ -7,9 +7,12 @@ use andiron_codecs::avro::Container;
 use andiron_codecs::input::{DecodeError, Input, Read};
 use andiron_schemas::avro::{DataField, DataKind, DataSchema};
 use andiron_values::SparkError;
+use serde_json::Value as Json;
 
 use crate::errors::damaged;
 use crate::limits::AVRO_DEPTH_MAX;
+use crate::schema::{Field, Type};
+use crate::value::Value;
 
 #[derive(Debug)]
 pub(crate) enum Datum<'a> {
@@ -29,7 +32,7 @@ pub(crate) enum Datum<'a> {
 pub(crate) fn records<T>(
     content: &[u8],
     path: &str,
-    convert: &dyn Fn(&Datum<'_>) -> Result<T, String>,
+    convert: &mut dyn FnMut(&Datum<'_>) -> Result<T, String>,
 ) -> Result<Vec<T>, SparkError> {
     let mut container = Container::open(Ok(Cursor::new(content)), path.to_owned())?;
     let mut records = Vec::new();
@@ -44,6 +47,60 @@ pub(crate) fn records<T>(
         }
     }
     Ok(records)
+}
+
+/// Takes the values of one record, or returns the reason why they are invalid.
+pub type Visitor<'a> = &'a mut dyn FnMut(Vec<Option<Value>>) -> Result<(), String>;
+
+/// Reads some fields of each record of a delete file. They are found by their ids, also in structs.
+pub fn visit_rows(content: &[u8], path: &str, fields: &[Field], visit: Visitor<'_>) -> Result<(), SparkError> {
+    let container = Container::open(Ok(Cursor::new(content)), path.to_owned())?;
+    let schema: Json = serde_json::from_str(&container.schema.text).map_err(|why| damaged(path, why))?;
+    let names = fields.iter().map(|Field { id, .. }| {
+        names_to(&schema, *id).ok_or_else(|| damaged(path, format!("it has no field with the id {id}")))
+    });
+    let names = names.collect::<Result<Vec<_>, _>>()?;
+
+    let mut row = |record: &Datum<'_>| {
+        let data = names.iter().map(|names| names.iter().fold(record, |parent, name| parent.get(name)));
+        visit(data.zip(fields).map(|(datum, field)| value(datum, &field.field_type)).collect::<Result<_, _>>()?)
+    };
+    records(content, path, &mut row).map(drop)
+}
+
+/// The names that lead from a record to the field with an id.
+fn names_to(schema: &Json, id: i32) -> Option<Vec<&str>> {
+    if let Json::Array(branches) = schema {
+        return branches.iter().find_map(|branch| names_to(branch, id));
+    }
+    schema["fields"].as_array()?.iter().find_map(|field| {
+        let mut names = if field["field-id"] == id { Vec::new() } else { names_to(&field["type"], id)? };
+        names.insert(0, field["name"].as_str()?);
+        Some(names)
+    })
+}
+
+pub(crate) fn value(datum: &Datum<'_>, of: &Type) -> Result<Option<Value>, String> {
+    let value = match (datum, of) {
+        (Datum::Null, _) | (_, Type::Unknown) => return Ok(None),
+        (Datum::Boolean(value), Type::Boolean) => Some(Value::Boolean(*value)),
+        (Datum::Long(_), Type::Int | Type::Date) => datum.int().map(Value::Int),
+        // The result of an unknown transform.
+        (Datum::Long(value), Type::String) => Some(Value::String(value.to_string())),
+        (Datum::Long(value), Type::Long | Type::Time | Type::Timestamp | Type::TimestampTz)
+        | (Datum::Long(value), Type::TimestampNs | Type::TimestampTzNs) => Some(Value::Long(*value)),
+        (Datum::Float(value), Type::Float) => Some(Value::Float(*value)),
+        (Datum::Float(value), Type::Double) => Some(Value::Double(f64::from(*value))),
+        (Datum::Double(value), Type::Double) => Some(Value::Double(*value)),
+        (Datum::Bytes(text), Type::Uuid) if let Ok(id) = uuid::Uuid::try_parse_ascii(text) => {
+            Some(Value::Bytes(id.into()))
+        }
+        (Datum::Bytes(bytes), Type::Decimal { .. } | Type::String | Type::Uuid | Type::Fixed(_) | Type::Binary) => {
+            Value::from_bytes(bytes, of)
+        }
+        _ => None,
+    };
+    value.map(Some).ok_or_else(|| format!("a value is no {of}"))
 }
 
 fn bytes<'a>(input: &mut Input<'a>) -> Read<&'a [u8]> {

@@ -1,7 +1,7 @@
 //! An Iceberg table without its rows: metadata, manifests, the planning of scans, commits and catalogs. The format is
 //! that of Iceberg's specification. Versions 1 to 3 are read, and 1 and 2 are written.
 
-mod avro;
+pub mod avro;
 pub mod catalog;
 pub mod catalogs;
 pub mod commit;

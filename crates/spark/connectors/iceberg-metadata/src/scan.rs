@@ -13,7 +13,12 @@ use crate::predicate::{Extent, Predicate};
 use crate::snapshot::Snapshot;
 
 /// The id of the column `file_path` in a file of position deletes.
-const PATH_ID: i32 = 2_147_483_546;
+pub const PATH_ID: i32 = 2_147_483_546;
+/// That of its column `pos`.
+pub const POSITION_ID: i32 = 2_147_483_545;
+
+/// The format of delete files that are not in Parquet.
+pub const AVRO: &str = "AVRO";
 
 /// The format of a file with deletion vectors.
 pub const PUFFIN: &str = "PUFFIN";

@@ -204,7 +204,13 @@ impl TableScan {
                 plans.push(listed::plan(reader, files, output, state, filters, planning).await?);
             }
             if !joined.is_empty() {
-                let rows = equality::remaining(reader, joined, &output).map_err(SparkError::into_datafusion)?;
+                // Another condition could fail for a deleted row.
+                let is_comparison = |filter: &&Expr| {
+                    filters::convert(state, &|name| reader.column(name), std::slice::from_ref(filter)).1
+                };
+                let filter = filters.iter().filter(is_comparison).cloned().reduce(Expr::and);
+                let rows =
+                    equality::remaining(reader, joined, &output, filter).await.map_err(SparkError::into_datafusion)?;
                 plans.push(state.create_physical_plan(&rows).await?);
             }
             UnionExec::try_new(plans)

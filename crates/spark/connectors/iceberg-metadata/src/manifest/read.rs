@@ -11,7 +11,6 @@ use crate::errors::damaged;
 use crate::partition::PartitionSpec;
 use crate::schema::{Schema, Type};
 use crate::snapshot::Snapshot;
-use crate::value::Value;
 
 const STATUS_NAMES: [&str; 3] = ["existing", "added", "deleted"];
 
@@ -19,7 +18,7 @@ const STATUS_NAMES: [&str; 3] = ["existing", "added", "deleted"];
 pub fn read_list<'a>(table: &'a Table, snapshot: &'a Snapshot) -> Pending<'a, Vec<Manifest>> {
     Box::pin(async move {
         let Some(path) = &snapshot.manifest_list else { return unlisted(table, snapshot).await };
-        let manifests = avro::records(&table.io.read(path).await?, path, &manifest)?;
+        let manifests = avro::records(&table.io.read(path).await?, path, &mut manifest)?;
         // A file that is cut off after its header is valid Avro.
         if manifests.is_empty() && snapshot.count("total-data-files") > Some(0) {
             return Err(damaged(path, "it lists no manifest, but the snapshot has files"));
@@ -82,7 +81,7 @@ pub fn read_entries<'a>(table: &'a Table, manifest: &'a Manifest) -> Pending<'a,
         let spec = table.metadata.spec_by_id(*spec_id);
         let spec = spec.ok_or_else(|| damaged(path, format!("the table has no partition spec {spec_id}")))?;
         let content = table.io.read(path).await?;
-        let read = |types: Vec<Type>| avro::records(&content, path, &|record| entry(record, manifest, &types));
+        let read = |types: Vec<Type>| avro::records(&content, path, &mut |record| entry(record, manifest, &types));
         // REPLACE TABLE may have given a source another type. The snapshots before it must still expire.
         let entries = read(table.metadata.partition_types(spec))
             .or_else(|error| earlier_types(table, spec).into_iter().find_map(|types| read(types).ok()).ok_or(error))?;
@@ -142,7 +141,7 @@ fn data_file(record: &Datum<'_>, spec_id: i32, types: &[Type]) -> Result<DataFil
         path: record.required("file_path", Datum::text)?,
         format: record.required("file_format", Datum::text)?.to_ascii_uppercase(),
         spec_id,
-        partition: values.iter().zip(types).map(|(value, of)| partition_value(value, of)).collect::<Result<_, _>>()?,
+        partition: values.iter().zip(types).map(|(value, of)| avro::value(value, of)).collect::<Result<_, _>>()?,
         record_count: record.required("record_count", Datum::size)?,
         size: record.required("file_size_in_bytes", Datum::size)?,
         column_sizes: record.get("column_sizes").by_id(Datum::long),
@@ -160,27 +159,4 @@ fn data_file(record: &Datum<'_>, spec_id: i32, types: &[Type]) -> Result<DataFil
         content_offset: record.get("content_offset").size(),
         content_size: record.get("content_size_in_bytes").size(),
     })
-}
-
-fn partition_value(datum: &Datum<'_>, of: &Type) -> Result<Option<Value>, String> {
-    let value = match (datum, of) {
-        (Datum::Null, _) | (_, Type::Unknown) => return Ok(None),
-        (Datum::Boolean(value), Type::Boolean) => Some(Value::Boolean(*value)),
-        (Datum::Long(_), Type::Int | Type::Date) => datum.int().map(Value::Int),
-        // The result of an unknown transform.
-        (Datum::Long(value), Type::String) => Some(Value::String(value.to_string())),
-        (Datum::Long(value), Type::Long | Type::Time | Type::Timestamp | Type::TimestampTz)
-        | (Datum::Long(value), Type::TimestampNs | Type::TimestampTzNs) => Some(Value::Long(*value)),
-        (Datum::Float(value), Type::Float) => Some(Value::Float(*value)),
-        (Datum::Float(value), Type::Double) => Some(Value::Double(f64::from(*value))),
-        (Datum::Double(value), Type::Double) => Some(Value::Double(*value)),
-        (Datum::Bytes(text), Type::Uuid) if let Ok(id) = uuid::Uuid::try_parse_ascii(text) => {
-            Some(Value::Bytes(id.into()))
-        }
-        (Datum::Bytes(bytes), Type::Decimal { .. } | Type::String | Type::Uuid | Type::Fixed(_) | Type::Binary) => {
-            Value::from_bytes(bytes, of)
-        }
-        _ => None,
-    };
-    value.map(Some).ok_or_else(|| format!("a partition value is no {of}"))
 }

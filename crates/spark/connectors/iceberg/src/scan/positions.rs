@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::error::Error;
 use std::fmt::Display;
 
+use andiron_iceberg_metadata::avro::visit_rows;
 use andiron_iceberg_metadata::io::FileIo;
 use andiron_iceberg_metadata::limits::REQUESTS_CONCURRENT_MAX;
 use andiron_iceberg_metadata::manifest::{Content, DataFile};
-use andiron_iceberg_metadata::scan::{PUFFIN, ScanFile};
+use andiron_iceberg_metadata::scan::{AVRO, PATH_ID, POSITION_ID, PUFFIN, ScanFile};
+use andiron_iceberg_metadata::schema::{Field, Type};
+use andiron_iceberg_metadata::value::Value;
 use andiron_store::blocking;
 use andiron_values::{Exception, SparkError};
 use arrow::array::AsArray as _;
@@ -64,7 +67,10 @@ async fn read_file(
     }
 
     let name = path.to_owned();
-    let mut found = blocking(move || listed(content.into()).map_err(|why| unreadable(&name, why))).await?;
+    let mut found = match delete.format.as_str() {
+        AVRO => blocking(move || listed_in_avro(&content, &name)).await?,
+        _ => blocking(move || listed(content.into()).map_err(|why| unreadable(&name, why))).await?,
+    };
     Ok(uses.iter().filter_map(|(index, _)| Some((*index, found.remove(&files[*index].data.file.path)?))).collect())
 }
 
@@ -81,6 +87,20 @@ fn vector(file: &[u8], delete: &DataFile) -> Option<RoaringTreemap> {
         return None;
     }
     RoaringTreemap::deserialize_from(data.strip_prefix(&MAGIC)?).ok().filter(|it| it.len() == delete.record_count)
+}
+
+fn listed_in_avro(content: &[u8], path: &str) -> Result<Positions, SparkError> {
+    let fields =
+        [Field::new(PATH_ID, "file_path", true, Type::String), Field::new(POSITION_ID, "pos", true, Type::Long)];
+    let mut found = Positions::new();
+    visit_rows(content, path, &fields, &mut |row| {
+        let Ok([Some(Value::String(path)), Some(Value::Long(position @ 0..))]) = <[_; 2]>::try_from(row) else {
+            return Err("a path or a position is invalid".to_owned());
+        };
+        found.entry(path).or_default().insert(position.cast_unsigned());
+        Ok(())
+    })?;
+    Ok(found)
 }
 
 fn listed(content: Bytes) -> Result<Positions, Box<dyn Error>> {

@@ -14,7 +14,7 @@ use andiron_iceberg_metadata::errors::validation;
 use andiron_iceberg_metadata::evolution::{NAME_MAPPING, partition_fields};
 use andiron_iceberg_metadata::manifest::{Content, DataFile, Entry};
 use andiron_iceberg_metadata::partition::PartitionField;
-use andiron_iceberg_metadata::scan::PUFFIN;
+use andiron_iceberg_metadata::scan::{AVRO, PUFFIN};
 use andiron_iceberg_metadata::schema::{Field, Schema, Type};
 use andiron_iceberg_metadata::transform::Transform;
 use andiron_iceberg_metadata::value::Value;
@@ -195,9 +195,9 @@ pub(super) fn check_readable(file: &DataFile) -> Result<(), SparkError> {
     if file.key_metadata.is_some() {
         return Err(SparkError::unsupported(format!("Iceberg's encryption, which {path} uses")));
     }
-    match format == "PARQUET" || (format == PUFFIN && *content == Content::PositionDeletes) {
-        true => Ok(()),
-        false => Err(SparkError::unsupported(format!("{format} files in an Iceberg table, such as {path}"))),
+    match (format.as_str(), content) {
+        ("PARQUET", _) | (AVRO | PUFFIN, Content::PositionDeletes) | (AVRO, Content::EqualityDeletes) => Ok(()),
+        _ => Err(SparkError::unsupported(format!("{format} files in an Iceberg table, such as {path}"))),
     }
 }
 
