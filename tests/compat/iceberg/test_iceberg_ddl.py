@@ -148,7 +148,7 @@ def test_properties_show_the_order_the_keys_and_the_snapshot(ice, new):
 
 
 @pytest.mark.parametrize("clauses, message", [
-    ("(a int) USING iceberg TBLPROPERTIES ('format-version' = '3')", "not supported: writing Iceberg's format version 3"),
+    ("(a int) USING iceberg TBLPROPERTIES ('format-version' = '4')", "not supported: writing Iceberg's format version 4"),
     ("(a int) USING iceberg TBLPROPERTIES ('format-version' = '0')", "Unsupported format version: v0"),
     ("(a int) USING orc", "not supported: Iceberg's data files in the format orc"),
     ("(a int) USING iceberg TBLPROPERTIES ('write.format.default' = 'avro')", "not supported: Iceberg's data files in the format avro"),
@@ -177,7 +177,7 @@ def test_a_refused_change_commits_nothing(ice, new):
     table, folder = new
     ice.sql(f"CREATE TABLE {table} (id int) USING iceberg")
     for change, message in [
-        ("SET TBLPROPERTIES (k = 'v', 'format-version' = '3')", "format version 3"),
+        ("SET TBLPROPERTIES (k = 'v', 'format-version' = '4')", "format version 4"),
         ("SET TBLPROPERTIES ('write.format.default' = 'orc')", "format orc"),
         ("SET TBLPROPERTIES ('sort-order' = 'id')", "reserved table property"),
         ("SET TBLPROPERTIES ('current-snapshot-id' = '1')", "unknown snapshot id: 1"),

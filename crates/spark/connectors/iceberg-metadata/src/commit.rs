@@ -21,7 +21,7 @@ use crate::Properties;
 use crate::catalog::{CommitError, Pending, Table};
 use crate::draft::Draft;
 use crate::errors::validation;
-use crate::manifest::{DataFile, Entry, Manifest};
+use crate::manifest::{Content, DataFile, Entry, Manifest};
 use crate::metadata::TableMetadata;
 use crate::predicate::Predicate;
 use crate::snapshot::{Operation, Snapshot};
@@ -107,6 +107,13 @@ impl Change<'_> {
                 return Err(validation(format!("The schema or spec of {} has changed during the write", base.name())));
             }
             edit(&mut draft)?;
+        }
+        // Rows that were copied without ids would lose those that they have got meanwhile.
+        if let Removal::Files(files) = &self.removed
+            && base.metadata.next_row_id.unwrap_or(0) > read.metadata.next_row_id.unwrap_or(0)
+            && files.iter().any(|it| it.file.content == Content::Data && it.file.first_row_id.is_none())
+        {
+            return Err(validation(format!("The rows of {} have got their ids during the write", base.name())));
         }
         conflicts::check(&base, self).await?;
 

@@ -54,6 +54,9 @@ impl Draft {
         if format_version > before {
             self.updates.push(json!({"action": "upgrade-format-version", "format-version": format_version}));
         }
+        if self.metadata.has_row_lineage() {
+            self.metadata.next_row_id.get_or_insert(0);
+        }
         self.metadata.check_writable()
     }
 
@@ -140,6 +143,9 @@ impl Draft {
         let id = snapshot.snapshot_id;
         self.updates.push(json!({"action": "add-snapshot", "snapshot": snapshot}));
         self.metadata.last_sequence_number = snapshot.sequence_number;
+        if let Some((first, count)) = snapshot.first_row_id.zip(snapshot.added_rows) {
+            self.metadata.next_row_id = Some(first + count);
+        }
         self.metadata.snapshots.push(Arc::new(snapshot));
         self.set_current_snapshot(id);
     }

@@ -1,5 +1,5 @@
 //! An Iceberg table without its rows: metadata, manifests, the planning of scans, commits and catalogs. The format is
-//! that of Iceberg's specification. Versions 1 to 3 are read, and 1 and 2 are written.
+//! that of Iceberg's specification. Versions 1 to 3 are read and written.
 
 pub mod avro;
 pub mod catalog;

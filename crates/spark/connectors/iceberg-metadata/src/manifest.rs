@@ -12,6 +12,9 @@ pub use self::read::{read_entries, read_list};
 pub(crate) use self::write::{encode_list, encode_manifest};
 use crate::partition::Partition;
 
+/// The format of a file with deletion vectors.
+pub const PUFFIN: &str = "PUFFIN";
+
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Content {
     #[default]
@@ -43,11 +46,22 @@ pub struct DataFile {
     pub split_offsets: Vec<i64>,
     pub equality_ids: Vec<i32>,
     pub sort_order_id: Option<i32>,
-    /// As stored, without inheritance.
+    /// With what it inherits from its manifest. None until a snapshot of format 3 has the file.
     pub first_row_id: Option<i64>,
     pub referenced_data_file: Option<String>,
     pub content_offset: Option<u64>,
     pub content_size: Option<u64>,
+}
+
+impl DataFile {
+    pub fn is_deletion_vector(&self) -> bool {
+        self.format == PUFFIN
+    }
+
+    /// Tells it from the other files of a snapshot. Several deletion vectors can have one path.
+    pub fn key(&self) -> (&str, Option<u64>) {
+        (&self.path, self.content_offset)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

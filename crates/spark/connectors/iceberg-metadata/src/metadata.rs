@@ -52,6 +52,9 @@ pub struct TableMetadata {
     pub snapshot_log: Vec<HistoryEntry>,
     #[serde(default)]
     pub metadata_log: Vec<MetadataLogEntry>,
+    /// The first row id that no snapshot has assigned. Only format 3 has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_row_id: Option<i64>,
     /// The other members, which a commit keeps.
     #[serde(flatten)]
     pub other: Map<String, Json>,
@@ -86,6 +89,7 @@ impl TableMetadata {
             default_sort_order_id: order.order_id,
             sort_orders: vec![order],
             properties,
+            next_row_id: (format_version >= 3).then_some(0),
             ..Self::default()
         }
     }
@@ -126,6 +130,10 @@ impl TableMetadata {
             self.sort_orders.push(SortOrder::default());
         }
 
+        if self.has_row_lineage() {
+            let ends = self.snapshots.iter().filter_map(|it| it.first_row_id?.checked_add(it.added_rows?));
+            self.next_row_id = self.next_row_id.max(ends.max()).or(Some(0));
+        }
         // As in Iceberg, a summary that names no operation is that of an overwrite.
         for snapshot in &mut self.snapshots {
             if !snapshot.summary.is_empty() && !snapshot.summary.contains_key("operation") {
@@ -168,9 +176,17 @@ impl TableMetadata {
                 schema: self.schema(),
                 partition_spec: &self.spec().fields,
             }),
+            3.. if self.current_snapshot_id.is_none() => serde_json::to_value(self).and_then(|mut json| {
+                json["current-snapshot-id"] = Json::Null;
+                serde_json::to_vec(&json)
+            }),
             _ => serde_json::to_vec(self),
         };
         content.map_err(SparkError::unexpected)
+    }
+
+    pub fn has_row_lineage(&self) -> bool {
+        self.format_version >= 3
     }
 
     pub fn schema(&self) -> &Schema {
@@ -255,7 +271,10 @@ impl TableMetadata {
 
     /// Refuses a table that can only be read. Writers call this before they write a file.
     pub fn check_writable(&self) -> Result<(), SparkError> {
-        if self.format_version > 2 {
+        if self.other.get("encryption-keys").and_then(Json::as_array).is_some_and(|keys| !keys.is_empty()) {
+            return Err(SparkError::unsupported("writing an Iceberg table with encryption keys"));
+        }
+        if self.format_version > 3 {
             return Err(SparkError::unsupported(format!("writing Iceberg's format version {}", self.format_version)));
         }
         Ok(())

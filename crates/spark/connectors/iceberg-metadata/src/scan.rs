@@ -20,9 +20,6 @@ pub const POSITION_ID: i32 = 2_147_483_545;
 /// The format of delete files that are not in Parquet.
 pub const AVRO: &str = "AVRO";
 
-/// The format of a file with deletion vectors.
-pub const PUFFIN: &str = "PUFFIN";
-
 /// A data file, and the delete files that a reader must apply to it.
 #[derive(Debug, Clone)]
 pub struct ScanFile {
@@ -140,8 +137,9 @@ impl<'a> Deletes<'a> {
         let candidates = scopes.iter().filter_map(|scope| self.by_scope.get(scope)).flatten().copied();
         let mut deletes = Vec::from_iter(candidates.filter(|delete| overlaps(self.table, delete, data)).cloned());
         // A deletion vector includes all earlier position deletes of its file.
-        if deletes.iter().any(|delete| delete.file.format == PUFFIN) {
-            deletes.retain(|delete| delete.file.format == PUFFIN || delete.file.content == Content::EqualityDeletes);
+        if deletes.iter().any(|delete| delete.file.is_deletion_vector()) {
+            deletes
+                .retain(|delete| delete.file.is_deletion_vector() || delete.file.content == Content::EqualityDeletes);
         }
         deletes
     }

@@ -19,7 +19,7 @@ use andiron_values::{Options, SparkError};
 use futures::StreamExt as _;
 
 pub(crate) use self::procedure::rewrite_data_files;
-use crate::{files, scan};
+use crate::{files, lineage, scan};
 
 pub(crate) fn file_size(file: &ScanFile) -> i64 {
     file.data.file.size.cast_signed()
@@ -79,13 +79,13 @@ impl<'a> Compaction<'a> {
     /// Writes the rows of some files in one task.
     async fn rewrite(&self, group: &[ScanFile]) -> Result<Vec<DataFile>, SparkError> {
         let Self { session, read, .. } = *self;
-        let mut rows = session.table(scan::of_files(read, group.to_vec(), None)?, &[])?;
+        let mut rows = session.table(scan::to_copy(read, group.to_vec())?, &[])?;
         if !self.z_order.is_empty() {
             let count = group.iter().map(|file| file.data.file.record_count).sum();
             rows = in_z_order(session, rows, &self.z_order, count).await?;
         }
         let rows = in_one_task(WriteInput::new(session, &rows).await?);
-        let mut written = files::write(session, read, &self.sorted, rows, &self.options).await?;
+        let mut written = files::write(session, read, &lineage::for_copies(&self.sorted), rows, &self.options).await?;
         files::forget_footers(session, read, group);
         if !read.metadata.sort_orders.contains(self.sorted.sort_order()) {
             written.iter_mut().for_each(|file| file.sort_order_id = Some(0));

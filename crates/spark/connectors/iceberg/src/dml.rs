@@ -52,7 +52,8 @@ async fn delete_rows(rewrite: Rewrite<'_>, condition: &Expr) -> Result<Table, Sp
     let changed = rewrite.files_with(others, condition).await?;
     let mut added = Vec::new();
     if !changed.is_empty() {
-        let remaining = rewrite.session.resolved_over(rewrite.rows(&changed)?, |rows| filtered(rows, fails(condition)));
+        let remaining =
+            rewrite.session.resolved_over(rewrite.rows_to_copy(&changed)?, |rows| filtered(rows, fails(condition)));
         added = rewrite.write(remaining.await?).await?;
     }
     removed.extend(changed);
@@ -95,7 +96,7 @@ async fn update_rows(
     let removed = rewrite.files_with(rewrite.files(&filter).await?, condition).await?;
     let mut added = Vec::new();
     if !removed.is_empty() {
-        added = rewrite.write(new(rewrite.rows(&removed)?).await?).await?;
+        added = rewrite.write(new(rewrite.rows_to_copy(&removed)?).await?).await?;
     }
     commit(&rewrite.table, &rewrite.change(filter, removed, added)).await
 }

@@ -6,6 +6,7 @@ mod keys;
 mod metrics;
 pub(crate) mod settings;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -151,8 +152,8 @@ pub(crate) struct IcebergWriter {
     target: Target,
     files: Arc<NewFiles>,
     columns: SchemaRef,
-    /// The types of Parquet's columns.
-    leaves: Vec<Type>,
+    /// The types of the fields without children, by their ids.
+    leaves: BTreeMap<i32, Type>,
     options: ArrowWriterOptions,
 }
 
@@ -165,14 +166,18 @@ impl IcebergWriter {
         if fields.is_empty() {
             return Err(SparkError::unsupported("writing an Iceberg table without columns"));
         }
+        if let Some(field) = target.schema.all_fields().find(|field| field.field_type == Type::Unknown) {
+            return Err(SparkError::unsupported(format!("writing Iceberg's type unknown, which {} has", field.name)));
+        }
         let schema = columns::parquet_schema(fields).map_err(encoding_error)?;
         let properties = target.encoding.properties(&schema)?;
         let properties = properties.set_statistics_truncate_length(Some(target.modes.footer_bytes()));
         let options = writer_options(properties).with_parquet_schema(schema);
 
         let columns = columns::stored_rows(&RecordBatch::new_empty(types::to_arrow(&target.schema)?), fields)?.schema();
-        let leaves = target.schema.all_fields().map(|field| &field.field_type).filter(|it| !it.is_nested());
-        Ok(Self { leaves: leaves.cloned().collect(), target, files, columns, options })
+        let leaves = target.schema.all_fields().filter(|field| !field.field_type.is_nested());
+        let leaves = leaves.map(|field| (field.id, field.field_type.clone())).collect();
+        Ok(Self { leaves, target, files, columns, options })
     }
 }
 

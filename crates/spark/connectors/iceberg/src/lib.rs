@@ -3,10 +3,12 @@
 mod alter;
 mod compaction;
 mod create;
+mod defaults;
 mod details;
 mod dml;
 mod files;
 mod limits;
+mod lineage;
 mod metadata_tables;
 mod options;
 mod procedures;

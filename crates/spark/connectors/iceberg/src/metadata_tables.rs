@@ -129,14 +129,6 @@ async fn list(table: Table, snapshot: Arc<Snapshot>) -> Result<Vec<Listed>, Spar
     Ok(read_list(&table, &snapshot).await?.into_iter().map(|manifest| (manifest, snapshot.snapshot_id)).collect())
 }
 
-/// In format 3, the files without a first row id count on from that of their manifest.
 async fn entries(table: Table, manifest: Manifest) -> Result<Vec<Entry>, SparkError> {
-    let mut entries = read_entries(&table, &manifest).await?;
-    if let Some(mut next) = manifest.first_row_id {
-        for entry in entries.iter_mut().filter(|entry| entry.is_live() && entry.file.first_row_id.is_none()) {
-            Arc::make_mut(&mut entry.file).first_row_id = Some(next);
-            next = next.saturating_add_unsigned(entry.file.record_count);
-        }
-    }
-    Ok(entries)
+    read_entries(&table, &manifest).await
 }

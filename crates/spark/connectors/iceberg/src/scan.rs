@@ -2,15 +2,18 @@
 
 mod equality;
 mod filters;
+mod inherited;
 mod options;
 mod positions;
 mod reader;
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use andiron_connector_api::connector::{ConnectorSession, FileProperty, Pending};
 use andiron_files::parquet::listed::{self, Planning};
+use andiron_functions::scalar::effects::Effects;
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::limits::REQUESTS_CONCURRENT_MAX;
 use andiron_iceberg_metadata::predicate::Predicate;
@@ -31,6 +34,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 
 pub(crate) use self::options::{TIME_TRAVEL, time_travel};
 use self::reader::{Added, FileRows, Reader};
+use crate::lineage::{self, LAST_UPDATED, ROW_ID};
 
 /// A batch read with its options.
 pub(crate) async fn open(
@@ -67,6 +71,16 @@ pub(crate) fn of_files(
     Ok(Arc::new(TableScan { reader, files: Arc::new(Files::Listed(files)) }))
 }
 
+/// [`of_files`] with the columns of [`lineage::for_copies`].
+pub(crate) fn to_copy(table: &Table, files: Vec<ScanFile>) -> Result<Arc<dyn TableProvider>, SparkError> {
+    let mut reader = Reader::new(table.clone(), table.metadata.schema().fields.clone())?;
+    if table.metadata.has_row_lineage() {
+        lineage::check_names(&table.metadata)?;
+        reader = reader.with(ROW_ID, Added::RowId)?.with(LAST_UPDATED, Added::LastUpdated)?;
+    }
+    Ok(Arc::new(TableScan { reader, files: Arc::new(Files::Listed(files)) }))
+}
+
 /// The current columns, against which an expression can be resolved.
 pub(crate) fn without_rows(session: &dyn ConnectorSession, table: &Table) -> Result<Resolved, SparkError> {
     session.table(of_files(table, Vec::new(), None)?, &[])
@@ -93,6 +107,9 @@ pub(crate) fn with_file_property(
     name: &str,
 ) -> Result<Option<Arc<dyn TableProvider>>, SparkError> {
     let Some(TableScan { reader, files }) = (table as &dyn Any).downcast_ref() else { return Ok(None) };
+    if matches!(property, FileProperty::Column(ROW_ID | LAST_UPDATED)) && !reader.table.metadata.has_row_lineage() {
+        return Ok(None);
+    }
     Ok(Some(Arc::new(TableScan { reader: reader.clone().with(name, added(property)?)?, files: Arc::clone(files) })))
 }
 
@@ -110,6 +127,8 @@ fn added(property: FileProperty) -> Result<Added, SparkError> {
         FileProperty::Column("_pos") => Added::Position,
         FileProperty::Column("_spec_id") => Added::SpecId,
         FileProperty::Column("_partition") => Added::Partition,
+        FileProperty::Column(ROW_ID) => Added::RowId,
+        FileProperty::Column(LAST_UPDATED) => Added::LastUpdated,
         FileProperty::Column(name) => return Err(SparkError::unsupported(format!("Iceberg's metadata column {name}"))),
     })
 }
@@ -172,6 +191,24 @@ impl TableScan {
         }
     }
 
+    /// Plans the scan of columns among which are those of row lineage.
+    fn with_lineage<'a>(&'a self, state: &'a dyn Session, output: SchemaRef, filters: &'a [Expr]) -> Planned<'a> {
+        Box::pin(async move {
+            let reader = inherited::with_sources(&self.reader).map_err(SparkError::into_datafusion)?;
+            let values = inherited::values(&reader, &output)?;
+            let names = BTreeSet::from_iter(values.iter().flat_map(Expr::column_refs).map(|it| it.name.clone()));
+            let mut projection =
+                names.iter().map(|name| reader.schema.index_of(name)).collect::<Result<Vec<_>, _>>()?;
+            projection.sort_unstable();
+            let mut filters = filters.to_vec();
+            filters.retain(|filter| filter.column_refs().iter().all(|column| names.contains(&column.name)));
+
+            let sources = Self { reader, files: Arc::clone(&self.files) };
+            let scan = sources.planned(state, Some(&projection), &filters, None).await?;
+            reader::projected(scan, values, &output, state)
+        })
+    }
+
     fn planned<'a>(
         &'a self,
         state: &'a dyn Session,
@@ -181,6 +218,9 @@ impl TableScan {
     ) -> Planned<'a> {
         Box::pin(async move {
             let (reader, output) = (&self.reader, project_schema(&self.reader.schema, projection)?);
+            if output.fields().iter().any(|field| inherited::is_computed(reader, field.name())) {
+                return self.with_lineage(state, output, filters).await;
+            }
             let (filter, _) = filters::convert(state, &|name| reader.column(name), filters);
             let files = self.select(&filter).await.map_err(SparkError::into_datafusion)?;
             let deleted = positions::read(&reader.table.io, &files).await.map_err(SparkError::into_datafusion)?;
@@ -205,10 +245,7 @@ impl TableScan {
             }
             if !joined.is_empty() {
                 // Another condition could fail for a deleted row.
-                let is_comparison = |filter: &&Expr| {
-                    filters::convert(state, &|name| reader.column(name), std::slice::from_ref(filter)).1
-                };
-                let filter = filters.iter().filter(is_comparison).cloned().reduce(Expr::and);
+                let filter = filters.iter().filter(|filter| Effects::of(filter).is_pure()).cloned().reduce(Expr::and);
                 let rows =
                     equality::remaining(reader, joined, &output, filter).await.map_err(SparkError::into_datafusion)?;
                 plans.push(state.create_physical_plan(&rows).await?);

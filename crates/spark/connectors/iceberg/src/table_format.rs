@@ -16,7 +16,7 @@ use andiron_values::error::quote_name;
 
 use crate::options::reading;
 use crate::reference::{self, Selected, catalog, identifier};
-use crate::{Iceberg, alter, create, details, dml, procedures, scan, types, write};
+use crate::{Iceberg, alter, create, defaults, details, dml, procedures, scan, types, write};
 
 impl TableFormat for Iceberg {
     fn rewindable(&self) -> Option<&dyn RewindableFormat> {
@@ -36,7 +36,7 @@ impl TableFormat for Iceberg {
         Box::pin(async move {
             let columns = |Selected { table, metadata_table, .. }| match metadata_table {
                 Some(name) => crate::metadata_tables::schema(&table, &name),
-                None => types::to_spark(table.metadata.schema()),
+                None => defaults::declared_columns(table.metadata.schema()),
             };
             reference::select(conf, path).await?.map(columns).transpose()
         })

@@ -8,7 +8,7 @@ use andiron_plan::types::catalog_string;
 use andiron_values::{Exception, SparkError, types};
 use arrow::datatypes::{DataType as ArrowType, SchemaRef};
 
-pub(crate) use self::values::{from_scalar, to_array, to_scalar};
+pub(crate) use self::values::{from_scalar, to_array, to_scalar, to_struct};
 
 /// The key of a column's COMMENT in its metadata.
 pub(crate) const COMMENT: &str = "comment";

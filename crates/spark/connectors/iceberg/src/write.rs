@@ -19,12 +19,11 @@ use andiron_values::error::quote_name;
 use andiron_values::options::{OptionalText, location};
 use andiron_values::types::is_same_name;
 use andiron_values::{Exception, Options, SparkError};
-use arrow::datatypes::Fields;
 
 use self::assignment::{Assignment, Matching};
 use crate::files::settings::Settings;
 use crate::options::writing;
-use crate::{alter, files, scan, types};
+use crate::{alter, files, scan};
 
 /// A write to a table that exists.
 pub(crate) async fn write(
@@ -45,7 +44,7 @@ pub(crate) async fn write(
     let (table, converted) = if table.metadata.flag("write.spark.accept-any-schema", false) {
         fitted(session, table.clone(), rows, options).await?
     } else {
-        (table.clone(), Assignment::by_name(session, &table.name()).rows(rows, &columns(&table.metadata)?)?)
+        (table.clone(), Assignment::by_name(session, &table.name()).rows(rows, table.metadata.schema())?)
     };
     let rows = converted.as_ref().unwrap_or(rows);
     let removed = removal(session, &table, request).await?;
@@ -66,8 +65,8 @@ pub(crate) async fn assigned(
     metadata: &TableMetadata,
     rows: Resolved,
 ) -> Result<Resolved, SparkError> {
-    let assignment = Assignment { session, table: None, matching: Matching::ByName };
-    Ok(assignment.rows(&rows, &columns(metadata)?)?.unwrap_or(rows))
+    let assignment = Assignment::new(session, None, Matching::ByName);
+    Ok(assignment.rows(&rows, metadata.schema())?.unwrap_or(rows))
 }
 
 /// Gives the columns of an INSERT, and their fields, the names of the table's by position.
@@ -86,7 +85,7 @@ pub(crate) fn inserted_rows(
     });
     let fields = andiron_values::types::arrow_fields(&StructType::new(fields.collect::<Result<Vec<_>, _>>()?))?;
     let rows = session.without_collations(rows)?;
-    Assignment { session, table: None, matching: Matching::ByPosition }.projected(&rows, &fields)
+    Assignment::new(session, None, Matching::ByPosition).projected(&rows, &fields)
 }
 
 /// Checks the columns by Iceberg's own rules, after `mergeSchema` has added them to the table. Returns the table, and
@@ -116,8 +115,8 @@ pub(crate) async fn fitted(
     } else {
         check(&table.metadata)?;
     }
-    let assignment = Assignment { session, table: Some(&name), matching: Matching::Partly };
-    let converted = assignment.rows(rows, &columns(&table.metadata)?)?;
+    let assignment = Assignment::new(session, Some(&name), Matching::Partly);
+    let converted = assignment.rows(rows, table.metadata.schema())?;
     Ok((table, converted))
 }
 
@@ -132,7 +131,7 @@ pub(crate) fn completed(
     metadata: &TableMetadata,
     rows: &Resolved,
 ) -> Result<Option<Resolved>, SparkError> {
-    Assignment { session, table: None, matching: Matching::Partly }.rows(rows, &columns(metadata)?)
+    Assignment::new(session, None, Matching::Partly).rows(rows, metadata.schema())
 }
 
 /// The options `snapshot-property.*`. Spark passes their keys on in lower case.
@@ -150,10 +149,6 @@ pub(crate) fn operation(removed: &Removal, adds_files: bool) -> Operation {
         (Removal::Rows(Predicate::False), false) | (_, true) => Operation::Overwrite,
         (_, false) => Operation::Delete,
     }
-}
-
-fn columns(metadata: &TableMetadata) -> Result<Fields, SparkError> {
-    Ok(types::to_arrow(metadata.schema())?.fields().clone())
 }
 
 pub(crate) fn already_exists(table: &Table) -> SparkError {

@@ -22,7 +22,8 @@ impl FileProperty {
     pub const ALL: [Self; 3] = [Self::Name, Self::BlockStart, Self::BlockLength];
 
     /// The metadata columns of Iceberg's tables, which a query gets only by their names.
-    pub const COLUMNS: [&str; 5] = ["_file", "_pos", "_spec_id", "_partition", "_deleted"];
+    pub const COLUMNS: [&str; 7] =
+        ["_file", "_pos", "_spec_id", "_partition", "_deleted", "_row_id", "_last_updated_sequence_number"];
 
     pub const fn function(self) -> &'static str {
         match self {

@@ -130,7 +130,7 @@ impl Manifests {
     }
 
     async fn remove_files(&mut self, change: &Change<'_>, files: &[Entry], read: i64) -> Result<(), SparkError> {
-        let paths: HashSet<&str> = files.iter().map(|entry| entry.file.path.as_str()).collect();
+        let keys: HashSet<_> = files.iter().map(|entry| entry.file.key()).collect();
         let data = Vec::from_iter(files.iter().filter(|entry| entry.file.content == Content::Data));
         let mut missing: HashSet<&str> = data.iter().map(|entry| entry.file.path.as_str()).collect();
         let Some(oldest) = files.iter().map(|entry| entry.sequence_number).min() else { return Ok(()) };
@@ -150,7 +150,7 @@ impl Manifests {
                     "Cannot commit, found new delete for replaced data file: {}",
                     data.file.path
                 ))),
-                None => Ok(paths.contains(entry.file.path.as_str())),
+                None => Ok(keys.contains(&entry.file.key())),
             }
         };
         self.filter(&|manifest| manifest.has_deletes || manifest.sequence_number >= oldest, &mut is_removed).await?;
@@ -160,7 +160,8 @@ impl Manifests {
         }
     }
 
-    /// Rewrites the manifests that have files to remove. Delete files that are older than all data go too.
+    /// Rewrites the manifests that have files to remove. Delete files that are older than all data go too, and so do
+    /// the deletion vectors of removed files.
     async fn filter(
         &mut self,
         may_have: &(dyn Fn(&Manifest) -> bool + Sync),
@@ -168,12 +169,17 @@ impl Manifests {
     ) -> Result<(), SparkError> {
         self.parts.sort_by_key(|part| part.manifest.has_deletes);
         let mut oldest_data = self.oldest_added;
+        let mut removed = HashSet::new();
         for index in 0..self.parts.len() {
             let has_deletes = self.parts[index].manifest.has_deletes;
             if may_have(&self.parts[index].manifest) {
                 let (mut entries, mut is_changed) = (self.entries_of(&self.parts[index]).await?, false);
                 for entry in &mut entries {
-                    if is_removed(entry)? || has_deletes && (1..oldest_data).contains(&entry.sequence_number) {
+                    let is_outdated = has_deletes && (1..oldest_data).contains(&entry.sequence_number);
+                    let has_lost_file = entry.file.is_deletion_vector()
+                        && entry.file.referenced_data_file.as_ref().is_some_and(|path| removed.contains(path));
+                    if is_removed(entry)? || is_outdated || has_lost_file {
+                        removed.insert(entry.file.path.clone());
                         (entry.status, entry.snapshot_id, is_changed) =
                             (Status::Deleted, self.snapshot.snapshot_id, true);
                         self.counts.count(&entry.file, true);
@@ -284,6 +290,11 @@ impl Manifests {
             manifests.push(manifest);
         }
 
+        if let Some(first) = table.metadata.next_row_id.filter(|_| table.metadata.has_row_lineage()) {
+            snapshot.first_row_id = Some(first);
+            snapshot.added_rows = Some(assign_row_ids(&mut manifests, first)? - first);
+        }
+
         let kept = manifests.len() - contents.len();
         counts.add_to(&mut summary, table.metadata.current_snapshot());
         let described = [
@@ -311,6 +322,19 @@ impl Manifests {
         draft.add_snapshot(snapshot);
         Ok(Attempt { draft, files })
     }
+}
+
+/// Gives each data manifest without row ids a range for all its rows, since files from before an upgrade have none either.
+/// Returns the next free id.
+fn assign_row_ids(manifests: &mut [Manifest], mut next: i64) -> Result<i64, SparkError> {
+    for manifest in manifests.iter_mut().filter(|it| !it.has_deletes && it.first_row_id.is_none()) {
+        manifest.first_row_id = Some(next);
+        for status in [Status::Added, Status::Existing] {
+            let end = manifest.row_counts[status as usize].and_then(|rows| next.checked_add(rows.max(0)));
+            next = end.ok_or_else(|| validation("The table has used all row ids"))?;
+        }
+    }
+    Ok(next)
 }
 
 fn unique_name(table: &Table) -> String {

@@ -17,6 +17,7 @@ const DELETE_FILES: Measure = ("removed", "delete-files", true);
 const POSITION_DELETES: Measure = ("removed", "position-deletes", true);
 const EQUALITY_DELETES: Measure = ("removed", "equality-deletes", true);
 const POSITION_FILES: Measure = ("removed", "position-delete-files", false);
+const VECTORS: Measure = ("removed", "dvs", false);
 const EQUALITY_FILES: Measure = ("removed", "equality-delete-files", false);
 
 #[derive(Default)]
@@ -28,9 +29,11 @@ pub(super) struct Counts {
 
 impl Counts {
     pub(super) fn count(&mut self, file: &DataFile, is_removed: bool) {
-        let (size, records) = (file.size.cast_signed(), file.record_count.cast_signed());
+        let size = file.content_size.unwrap_or(file.size).cast_signed();
+        let records = file.record_count.cast_signed();
         let amounts: &[_] = match file.content {
             Content::Data => &[(DATA_FILES, 1), (RECORDS, records)],
+            _ if file.is_deletion_vector() => &[(DELETE_FILES, 1), (VECTORS, 1), (POSITION_DELETES, records)],
             Content::PositionDeletes => &[(DELETE_FILES, 1), (POSITION_FILES, 1), (POSITION_DELETES, records)],
             Content::EqualityDeletes => &[(DELETE_FILES, 1), (EQUALITY_FILES, 1), (EQUALITY_DELETES, records)],
         };

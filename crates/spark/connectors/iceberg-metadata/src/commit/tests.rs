@@ -1,6 +1,6 @@
 //! Commits against a catalog in memory whose requests and responses are lost, late or repeated, and damaged manifests.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -169,7 +169,8 @@ async fn a_change_takes_effect_as_reported_and_at_most_once() {
     let mut outcomes = BTreeSet::new();
     for seed in 0..12 {
         let (folder, mut random) = (tempfile::tempdir().unwrap(), Random::new(seed));
-        let (catalog, mut model) = (catalog(folder.path(), 1 + seed as u8 % 2), BTreeSet::new());
+        let (catalog, mut model) = (catalog(folder.path(), 1 + seed as u8 % 3), BTreeSet::new());
+        let mut row_ids = BTreeMap::new();
         for step in 0..20 {
             // A writer may have read the version before the latest.
             let age = random.below(2) as usize;
@@ -197,6 +198,17 @@ async fn a_change_takes_effect_as_reported_and_at_most_once() {
             if has_effect {
                 assert!(gone.is_none_or(|path| model.remove(&path)), "seed {seed}: a file was replaced twice");
                 model.insert(file.path);
+            }
+            for Entry { file, .. } in live(&latest).await.unwrap().iter().filter(|_| latest.metadata.has_row_lineage())
+            {
+                let id = file.first_row_id.unwrap();
+                assert_eq!(
+                    *row_ids.entry(file.path.clone()).or_insert(id),
+                    id,
+                    "seed {seed}: a row has got another id"
+                );
+                assert_eq!(row_ids.values().filter(|other| **other == id).count(), 1, "seed {seed}: rows share an id");
+                assert!(Some(id) < latest.metadata.next_row_id);
             }
             found.sort();
             assert_eq!(found, Vec::from_iter(model.clone()), "seed {seed}, step {step}");

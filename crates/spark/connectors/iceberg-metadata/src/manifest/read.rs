@@ -91,9 +91,20 @@ pub fn read_entries<'a>(table: &'a Table, manifest: &'a Manifest) -> Pending<'a,
             listed if listed > entries.len() as i64 => {
                 Err(damaged(path, format!("it has {} entries, but its manifest list counts {listed}", entries.len())))
             }
-            _ => Ok(entries),
+            _ => Ok(with_row_ids(entries, manifest)),
         }
     })
+}
+
+/// In format 3, the files without a first row id count on from that of their manifest.
+fn with_row_ids(mut entries: Vec<Entry>, manifest: &Manifest) -> Vec<Entry> {
+    if let Some(mut next) = manifest.first_row_id.filter(|_| !manifest.has_deletes) {
+        for entry in entries.iter_mut().filter(|entry| entry.is_live() && entry.file.first_row_id.is_none()) {
+            Arc::make_mut(&mut entry.file).first_row_id = Some(next);
+            next = next.saturating_add_unsigned(entry.file.record_count);
+        }
+    }
+    entries
 }
 
 /// The distinct types that the values of a spec have had, the latest first.

@@ -1,4 +1,4 @@
-//! Encodes manifests and manifest lists in the formats 1 and 2. Each schema is followed by the encoder of its records.
+//! Encodes manifests and manifest lists in the formats 1 to 3. Each schema is followed by the encoder of its records.
 
 use std::collections::BTreeMap;
 
@@ -106,6 +106,9 @@ fn partition_type(id: i32, of: &Type) -> Json {
         Type::Timestamp | Type::TimestampTz => {
             json!({"type": "long", "logicalType": "timestamp-micros", "adjust-to-utc": *of == Type::TimestampTz})
         }
+        Type::TimestampNs | Type::TimestampTzNs => {
+            json!({"type": "long", "logicalType": "timestamp-nanos", "adjust-to-utc": *of == Type::TimestampTzNs})
+        }
         Type::Decimal { precision, scale } => json!({
             "type": "fixed", "name": format!("fixed_{id}"), "size": decimal_size(*precision),
             "logicalType": "decimal", "precision": precision, "scale": scale,
@@ -129,7 +132,8 @@ fn put_value(value: &Value, of: &Type, out: &mut Vec<u8>) {
     }
 }
 
-fn entry_schema(is_first_format: bool, spec: &PartitionSpec, types: &[Type]) -> Json {
+fn entry_schema(version: u8, spec: &PartitionSpec, types: &[Type]) -> Json {
+    let is_first_format = version == 1;
     let partition = spec.fields.iter().zip(types).map(|(field, of)| {
         let mut schema = optional(field.field_id, &avro_name(&field.name), partition_type(field.field_id, of));
         if schema["name"] != field.name {
@@ -158,7 +162,11 @@ fn entry_schema(is_first_format: bool, spec: &PartitionSpec, types: &[Type]) -> 
     ]);
     file.extend((!is_first_format).then(|| optional(135, "equality_ids", list(136, "int"))));
     file.push(optional(140, "sort_order_id", "int"));
+    file.extend((version >= 3).then(|| optional(142, "first_row_id", "long")));
     file.extend((!is_first_format).then(|| optional(143, "referenced_data_file", "string")));
+    if version >= 3 {
+        file.extend([optional(144, "content_offset", "long"), optional(145, "content_size_in_bytes", "long")]);
+    }
 
     let mut entry = vec![required(0, "status", "int")];
     match is_first_format {
@@ -173,7 +181,8 @@ fn entry_schema(is_first_format: bool, spec: &PartitionSpec, types: &[Type]) -> 
     record("manifest_entry", entry)
 }
 
-fn put_file(file: &DataFile, is_first_format: bool, types: &[Type], out: &mut Vec<u8>) {
+fn put_file(file: &DataFile, version: u8, types: &[Type], out: &mut Vec<u8>) {
+    let is_first_format = version == 1;
     if !is_first_format {
         put_long(file.content as i64, out);
     }
@@ -199,8 +208,15 @@ fn put_file(file: &DataFile, is_first_format: bool, types: &[Type], out: &mut Ve
         put_list(unless_empty(file.equality_ids.iter().map(|id| i64::from(*id))), out, put_long);
     }
     put_optional(file.sort_order_id.map(i64::from), out, put_long);
+    if version >= 3 {
+        put_optional(file.first_row_id, out, put_long);
+    }
     if !is_first_format {
         put_optional(file.referenced_data_file.as_ref().map(String::as_bytes), out, put_bytes);
+    }
+    if version >= 3 {
+        put_optional(file.content_offset.map(u64::cast_signed), out, put_long);
+        put_optional(file.content_size.map(u64::cast_signed), out, put_long);
     }
 }
 
@@ -230,7 +246,7 @@ pub(crate) fn encode_manifest(
         ("format-version", &metadata.format_version.to_string()),
         ("content", if has_deletes { "deletes" } else { "data" }),
     ];
-    let content = container(&entry_schema(is_first_format, spec, &types), &header, entries, &|entry, out| {
+    let content = container(&entry_schema(metadata.format_version, spec, &types), &header, entries, &|entry, out| {
         put_long(entry.status as i64, out);
         if is_first_format {
             put_long(entry.snapshot_id, out);
@@ -241,7 +257,7 @@ pub(crate) fn encode_manifest(
                 put_optional(number.filter(|number| unless_inherited(*number)), out, put_long);
             }
         }
-        put_file(&entry.file, is_first_format, &types, out);
+        put_file(&entry.file, metadata.format_version, &types, out);
     })?;
 
     let with = |status| entries.iter().filter(move |entry| entry.status as usize == status);
@@ -273,7 +289,8 @@ fn summary(entries: &[Entry], index: usize) -> FieldSummary {
     }
 }
 
-fn list_schema(is_first_format: bool) -> Json {
+fn list_schema(version: u8) -> Json {
+    let is_first_format = version == 1;
     let mut fields = vec![
         required(500, "manifest_path", "string"),
         required(501, "manifest_length", "long"),
@@ -296,10 +313,11 @@ fn list_schema(is_first_format: bool) -> Json {
     ];
     fields.push(optional(507, "partitions", list(508, record("r508", summary))));
     fields.push(optional(519, "key_metadata", "bytes"));
+    fields.extend((version >= 3).then(|| optional(520, "first_row_id", "long")));
     record("manifest_file", fields)
 }
 
-/// The manifest list of a snapshot. In format 2 all counts must be known.
+/// The manifest list of a snapshot. From format 2 on all counts must be known.
 pub(crate) fn encode_list(
     metadata: &TableMetadata,
     snapshot: &Snapshot,
@@ -312,7 +330,9 @@ pub(crate) fn encode_list(
         ("format-version", &metadata.format_version.to_string()),
         ("sequence-number", &snapshot.sequence_number.to_string()),
     ];
-    container(&list_schema(is_first_format), &header, manifests, &|manifest, out| {
+    let first_row_id = snapshot.first_row_id.map(|id| id.to_string());
+    let header = Vec::from_iter(header.into_iter().chain(first_row_id.as_deref().map(|id| ("first-row-id", id))));
+    container(&list_schema(metadata.format_version), &header, manifests, &|manifest, out| {
         put_bytes(manifest.path.as_bytes(), out);
         put_long(manifest.length.cast_signed(), out);
         put_long(manifest.spec_id.into(), out);
@@ -337,5 +357,8 @@ pub(crate) fn encode_list(
             put_optional(field.upper_bound.as_deref(), out, put_bytes);
         });
         put_optional(manifest.key_metadata.as_deref(), out, put_bytes);
+        if metadata.has_row_lineage() {
+            put_optional(manifest.first_row_id, out, put_long);
+        }
     })
 }

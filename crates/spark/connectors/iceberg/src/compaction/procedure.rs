@@ -176,6 +176,8 @@ async fn rewrite(
                 table = latest;
                 counts.rewritten += files().count();
                 counts.added += added;
+                counts.removed_deletes +=
+                    files().flat_map(|file| &file.deletes).filter(|it| it.file.is_deletion_vector()).count();
                 counts.bytes += files().map(file_size).sum::<i64>();
             }
             Err(error) if failures < failures_max => {
@@ -187,7 +189,7 @@ async fn rewrite(
         }
     }
     if options.removes_dangling_deletes {
-        counts.removed_deletes = remove_dangling_deletes(&table).await?;
+        counts.removed_deletes += remove_dangling_deletes(&table).await?;
     }
     Ok(counts)
 }
@@ -199,12 +201,12 @@ async fn remove_dangling_deletes(table: &Table) -> Result<usize, SparkError> {
     let has_partitions = metadata.partition_specs.len() > 1 || !metadata.spec().is_unpartitioned();
     let Some(snapshot) = metadata.current_snapshot().filter(|_| has_partitions) else { return Ok(0) };
     let files = plan(table, Some(snapshot), &Predicate::True).await?;
-    let needed: HashSet<_> = files.iter().flat_map(|file| &file.deletes).map(|delete| &delete.file.path).collect();
+    let needed: HashSet<_> = files.iter().flat_map(|file| &file.deletes).map(|delete| delete.file.key()).collect();
 
     let mut dangling = Vec::new();
     for manifest in read_list(table, snapshot).await?.iter().filter(|manifest| manifest.has_deletes) {
         let entries = read_entries(table, manifest).await?.into_iter();
-        dangling.extend(entries.filter(|entry| entry.is_live() && !needed.contains(&entry.file.path)));
+        dangling.extend(entries.filter(|entry| entry.is_live() && !needed.contains(&entry.file.key())));
     }
     let count = dangling.len();
     if count > 0 {

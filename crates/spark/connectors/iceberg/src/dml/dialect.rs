@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use andiron_connector_api::connector::ConnectorSession;
+use andiron_iceberg_metadata::evolution::full_names;
 use andiron_iceberg_metadata::schema::{Field, Schema};
 use andiron_plan::spec::{Expr, walk};
 use andiron_planner::Resolved;
@@ -11,6 +12,8 @@ use andiron_tables::merge::Forbidden;
 use andiron_tables::relations::null;
 use andiron_tables::{Dialect, same_name};
 use andiron_values::SparkError;
+
+use crate::{defaults, types};
 
 pub(super) struct V2Dialect<'a>(&'a Schema);
 
@@ -30,7 +33,7 @@ impl<'a> V2Dialect<'a> {
         Ok(Self(schema))
     }
 
-    /// Replaces DEFAULT by null, unless `sides` have a column of that name, and refuses window functions, which would see
+    /// Replaces DEFAULT by its value, unless `sides` have a column of that name, and refuses window functions, which would see
     /// only the files that are rewritten.
     pub(super) fn prepare(
         &self,
@@ -52,6 +55,12 @@ impl<'a> V2Dialect<'a> {
                 continue;
             }
             if let Expr::Attribute { name, .. } = target
+                && let Some(default) = self.assigned(name).map(defaults::expression).transpose()?.flatten()
+            {
+                *value = default;
+                continue;
+            }
+            if let Expr::Attribute { name, .. } = target
                 && let [name] = name.as_slice()
                 && self.required().any(|column| same_name(&column.name, name))
             {
@@ -63,6 +72,13 @@ impl<'a> V2Dialect<'a> {
             *value = null();
         }
         Ok(())
+    }
+
+    /// The field of a name that may begin with the table's.
+    fn assigned(&self, name: &[String]) -> Option<&Field> {
+        let fields = full_names(&self.0.fields);
+        let mut paths = (0..name.len()).map(|start| name[start..].join("."));
+        paths.find_map(|path| fields.iter().find(|(known, _)| same_name(known, &path)).map(|(_, field)| *field))
     }
 
     fn required(&self) -> impl Iterator<Item = &Field> {
@@ -107,10 +123,21 @@ impl Dialect for V2Dialect<'_> {
         Some(SparkError::analysis(&format!("UNSUPPORTED_MERGE_CONDITION.{class}"), "42K0E", message))
     }
 
-    fn insert_items(&self, items: Vec<SetItem>) -> Result<Vec<SetItem>, SparkError> {
+    fn insert_items(&self, mut items: Vec<SetItem>) -> Result<Vec<SetItem>, SparkError> {
         if let Some(nested) = items.iter().find(|item| item.path.len() > 1) {
             let path = nested.path.join(".");
             return Err(invalid_assignments(&format!("INSERT assignment keys cannot be nested fields: {path}")));
+        }
+        for column in &self.0.fields {
+            if !items.iter().any(|item| same_name(&item.path[0], &column.name))
+                && let Some(value) = defaults::expression(column)?
+            {
+                items.push(SetItem {
+                    path: vec![column.name.clone()],
+                    value,
+                    data_type: types::arrow_type(&column.field_type)?,
+                });
+            }
         }
         match self.required().find(|column| !items.iter().any(|item| same_name(&item.path[0], &column.name))) {
             Some(missing) => Err(invalid_assignments(&format!("No assignment for '{}'", missing.name))),

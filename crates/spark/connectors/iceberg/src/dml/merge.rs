@@ -92,7 +92,7 @@ async fn merged(
     } else if has_repeats {
         keeping_matched(rewrite, &queries, clauses, &removed).await?
     } else {
-        changed(rewrite, &clauses, queries.merged(&clauses, rewrite.rows(&removed)?).await?).await?
+        changed(rewrite, &clauses, queries.merged(&clauses, rewrite.rows_to_copy(&removed)?).await?).await?
     };
     let added = rewrite.write(rows).await?;
     Ok((rewrite.change(filter, removed, added), source.count))
@@ -176,8 +176,8 @@ async fn keeping_matched(
     files: &[ScanFile],
 ) -> Result<Resolved, SparkError> {
     clauses.insert(0, WhenClause { when: When::Matched, condition: None, action: Action::Delete, items: Vec::new() });
-    let others = changed(rewrite, &clauses, queries.merged(&clauses, rewrite.rows(files)?).await?).await?;
-    let sides = [others, queries.matched(rewrite.rows(files)?).await?];
+    let others = changed(rewrite, &clauses, queries.merged(&clauses, rewrite.rows_to_copy(files)?).await?).await?;
+    let sides = [others, queries.matched(rewrite.rows_to_copy(files)?).await?];
     let both = rewrite.session.resolved_over_all(sides, |sides| {
         let ([left, right], kind) = (sides.map(Box::new), SetOperationKind::Union);
         RelationNode::SetOperation { left, right, kind, all: true, by_name: false, allow_missing_columns: false }.into()

@@ -8,13 +8,14 @@ use andiron_planner::Resolved;
 use andiron_planner::column_ids::ColumnIds;
 use andiron_planner::resolved::OutputColumn;
 use andiron_tables::assignments::{Action, COPY, Origin, SetItem, origins};
-use andiron_tables::relations::{filtered, null, number, projected};
+use andiron_tables::relations::{filtered, null, number, only_if, projected};
 use andiron_values::SparkError;
 use arrow::datatypes::DataType;
 use datafusion::common::Column;
 use datafusion::logical_expr::{Expr as PlanExpr, LogicalPlanBuilder};
 
 use super::dialect::V2Dialect;
+use crate::lineage::{LAST_UPDATED, ROW_ID};
 use crate::types;
 use crate::write::assignment::Assignment;
 
@@ -67,7 +68,13 @@ pub(super) async fn new_rows(
             if branches.is_empty() { old } else { Expr::Case { operand: None, branches, otherwise: Some(old.into()) } };
         new.alias(field.name())
     });
-    let values = values.collect();
+    let mut values = Vec::from_iter(values);
+    let row_id = targets.len() + columns.len();
+    if query.columns.len() > row_id {
+        // An updated row keeps its id, and inherits the sequence number of the commit.
+        let is_copied = Expr::function("==", vec![column(0), number(COPY)]);
+        values.extend([column(row_id).alias(ROW_ID), only_if(is_copied, column(row_id + 1)).alias(LAST_UPDATED)]);
+    }
 
     let numbers = [COPY].into_iter().chain(writing.iter().map(|clause| clause.number)).map(number);
     let is_written = Expr::function("in", [column(0)].into_iter().chain(numbers).collect());

@@ -1,6 +1,7 @@
 //! The files that a statement reads and replaces in one version of a table, and its runs after conflicts.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use andiron_backoff::Backoff;
 use andiron_connector_api::connector::{ConnectorSession, Pending, TargetTable, WriteInput};
@@ -17,8 +18,9 @@ use andiron_planner::Resolved;
 use andiron_tables::same_name;
 use andiron_tables::target::{self, FILE_COLUMN};
 use andiron_values::{Options, SparkError};
+use datafusion::catalog::TableProvider;
 
-use crate::{files, reference, scan, write};
+use crate::{files, lineage, reference, scan, write};
 
 /// Runs a statement on the latest version, and again while its commit conflicts with another writer's, so that the
 /// result is that of running after that writer.
@@ -81,17 +83,22 @@ impl<'a> Rewrite<'a> {
 
     /// The rows of some files, under the statement's names for the table.
     pub(super) fn rows(&self, files: &[ScanFile]) -> Result<Resolved, SparkError> {
-        self.scan(files, None)
+        self.named(scan::of_files(&self.table, files.to_vec(), None)?)
     }
 
-    /// The same with [`FILE_COLUMN`].
+    /// The same with their lineage, for rows that are written again.
+    pub(super) fn rows_to_copy(&self, files: &[ScanFile]) -> Result<Resolved, SparkError> {
+        self.named(scan::to_copy(&self.table, files.to_vec())?)
+    }
+
+    /// [`Self::rows`] with [`FILE_COLUMN`].
     pub(super) fn rows_with_file(&self, files: &[ScanFile]) -> Result<Resolved, SparkError> {
-        self.scan(files, Some(FILE_COLUMN))
+        self.named(scan::of_files(&self.table, files.to_vec(), Some(FILE_COLUMN))?)
     }
 
-    fn scan(&self, files: &[ScanFile], file_column: Option<&str>) -> Result<Resolved, SparkError> {
+    fn named(&self, scan: Arc<dyn TableProvider>) -> Result<Resolved, SparkError> {
         let Self { session, table, target, .. } = self;
-        let mut rows = target::rows(*session, scan::of_files(table, files.to_vec(), file_column)?, Some(target))?;
+        let mut rows = target::rows(*session, scan, Some(target))?;
         if same_name(&target.alias, &table.identifier.name) {
             let mut name = vec![table.catalog.name().to_owned()];
             name.extend(table.identifier.namespace.iter().chain([&target.alias]).cloned());
@@ -106,11 +113,13 @@ impl<'a> Rewrite<'a> {
         files_at(&files, &paths)
     }
 
-    /// Writes rows that have the table's columns.
+    /// Writes rows that have the table's columns, followed by their lineage unless all are new.
     pub(super) async fn write(&self, rows: Resolved) -> Result<Vec<DataFile>, SparkError> {
         let Self { session, table, .. } = self;
-        let rows = WriteInput::new(*session, &write::assigned(*session, &table.metadata, rows).await?).await?;
-        files::write(*session, table, &table.metadata, rows, &Options::default()).await
+        let has_lineage = rows.columns.len() > table.metadata.schema().fields.len();
+        let metadata = if has_lineage { lineage::for_copies(&table.metadata) } else { Arc::clone(&table.metadata) };
+        let rows = WriteInput::new(*session, &write::assigned(*session, &metadata, rows).await?).await?;
+        files::write(*session, table, &metadata, rows, &Options::default()).await
     }
 
     /// The snapshot of a statement that has read the rows for `filter`. As in Iceberg, there is one even if no file

@@ -12,12 +12,21 @@ use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field as ArrowField, Fields, Schema, TimeUnit};
 use parquet::basic::{LogicalType, Repetition, TimeUnit as ParquetUnit, Type as Physical};
 use parquet::errors::ParquetError;
-use parquet::schema::types::{SchemaDescriptor, Type as ParquetType, TypePtr};
+use parquet::schema::types::{ColumnDescriptor, SchemaDescriptor, Type as ParquetType, TypePtr};
 use uuid::Uuid;
+
+/// The binary fields of a variant that is not shredded. They have no ids.
+const VARIANT_PARTS: [&str; 2] = ["metadata", "value"];
 
 pub(super) fn parquet_schema(columns: &[Field]) -> Result<SchemaDescriptor, ParquetError> {
     let root = ParquetType::group_type_builder("table").with_fields(parquet_fields(columns)?).build()?;
     Ok(SchemaDescriptor::new(Arc::new(root)))
+}
+
+/// None for a part of a variant.
+pub(super) fn field_id(column: &ColumnDescriptor) -> Option<i32> {
+    let info = column.self_type().get_basic_info();
+    info.has_id().then(|| info.id())
 }
 
 fn parquet_fields(fields: &[Field]) -> Result<Vec<TypePtr>, ParquetError> {
@@ -45,6 +54,16 @@ fn parquet_field(field: &Field) -> Result<ParquetType, ParquetError> {
         Type::Struct(_) => return outer().with_fields(children).build(),
         Type::List(_) => return repeated(LogicalType::List, "list", children),
         Type::Map(_) => return repeated(LogicalType::Map, "key_value", children),
+        Type::Variant => {
+            let part = |name| {
+                ParquetType::primitive_type_builder(name, Physical::BYTE_ARRAY)
+                    .with_repetition(Repetition::REQUIRED)
+                    .build()
+                    .map(Arc::new)
+            };
+            let parts = VARIANT_PARTS.into_iter().map(part).collect::<Result<_, _>>()?;
+            return outer().with_logical_type(Some(LogicalType::variant(Some(1)))).with_fields(parts).build();
+        }
         Type::Boolean => leaf(Physical::BOOLEAN, None),
         Type::Int => leaf(Physical::INT32, None),
         Type::Long => leaf(Physical::INT64, None),
@@ -123,6 +142,14 @@ pub(super) fn stored(array: &ArrayRef, to: &Type, name: &str) -> Result<ArrayRef
             let entries = StructArray::try_new(fields, arrays, None)?;
             let field = Arc::new(ArrowField::new("key_value", entries.data_type().clone(), false));
             Arc::new(MapArray::try_new(field, maps.offsets().clone(), entries, nulls, false)?)
+        }
+        Type::Variant => {
+            let variants = array.as_struct_opt().ok_or_else(unexpected)?;
+            let part = |name| Ok(cast(variants.column_by_name(name).ok_or_else(unexpected)?, &DataType::BinaryView)?);
+            let parts = VARIANT_PARTS.into_iter().map(part).collect::<Result<_, SparkError>>()?;
+            let fields =
+                Fields::from_iter(VARIANT_PARTS.map(|name| ArrowField::new(name, DataType::BinaryView, false)));
+            Arc::new(StructArray::try_new(fields, parts, nulls)?)
         }
         Type::Uuid => {
             let invalid = |text| SparkError::illegal_argument(format!("Invalid UUID string for {name}: {text}"));

@@ -15,6 +15,8 @@ use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 use parquet::file::statistics::Statistics;
 use serde::{Deserialize, Serialize};
 
+use super::columns::field_id;
+
 const DEFAULT_MODE: Mode = Mode::Bounds(16);
 
 /// What is kept about a field, from least to most.
@@ -160,7 +162,12 @@ pub(super) fn observe(floats: &mut Floats, fields: &[Field], columns: &[ArrayRef
 }
 
 /// A file with only its metrics. `leaves` are the types of the footer's columns.
-pub(super) fn of(footer: &ParquetMetaData, leaves: &[Type], modes: &Modes, mut floats: Floats) -> DataFile {
+pub(super) fn of(
+    footer: &ParquetMetaData,
+    leaves: &BTreeMap<i32, Type>,
+    modes: &Modes,
+    mut floats: Floats,
+) -> DataFile {
     let groups = footer.row_groups();
     let mut file = DataFile {
         record_count: footer.file_metadata().num_rows().cast_unsigned(),
@@ -170,8 +177,8 @@ pub(super) fn of(footer: &ParquetMetaData, leaves: &[Type], modes: &Modes, mut f
             .collect(),
         ..DataFile::default()
     };
-    for (index, (column, of)) in footer.file_metadata().schema_descr().columns().iter().zip(leaves).enumerate() {
-        let id = column.self_type().get_basic_info().id();
+    for (index, column) in footer.file_metadata().schema_descr().columns().iter().enumerate() {
+        let Some((&id, of)) = field_id(column).and_then(|id| leaves.get_key_value(&id)) else { continue };
         let Some(mode) = modes.0.get(&id).filter(|mode| **mode != Mode::Nothing) else { continue };
         let chunks = Vec::from_iter(groups.iter().map(|group| group.column(index)));
         file.column_sizes.insert(id, chunks.iter().map(|chunk| chunk.compressed_size()).sum());

@@ -14,6 +14,7 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPrope
 use parquet::schema::types::SchemaDescriptor;
 use serde::{Deserialize, Serialize};
 
+use super::columns::field_id;
 use crate::options::writing;
 
 /// The three sources of a value, by precedence.
@@ -116,7 +117,7 @@ impl Encoding {
             if matches!(column.physical_type(), Physical::FLOAT | Physical::DOUBLE) {
                 properties = properties.set_column_statistics_enabled(column.path().clone(), EnabledStatistics::None);
             }
-            if self.filtered.contains(&column.self_type().get_basic_info().id()) {
+            if field_id(column).is_some_and(|id| self.filtered.contains(&id)) {
                 properties = properties.set_column_bloom_filter_enabled(column.path().clone(), true);
             }
         }

@@ -8,7 +8,7 @@ use andiron_iceberg_metadata::avro::visit_rows;
 use andiron_iceberg_metadata::io::FileIo;
 use andiron_iceberg_metadata::limits::REQUESTS_CONCURRENT_MAX;
 use andiron_iceberg_metadata::manifest::{Content, DataFile};
-use andiron_iceberg_metadata::scan::{AVRO, PATH_ID, POSITION_ID, PUFFIN, ScanFile};
+use andiron_iceberg_metadata::scan::{AVRO, PATH_ID, POSITION_ID, ScanFile};
 use andiron_iceberg_metadata::schema::{Field, Type};
 use andiron_iceberg_metadata::value::Value;
 use andiron_store::blocking;
@@ -58,7 +58,7 @@ async fn read_file(
     let Some(&(_, delete)) = uses.first() else { return Ok(Vec::new()) };
     check_readable(delete)?;
     let content = io.read(path).await?;
-    if delete.format == PUFFIN {
+    if delete.is_deletion_vector() {
         let read = |&(index, delete): &(usize, &DataFile)| {
             let positions = vector(&content, delete).ok_or_else(|| unreadable(path, "a deletion vector is damaged"))?;
             Ok((index, positions))

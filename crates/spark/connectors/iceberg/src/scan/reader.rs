@@ -12,27 +12,25 @@ use andiron_files::paths::FoundFile;
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::errors::validation;
 use andiron_iceberg_metadata::evolution::{NAME_MAPPING, partition_fields};
-use andiron_iceberg_metadata::manifest::{Content, DataFile, Entry};
+use andiron_iceberg_metadata::manifest::{Content, DataFile, Entry, PUFFIN};
 use andiron_iceberg_metadata::partition::PartitionField;
-use andiron_iceberg_metadata::scan::{AVRO, PUFFIN};
+use andiron_iceberg_metadata::scan::AVRO;
 use andiron_iceberg_metadata::schema::{Field, Schema, Type};
 use andiron_iceberg_metadata::transform::Transform;
 use andiron_iceberg_metadata::value::Value;
 use andiron_operators::codec::Plan;
 use andiron_values::SparkError;
-use arrow::array::StructArray;
 use arrow::datatypes::{DataType, Field as ArrowField, FieldRef, Schema as ArrowSchema, SchemaRef};
 use datafusion::catalog::Session;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::datasource::table_schema::TableSchema;
-use datafusion::logical_expr::{ident, lit};
+use datafusion::logical_expr::{Expr, ident, lit};
 use datafusion::physical_plan::projection::ProjectionExec;
 use parquet::arrow::RowNumber;
 use roaring::RoaringTreemap;
 use serde::Deserialize;
-use serde_json::Value as Json;
 
-use crate::types;
+use crate::{defaults, types};
 
 /// A column that no file has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,6 +42,10 @@ pub(super) enum Added {
     SpecId,
     Partition,
     SequenceNumber,
+    FirstRowId,
+    /// This and the next are [computed](super::inherited) from other columns.
+    RowId,
+    LastUpdated,
     /// See [`FileRows::partition_number`].
     PartitionNumber,
 }
@@ -83,7 +85,8 @@ impl Reader {
             Added::Partition => types::arrow_type(&Type::Struct(partition_fields(&self.table.metadata)?))?,
             _ => DataType::Int64,
         };
-        let field = Arc::new(ArrowField::new(name, data_type, added == Added::Partition));
+        let is_nullable = matches!(added, Added::Partition | Added::FirstRowId | Added::RowId | Added::LastUpdated);
+        let field = Arc::new(ArrowField::new(name, data_type, is_nullable));
         self.schema = Arc::new(ArrowSchema::new(Vec::from_iter(self.schema.fields().iter().cloned().chain([field]))));
         self.added.push((name.to_owned(), added));
         Ok(self)
@@ -99,7 +102,7 @@ impl Reader {
         self.columns.get(*self.indexes.get(name)?)
     }
 
-    fn added(&self, name: &str) -> Option<Added> {
+    pub(super) fn added(&self, name: &str) -> Option<Added> {
         self.added.iter().find(|(known, _)| known == name).map(|(_, added)| *added)
     }
 
@@ -118,7 +121,7 @@ impl Reader {
             types::to_scalar(self.partition_value(file, &|it| it.field_id == field.id).flatten(), &field.field_type)
         };
         let values = partition_fields(&self.table.metadata)?.iter().map(value).collect::<Result<Vec<_>, _>>()?;
-        if values.is_empty() { Ok(ScalarValue::try_new_null(data_type)?) } else { to_struct(values, data_type) }
+        if values.is_empty() { Ok(ScalarValue::try_new_null(data_type)?) } else { types::to_struct(values, data_type) }
     }
 
     fn matching(&self, stored: &[FieldRef]) -> Result<Matching, SparkError> {
@@ -134,12 +137,6 @@ impl Reader {
         let ids = FieldIds { columns, has_mapping: mapping.is_some() };
         Ok(Matching { case_sensitive: true, ids: Some(Arc::new(ids)), defaults })
     }
-}
-
-fn to_struct(values: Vec<ScalarValue>, data_type: &DataType) -> Result<ScalarValue, SparkError> {
-    let DataType::Struct(fields) = data_type else { return Err(SparkError::internal("a struct has another type")) };
-    let values = values.iter().map(ScalarValue::to_array).collect::<Result<_>>()?;
-    Ok(ScalarValue::Struct(Arc::new(StructArray::try_new_with_length(fields.clone(), values, None, 1)?)))
 }
 
 /// An entry of a name mapping.
@@ -163,31 +160,8 @@ fn collect_defaults(field: &Field, path: String, found: &mut HashMap<String, Sca
     for child in field.field_type.children() {
         collect_defaults(child, format!("{path}, {}", child.name), found)?;
     }
-    if let Some(json) = field.initial_default.as_ref().filter(|json| !json.is_null()) {
-        found.insert(path, default(field, json)?);
-    }
+    found.extend(defaults::initial(field)?.map(|value| (path, value)));
     Ok(())
-}
-
-/// The default of a struct leaves those of its fields in force.
-fn default(field: &Field, json: &Json) -> Result<ScalarValue, SparkError> {
-    let of = &field.field_type;
-    match (of, json) {
-        (_, Json::Null) => types::to_scalar(None, of),
-        (Type::Struct(fields), Json::Object(given)) => {
-            let value = |field: &Field| {
-                default(
-                    field,
-                    given.get(&field.id.to_string()).or(field.initial_default.as_ref()).unwrap_or(&Json::Null),
-                )
-            };
-            to_struct(fields.iter().map(value).collect::<Result<_, _>>()?, &types::arrow_type(of)?)
-        }
-        _ => match Value::from_json(json, of) {
-            Some(value) => types::to_scalar(Some(&value), of),
-            None => Err(SparkError::unsupported(format!("the default {json} of the field {} ({of})", field.name))),
-        },
-    }
 }
 
 pub(super) fn check_readable(file: &DataFile) -> Result<(), SparkError> {
@@ -220,6 +194,8 @@ impl ListedFiles for Reader {
         Ok(Some(match self.added(column.name()) {
             Some(Added::Position) => return Ok(None),
             Some(Added::Path) => ScalarValue::Utf8View(Some(file.path.clone())),
+            Some(Added::RowId | Added::LastUpdated) => return Err(SparkError::internal("row lineage is not computed")),
+            Some(Added::FirstRowId) => file.first_row_id.into(),
             Some(Added::Zero) => 0_i64.into(),
             Some(Added::Size) => file.size.cast_signed().into(),
             Some(Added::SpecId) => file.spec_id.into(),
@@ -259,11 +235,16 @@ impl ListedFiles for Reader {
         if !output.fields().iter().any(is_position) {
             return Ok(scan);
         }
-        let stored = DFSchema::try_from(scan.schema())?;
-        let columns = output.fields().iter().map(|field| {
-            let value = if is_position(field) { ident(field.name()) + lit(0_i64) } else { ident(field.name()) };
-            Ok((state.create_physical_expr(value, &stored)?, field.name().clone()))
-        });
-        Ok(Arc::new(ProjectionExec::try_new(columns.collect::<Result<Vec<_>>>()?, scan)?))
+        let value =
+            |field: &FieldRef| if is_position(field) { ident(field.name()) + lit(0_i64) } else { ident(field.name()) };
+        projected(scan, output.fields().iter().map(value).collect(), output, state)
     }
+}
+
+/// Computes one value for each column of `output`.
+pub(super) fn projected(scan: Plan, values: Vec<Expr>, output: &ArrowSchema, state: &dyn Session) -> Result<Plan> {
+    let given = DFSchema::try_from(scan.schema())?;
+    let columns = values.into_iter().zip(output.fields());
+    let columns = columns.map(|(value, field)| Ok((state.create_physical_expr(value, &given)?, field.name().clone())));
+    Ok(Arc::new(ProjectionExec::try_new(columns.collect::<Result<Vec<_>>>()?, scan)?))
 }

@@ -1,9 +1,11 @@
 //! Single values as the engine's arrays and scalars.
 
+use std::sync::Arc;
+
 use andiron_iceberg_metadata::schema::Type;
 use andiron_iceberg_metadata::value::Value;
 use andiron_values::SparkError;
-use arrow::array::{ArrayRef, new_empty_array};
+use arrow::array::{ArrayRef, StructArray, new_empty_array};
 use arrow::datatypes::DataType as ArrowType;
 use datafusion::common::ScalarValue;
 use uuid::Uuid;
@@ -34,6 +36,12 @@ pub(crate) fn to_scalar(value: Option<&Value>, of: &Type) -> Result<ScalarValue,
         (Value::Bytes(bytes), ArrowType::BinaryView) => ScalarValue::BinaryView(Some(bytes.clone())),
         _ => return Err(SparkError::illegal_argument(format!("Invalid value of Iceberg's type {of}: {value:?}"))),
     })
+}
+
+pub(crate) fn to_struct(values: Vec<ScalarValue>, data_type: &ArrowType) -> Result<ScalarValue, SparkError> {
+    let ArrowType::Struct(fields) = data_type else { return Err(SparkError::internal("a struct has another type")) };
+    let values = values.iter().map(ScalarValue::to_array).collect::<Result<_, _>>()?;
+    Ok(ScalarValue::Struct(Arc::new(StructArray::try_new_with_length(fields.clone(), values, None, 1)?)))
 }
 
 /// [`to_scalar`] for a column.

@@ -9,6 +9,8 @@ use andiron_functions::scalar::cast_rules::is_store_assignment;
 use andiron_functions::scalar::conversion::Conversion;
 use andiron_functions::scalar::table::pair_of;
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
+use andiron_iceberg_metadata::evolution::find_field;
+use andiron_iceberg_metadata::schema::{Field as TableField, Schema};
 use andiron_planner::Resolved;
 use andiron_planner::column_ids::ColumnIds;
 use andiron_planner::resolved::OutputColumn;
@@ -19,6 +21,8 @@ use andiron_values::{SparkError, types};
 use arrow::datatypes::{DataType, Field, FieldRef, Fields};
 use datafusion::common::{Column, ScalarValue};
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
+
+use crate::defaults;
 
 /// For each field, the position of its values and their conversion; none for nulls.
 type Sources = Vec<Option<(usize, Conversion)>>;
@@ -32,22 +36,30 @@ pub(super) enum Matching {
 }
 
 pub(crate) struct Assignment<'a> {
-    pub(super) session: &'a dyn ConnectorSession,
+    session: &'a dyn ConnectorSession,
     /// The name in messages, if it is known.
-    pub(super) table: Option<&'a str>,
-    pub(super) matching: Matching,
+    table: Option<&'a str>,
+    matching: Matching,
+    /// The columns of the table, whose defaults stand in for missing data.
+    defaults: &'a [TableField],
 }
 
 impl<'a> Assignment<'a> {
     pub(crate) fn by_name(session: &'a dyn ConnectorSession, table: &'a str) -> Self {
-        Self { session, table: Some(table), matching: Matching::ByName }
+        Self::new(session, Some(table), Matching::ByName)
     }
 
-    /// Gives the rows these columns. None if they have them already, apart from names and nullability.
-    pub(super) fn rows(&self, rows: &Resolved, columns: &Fields) -> Result<Option<Resolved>, SparkError> {
+    pub(super) fn new(session: &'a dyn ConnectorSession, table: Option<&'a str>, matching: Matching) -> Self {
+        Self { session, table, matching, defaults: &[] }
+    }
+
+    /// Gives the rows the columns of a table. None if they have them already, apart from names and nullability.
+    pub(super) fn rows(&self, rows: &Resolved, schema: &Schema) -> Result<Option<Resolved>, SparkError> {
+        let this = Assignment { defaults: &schema.fields, ..*self };
+        let columns = &crate::types::to_arrow(schema)?.fields().clone();
         let given = rows.arrow_schema().fields().clone();
-        let is_kept = keeps_fields(&self.columns(&given, columns)?, &given);
-        (!is_kept).then(|| self.projected(rows, columns)).transpose()
+        let is_kept = keeps_fields(&this.columns(&given, columns)?, &given);
+        (!is_kept).then(|| this.projected(rows, columns)).transpose()
     }
 
     fn columns(&self, given: &Fields, columns: &Fields) -> Result<Sources, SparkError> {
@@ -69,6 +81,7 @@ impl<'a> Assignment<'a> {
                     let value = Expr::Column(Column::new_unqualified(&rows.columns[index].internal));
                     self.converted(value, given[index].data_type(), conversion)?
                 }
+                None if let Some(default) = self.default(field.name())? => lit(default),
                 None => lit(ScalarValue::try_from(nullable(field.data_type())?)?),
             };
             let column = OutputColumn {
@@ -104,7 +117,7 @@ impl<'a> Assignment<'a> {
         let to = &nullable(to)?;
         let child = |from: &DataType, to: &DataType, name| self.conversion(from, to, &format!("{path}.{name}"));
         Ok(match (from, to) {
-            (_, DataType::Struct(fields)) if let Some(given) = types::struct_fields(from) => {
+            _ if let Some((given, fields)) = types::struct_fields(from).zip(types::struct_fields(to)) => {
                 Conversion::NullableStruct(fields.clone(), self.sources(given, fields, path)?)
             }
             (DataType::List(given), DataType::List(element)) => {
@@ -168,12 +181,22 @@ impl<'a> Assignment<'a> {
                 let reason = format!("Ambiguous column name in the input data {}", quote_name(path));
                 Err(self.incompatible("AMBIGUOUS_COLUMN_NAME", &reason))
             }
+            (None, _) if self.default(path)?.is_some() => {
+                let nested = || {
+                    SparkError::unsupported(format!("the default of {}, a field that the data lacks", quote_name(path)))
+                };
+                (path == field.name()).then_some(None).ok_or_else(nested)
+            }
             (None, _) if self.matching == Matching::ByName => {
                 let reason = format!("Cannot find data for the output column {}", quote_name(path));
                 Err(self.incompatible("CANNOT_FIND_DATA", &reason))
             }
             (index, _) => Ok(index),
         }
+    }
+
+    fn default(&self, path: &str) -> Result<Option<ScalarValue>, SparkError> {
+        find_field(self.defaults, path).map_or(Ok(None), defaults::written)
     }
 
     fn table_name(&self) -> String {

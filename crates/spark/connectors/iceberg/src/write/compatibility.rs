@@ -47,7 +47,8 @@ impl Check {
         for field in fields {
             let name = format!("{prefix}{}", field.name);
             let Some(position) = given.iter().position(|it| is_same(it.name(), field)) else {
-                self.problems.extend(field.required.then(|| format!("{name} is required, but is missing")));
+                let is_needed = field.required && field.write_default.is_none();
+                self.problems.extend(is_needed.then(|| format!("{name} is required, but is missing")));
                 continue;
             };
             self.field(given[position].data_type(), &field.field_type, &name)?;
@@ -79,6 +80,7 @@ impl Check {
             }
             (_, Type::String | Type::Uuid) if types::is_text(given) => true,
             (_, Type::Binary | Type::Fixed(_)) if types::is_bytes(given) => true,
+            (_, Type::Variant) if types::is_variant(given) => true,
             (DataType::Null, _)
             | (DataType::Boolean, Type::Boolean)
             | (DataType::Int8 | DataType::Int16 | DataType::Int32, Type::Int | Type::Long)
