@@ -54,6 +54,11 @@ impl Draft {
         if format_version > before {
             self.updates.push(json!({"action": "upgrade-format-version", "format-version": format_version}));
         }
+        // Only format 1 may lack a UUID.
+        if format_version > 1 && self.metadata.table_uuid.is_empty() {
+            self.metadata.table_uuid = uuid::Uuid::new_v4().to_string();
+            self.updates.push(json!({"action": "assign-uuid", "uuid": self.metadata.table_uuid}));
+        }
         if self.metadata.has_row_lineage() {
             self.metadata.next_row_id.get_or_insert(0);
         }

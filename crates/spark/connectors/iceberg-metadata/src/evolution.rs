@@ -1,5 +1,6 @@
 //! The definition of a table and its changes, with Iceberg's rules for ids and names.
 
+mod checks;
 mod columns;
 mod layout;
 mod name_mapping;
@@ -9,9 +10,10 @@ use std::collections::{HashMap, HashSet};
 
 use andiron_values::{Exception, SparkError};
 
+pub(crate) use self::checks::check_readable;
 pub use self::columns::SchemaUpdate;
 pub use self::layout::{Dropped, Term, change_partitioning, partition_fields, sort_source};
-pub use self::name_mapping::NAME_MAPPING;
+pub use self::name_mapping::{Mapped, NAME_MAPPING, name_mapping};
 pub use self::properties::{FORMAT_VERSION, set_properties};
 use crate::Properties;
 use crate::draft::Draft;

@@ -256,6 +256,14 @@ impl TableMetadata {
         self.properties.get(key).map_or(default, |text| text.eq_ignore_ascii_case("true"))
     }
 
+    /// The folder of new data files, if a property names one. Older versions of Iceberg used the last two.
+    pub fn data_path(&self) -> Option<&String> {
+        let is_hashed = self.flag("write.object-storage.enabled", false);
+        (self.properties.get("write.data.path"))
+            .or(self.properties.get("write.object-storage.path").filter(|_| is_hashed))
+            .or(self.properties.get("write.folder-storage.path"))
+    }
+
     /// The path of a new manifest or manifest list.
     pub fn metadata_path(&self, name: &str) -> String {
         match self.properties.get("write.metadata.path") {

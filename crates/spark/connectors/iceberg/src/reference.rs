@@ -138,7 +138,7 @@ fn endpoint(catalog: &dyn Catalog, identifier: &Identifier, metadata: Option<&Ta
     let mut locations = Vec::from_iter(catalog.location(identifier));
     if let Some(metadata) = metadata {
         locations.push(metadata.location.clone());
-        locations.extend(metadata.properties.get("write.data.path").cloned());
+        locations.extend(metadata.data_path().cloned());
     }
     locations.dedup();
     let name = (!catalog.name().is_empty()).then(|| format!("{}.{identifier}", catalog.name()));

@@ -7,6 +7,7 @@ use super::record_epochs;
 use crate::catalog::{CommitError, Pending, Table};
 use crate::draft::Draft;
 use crate::errors::{exception, table_exists};
+use crate::evolution::check_readable;
 use crate::limits::{COMMIT_RETRIES, COMMIT_UNANSWERED_MAX, COMMIT_WAIT_MS_MAX, COMMIT_WAIT_MS_MIN};
 use crate::metadata::TableMetadata;
 
@@ -46,12 +47,11 @@ async fn attempts(
     prepare: Prepare<'_, '_>,
     doubts: &mut u32,
 ) -> Result<Table, SparkError> {
-    let metadata = &table.metadata;
-    let retries = metadata.property("commit.retry.num-retries", COMMIT_RETRIES)?;
-    let backoff = Backoff::new(
-        metadata.property("commit.retry.min-wait-ms", COMMIT_WAIT_MS_MIN)?,
-        metadata.property("commit.retry.max-wait-ms", COMMIT_WAIT_MS_MAX)?,
-    );
+    let (retries, backoff) = match retry_policy(&table.metadata) {
+        // The commit may be the one that corrects the properties.
+        Err(_) if snapshot_id.is_none() => retry_policy(&TableMetadata::default())?,
+        policy => policy?,
+    };
 
     let (mut base, mut failures) = (table.clone(), 0);
     loop {
@@ -117,8 +117,19 @@ async fn attempts(
     }
 }
 
+/// The number of retries, and their pauses.
+fn retry_policy(metadata: &TableMetadata) -> Result<(u32, Backoff), SparkError> {
+    let backoff = Backoff::new(
+        metadata.property("commit.retry.min-wait-ms", COMMIT_WAIT_MS_MIN)?.max(0),
+        metadata.property("commit.retry.max-wait-ms", COMMIT_WAIT_MS_MAX)?.max(0),
+    );
+    Ok((metadata.property("commit.retry.num-retries", COMMIT_RETRIES)?, backoff))
+}
+
 async fn send(base: &Table, draft: &Draft) -> Result<Table, CommitError> {
     draft.check().map_err(CommitError::Failed)?;
+    let before = base.metadata_file.as_ref().map(|_| &*base.metadata);
+    check_readable(before, draft.metadata()).map_err(CommitError::Failed)?;
     base.io.conf().check_lease().await.map_err(CommitError::Failed)?;
     base.catalog.commit(base, draft).await
 }

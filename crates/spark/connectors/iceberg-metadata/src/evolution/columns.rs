@@ -240,7 +240,7 @@ fn check_map_keys(old: &Schema, new: &Schema) -> Result<(), SparkError> {
     Ok(())
 }
 
-fn check_identifier(schema: &Schema, id: i32) -> Result<(), SparkError> {
+pub(super) fn check_identifier(schema: &Schema, id: i32) -> Result<(), SparkError> {
     let path = schema.path(id).unwrap_or_default();
     let Some((field, parents)) = path.split_last() else {
         return invalid(format!("Cannot add fieldId {id} as an identifier field: field does not exist"));

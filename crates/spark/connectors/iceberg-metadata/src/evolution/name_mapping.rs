@@ -1,12 +1,34 @@
 //! Keeps a table's name mapping current. It gives ids to the columns of files that have none.
 
+use andiron_values::SparkError;
+use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use crate::draft::Draft;
+use crate::errors::validation;
+use crate::metadata::TableMetadata;
 use crate::schema::{Field, Schema};
 
 /// The property with the ids of the fields in files that have none.
 pub const NAME_MAPPING: &str = "schema.name-mapping.default";
+
+/// An entry of a name mapping.
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Mapped {
+    pub field_id: Option<i32>,
+    #[serde(default)]
+    pub names: Vec<String>,
+    #[serde(default)]
+    pub fields: Vec<Mapped>,
+}
+
+pub fn name_mapping(metadata: &TableMetadata) -> Result<Option<Vec<Mapped>>, SparkError> {
+    let parsed = metadata.properties.get(NAME_MAPPING).map(|text| serde_json::from_str(text)).transpose();
+    parsed.map_err(|why| {
+        validation(format!("Invalid value of the property {NAME_MAPPING} of {}: {why}", metadata.location))
+    })
+}
 
 /// Adds the names that the current schema has and `old` lacks. Earlier names stay until another field takes them. As in
 /// Iceberg, a mapping that cannot be parsed stays as it is.

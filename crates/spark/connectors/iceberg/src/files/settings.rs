@@ -138,7 +138,7 @@ pub(super) struct Folders {
 impl Folders {
     pub(super) fn of(metadata: &TableMetadata) -> Self {
         let table = metadata.location.trim_end_matches('/');
-        let given = metadata.properties.get("write.data.path").map(|path| path.trim_end_matches('/').to_owned());
+        let given = metadata.data_path().map(|path| path.trim_end_matches('/').to_owned());
         let root = given.unwrap_or_else(|| format!("{table}/data"));
         let is_hashed = metadata.flag("write.object-storage.enabled", false);
         let last_two = table.rmatch_indices('/').nth(1).map_or(table, |(slash, _)| &table[slash + 1..]);

@@ -10,8 +10,7 @@ use andiron_files::parquet::listed::{ListedFiles, OpenedFile, without};
 use andiron_files::parquet::scan::ParquetScan;
 use andiron_files::paths::FoundFile;
 use andiron_iceberg_metadata::catalog::Table;
-use andiron_iceberg_metadata::errors::validation;
-use andiron_iceberg_metadata::evolution::{NAME_MAPPING, partition_fields};
+use andiron_iceberg_metadata::evolution::{Mapped, name_mapping, partition_fields};
 use andiron_iceberg_metadata::manifest::{Content, DataFile, Entry, PUFFIN};
 use andiron_iceberg_metadata::partition::PartitionField;
 use andiron_iceberg_metadata::scan::AVRO;
@@ -28,7 +27,6 @@ use datafusion::logical_expr::{Expr, ident, lit};
 use datafusion::physical_plan::projection::ProjectionExec;
 use parquet::arrow::RowNumber;
 use roaring::RoaringTreemap;
-use serde::Deserialize;
 
 use crate::{defaults, types};
 
@@ -125,10 +123,7 @@ impl Reader {
     }
 
     fn matching(&self, stored: &[FieldRef]) -> Result<Matching, SparkError> {
-        let text = self.table.metadata.properties.get(NAME_MAPPING);
-        let mapping: Option<Vec<Mapped>> = text.map(|text| serde_json::from_str(text)).transpose().map_err(|why| {
-            validation(format!("Invalid value of the property {NAME_MAPPING} of {}: {why}", self.table.name()))
-        })?;
+        let mapping = name_mapping(&self.table.metadata)?;
         let (mut columns, mut defaults) = (Vec::new(), HashMap::new());
         for column in stored.iter().filter_map(|field| self.column(field.name())) {
             columns.push(numbered(column, mapping.as_deref().unwrap_or_default()));
@@ -137,16 +132,6 @@ impl Reader {
         let ids = FieldIds { columns, has_mapping: mapping.is_some() };
         Ok(Matching { case_sensitive: true, ids: Some(Arc::new(ids)), defaults })
     }
-}
-
-/// An entry of a name mapping.
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case")]
-struct Mapped {
-    field_id: Option<i32>,
-    names: Vec<String>,
-    #[serde(default)]
-    fields: Vec<Mapped>,
 }
 
 fn numbered(field: &Field, mapping: &[Mapped]) -> NumberedField {
