@@ -15,7 +15,7 @@ from iceberg_steps import ORPHAN
 VARYING = {
     "committed_at", "made_current_at", "timestamp", "last_updated_at", "file", "file_path", "path", "manifest_list", "referenced_data_file",
     "file_size_in_bytes", "total_data_file_size_in_bytes", "length", "column_sizes", "column_size", "split_offsets", "rewritten_bytes_count",
-    "content_offset", "content_size_in_bytes", "summary",
+    "content_offset", "content_size_in_bytes", "first_row_id", "summary",
 }
 METRICS = {"value_counts", "null_value_counts", "nan_value_counts", "readable_metrics"}
 # What a snapshot has whatever files were written, and what it counts.
@@ -95,7 +95,7 @@ class Comparison:
 
     def comparable(self, step: Step, answer: Answer) -> Answer:
         answer = plain_type(same_decimals(answer))
-        found = {key: part for key, part in answer.items() if key not in ("message", "error", "version")}
+        found = {key: part for key, part in answer.items() if key not in ("message", "error", "version", "ids")}
         if "snapshots" in answer:
             found["snapshots"] = chosen(answer["snapshots"], LINEAGE + COUNTS * self.has_same_files)
             found["properties"] = {key: value for key, value in answer["properties"].items() if key != "owner"}
@@ -125,7 +125,7 @@ class Comparison:
                 self.has_same_files &= chosen(theirs["snapshots"], COUNTS) == chosen(ours["snapshots"], COUNTS)
             # Rows are read only after a commit, and a commit that changes nothing may be left out.
             if ("rows" in theirs) != ("rows" in ours):
-                theirs, ours = ({key: part for key, part in side.items() if key not in ("rows", "schema")} for side in (theirs, ours))
+                theirs, ours = ({key: part for key, part in side.items() if key not in ("rows", "schema", "lineage")} for side in (theirs, ours))
         left, right = self.comparable(step, theirs), self.comparable(step, ours)
         return {key: narrowed(left.get(key), right.get(key)) for key in {**left, **right} if left.get(key) != right.get(key)}
 
@@ -159,6 +159,7 @@ def null_partition_reason(name: str, step: Step, theirs: Answer, ours: Answer) -
 
 def known_reason(comparison: Comparison, step: Step, keys: set[str], theirs: Answer, ours: Answer) -> str | None:
     """The differences that docs/development/generators.md lists."""
+    keys = keys - {"lineage"} or keys
     if is_folded(step, keys, theirs, ours):
         return "Spark folds a condition that is always true or false, and Andiron does not"
     if keys <= {"error", "unreadable"}:

@@ -1,6 +1,6 @@
-"""Random histories of an Iceberg table, in which Apache Spark and Andiron take turns to write. Run by `cargo xtask compare`.
+"""Random histories of an Iceberg table, in which Apache Spark, pyiceberg and Andiron take turns to write. Run by `cargo xtask compare`.
 
-The reference is Spark alone; its answers are cached with its table as it was before the step `first`. Andiron continues that table, Spark
+The reference runs without Andiron; its answers are cached with its table as it was before the step `first`. Andiron continues that table, Spark
 takes one more turn, and after each step the error class, the metadata and the rows must be those of the reference. At the end pyiceberg,
 Spark and sometimes DuckDB read the table. With --cached no JVM starts, and Andiron also takes Spark's turn.
 """
@@ -80,11 +80,12 @@ class Run:
         turn = turn_of_spark(case) if self.apache else None
         for index, (step, theirs) in list(enumerate(zip(case["steps"], self.expected["answers"], strict=True)))[case["first"]:]:
             name, writer = ("Spark", self.apache) if index == turn else ("Andiron", self.spark)
+            name = "pyiceberg" if "pyiceberg" in step else name
             ours = table.answer(writer, step, self.spark)
             if "columns" in theirs and ("rows" in theirs or "unreadable" in theirs):
-                self.contents = {key: theirs[key] for key in ("schema", "rows", "unreadable") if key in theirs}
+                self.contents = {key: theirs[key] for key in ("schema", "rows", "lineage", "unreadable") if key in theirs}
             self.counts[f"steps of {name}"] += 1
-            self.counts["steps that fail"] += "error" in theirs
+            self.counts[f"steps of {name} that fail"] += "error" in theirs
             yield from self.compare(f"step {index} of {name}", step, theirs, ours)
 
     def spark_reads(self) -> Iterator[Difference]:
@@ -94,7 +95,12 @@ class Run:
         yield from self.compare("Spark reads", step, self.expected["answers"][-1], theirs)
         if "metadata" in step:
             yield from self.compare("both read one table", {"select": step["select"]}, theirs, self.table.answer(self.spark, step))
-        yield from self.compare("Spark reads", {}, self.contents, self.table.contents(self.apache))
+        contents = self.table.contents(self.apache)
+        yield from self.compare("Spark reads", {}, self.contents, contents)
+        if "ids" in contents:
+            self.counts["tables whose row ids Spark read"] += 1
+            if (ids := self.table.contents(self.spark).get("ids")) != contents["ids"]:
+                yield Difference("both read one table" + shown("row ids", contents["ids"], ids))
         self.counts["tables that Spark read"] += 1
 
     def other_reads(self, name: str, read: Any) -> Iterator[Difference]:

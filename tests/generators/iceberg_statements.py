@@ -41,6 +41,9 @@ PROPERTIES = [
     {"write.delete.isolation-level": "snapshot", "write.merge.isolation-level": "snapshot"},
     {"write.object-storage.enabled": "true"},
     {"history.expire.min-snapshots-to-keep": "2"},
+    {"commit.manifest-merge.enabled": "false"},
+    {"gc.enabled": "false"},
+    {"write.parquet.bloom-filter-enabled.column.k": "true"},
 ]
 METADATA_TABLES = ["snapshots", "history", "files", "partitions"] * 3 + [
     "manifests", "refs", "entries", "data_files", "delete_files", "all_data_files", "all_manifests", "metadata_log_entries"]
@@ -98,7 +101,7 @@ class IcebergHistory(History):
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
         self.named = False
-        self.version = self.random.choices([1, 2, 3], [12, 82, 6])[0]
+        self.version = self.random.choices([1, 2, 3], [15, 50, 35])[0]
         self.spec: list[list[Any]] = []
         # Iceberg cannot read a table that has lost the source of an earlier partition field, or the column of a property.
         self.kept = {"k"}
@@ -159,12 +162,13 @@ class IcebergHistory(History):
         return [*self.one(*choices), name]
 
     def properties(self) -> dict[str, str]:
-        properties = dict(self.one(*PROPERTIES)) if self.chance(0.3) else {}
+        properties = {key: value for some in self.random.sample(PROPERTIES, self.one(0, 0, 1, 2, 3)) for key, value in some.items()}
         if self.version != 2 or self.chance(0.1):
             properties["format-version"] = str(self.version)
-        if self.chance({1: 0, 2: 0.35, 3: 0.85}[self.version]):
+        if self.chance({1: 0, 2: 0.35, 3: 0.6}[self.version]):
             properties.update(MERGE_ON_READ)
             properties.update({"write.delete.granularity": "partition"} if self.chance(0.3) else {})
+            properties.update({"write.delete.format.default": "avro"} if self.version == 2 and self.chance(0.25) else {})
         return {**properties, **({"write.spark.accept-any-schema": "true"} if self.accepts_any_schema else {})}
 
     def define(self, verb: str) -> list[Step]:
@@ -243,9 +247,11 @@ class IcebergHistory(History):
         return {"sql": f"ALTER TABLE {{table}} {verb} {transform_text(new)}" + f" AS part_{next(self.names)}" * self.chance(0.2)}
 
     def alter_table(self) -> Step:
-        upgrade = {"format-version": "2", **MERGE_ON_READ} if self.version < 3 else MERGE_ON_READ
+        if self.chance(0.5):
+            self.version = min(self.version + 1, 3)
+            return {"sql": f"ALTER TABLE {{table}} SET TBLPROPERTIES {listed({'format-version': str(self.version), **self.one({}, MERGE_ON_READ)})}"}
         return {"sql": "ALTER TABLE {table} " + self.one(
-            f"SET TBLPROPERTIES {listed(self.one(*PROPERTIES))}", f"SET TBLPROPERTIES {listed(upgrade)}", f"SET TBLPROPERTIES {listed(upgrade)}",
+            f"SET TBLPROPERTIES {listed(self.one(*PROPERTIES))}",
             "UNSET TBLPROPERTIES IF EXISTS ('write.delete.mode', 'team')", f"WRITE {self.one('', 'LOCALLY ')}ORDERED BY k DESC NULLS FIRST",
             self.one("WRITE UNORDERED", "WRITE DISTRIBUTED BY PARTITION"))}
 
@@ -262,6 +268,10 @@ class IcebergHistory(History):
             schema = {name: schema[name] for name in self.random.sample(list(schema), len(schema)) if name == "k" or self.chance(0.9)}
             columns = f" ({', '.join(schema)})"
         return {"sql": f"INSERT {verb} {{table}}{columns} {self.some_rows(schema)}", "conf": conf}
+
+    def racing_inserts(self) -> Step:
+        """The rows are the same, so the order of the commits does not matter."""
+        return {"sql": f"INSERT INTO {{table}} {self.some_rows()}", "times": 3}
 
     def save(self) -> Step:
         schema = self.changed(self.schema, 0.6 if self.accepts_any_schema else 0.04, ASSIGNED)
@@ -326,6 +336,26 @@ class IcebergHistory(History):
         ]
         return {"sql": f"CALL ice.system.{self.one(*calls)}"}
 
+    # pyiceberg, which writes neither format 3 nor, without its native module, other partitions than identities
+
+    def define_in_pyiceberg(self) -> list[Step]:
+        partitions = self.one([], [], ["p"], ["k"])
+        self.spec = [["identity", name] for name in partitions]
+        self.kept.update(partitions)
+        return [{"pyiceberg": "create", "type": ddl(self.schema), "partitionedBy": partitions, "properties": self.properties()},
+                {"pyiceberg": "append", "rows": self.some_rows()}]
+
+    def change_in_pyiceberg(self) -> Step:
+        writes = ["append"] * 4 + ["overwrite", "delete", "delete"] if all(transform[0] == "identity" for transform in self.spec) else []
+        kind = self.one(*writes, *["add_files"] * 3 * (not self.spec), "add_column", "tag")
+        if kind == "delete":
+            return {"pyiceberg": kind, "filter": f"k {self.one('=', '<')} '{self.one(1, 2, 3)}'"}
+        if kind not in ("add_column", "tag"):
+            return {"pyiceberg": kind, "rows": self.some_rows()}
+        name = next(self.names)
+        self.schema.update({name: "STRING"} if kind == "add_column" else {})
+        return {"pyiceberg": kind, "name": name}
+
     # Reads
 
     def select(self) -> Step:
@@ -363,22 +393,26 @@ class IcebergHistory(History):
             return [{"sql": self.one(*MISTAKES)}]
         if self.chance(0.035):
             return self.replace()
+        if self.chance(0.12 if self.version == 3 else 0.02):
+            return [self.racing_inserts()]
         makers = [self.insert, self.save, self.merge, self.update, self.delete, self.alter_column, self.alter_spec, self.alter_table, self.call]
-        return [self.random.choices(makers, [11, 12, 14, 10, 13, 14, 9, 3, 14])[0]()]
+        return [self.random.choices(makers, [11, 12, 14, 10, 13, 14, 9, 8, 14])[0]()]
 
     def query(self) -> Step:
         return self.random.choices([self.select, self.time_travel, self.inspect], [4, 3, 3])[0]()
 
     def case(self) -> dict[str, Any]:
-        """Spark writes the steps before `first`. Andiron does not write format 3, so those histories end with reads alone."""
-        steps = self.define(self.one("CREATE", "CREATE", "CREATE", "CREATE OR REPLACE"))
-        begins = self.version != 3 and self.chance(0.4)
-        for _ in range(0 if begins else 4 if self.version == 3 else self.one(1, 2, 2, 3)):
+        """Spark or pyiceberg writes the steps before `first`."""
+        by_pyiceberg = self.version < 3 and self.chance(0.4)
+        steps = self.define_in_pyiceberg() if by_pyiceberg else self.define(self.one("CREATE", "CREATE", "CREATE", "CREATE OR REPLACE"))
+        begins = not by_pyiceberg and self.chance(0.25)
+        for _ in range(0 if begins else self.one(0, 0, 1) if by_pyiceberg else self.one(1, 2, 2, 3)):
             steps += self.change(0)
         first = 0 if begins else len(steps)
 
-        for _ in range(0 if self.version == 3 else 4 if begins else 3):
+        for _ in range(4):
             steps += self.change(0.05)
+            steps += [self.change_in_pyiceberg()] if self.version < 3 and self.chance(0.25) else []
             steps += [self.query()] if self.chance(0.2) else []
-        steps += [self.query() for _ in range(4 if self.version == 3 else 2)]
+        steps += [self.query() for _ in range(2)]
         return {"steps": steps, "first": first, "is_current": self.chance(0.15)}

@@ -2,11 +2,13 @@
 
 A step has `sql`, or a `query` that is written (`writeTo`, `write`), or it reads (`select`, `read`). In its texts `{table}`, `{full}`, `{name}`
 and `{path}` stand for the table, and `{snapshot:N}`, `{time:N}` and `{millis:N}` for the id and the time of its Nth snapshot.
+A step with `pyiceberg` is that program's on both sides. One with `times` runs so often: in Andiron at once, so that its commits conflict.
 """
 
 from __future__ import annotations
 
 import base64
+import concurrent.futures
 import contextlib
 import datetime
 import fcntl
@@ -19,6 +21,7 @@ import shutil
 from collections.abc import Iterator
 from typing import Any
 
+import iceberg_pyiceberg
 import iceberg_tables
 from delta_histories import Answer, attempt, is_apache_spark
 from delta_statements import Step
@@ -72,6 +75,8 @@ class Table:
         self.path = WAREHOUSE / self.namespace / "t"
         self.full = f"ice.{self.namespace}.t"
         self.snapshots: dict[int, int] = {}
+        # By row id, the row that first had it. The ids themselves depend on the order of files.
+        self.first_rows: dict[str, Any] = {}
 
     @contextlib.contextmanager
     def opened(self, *sessions: Any) -> Iterator[Table]:
@@ -164,6 +169,14 @@ class Table:
         getattr(writer, step["writeTo"])(*([module.expr(step["where"])] if "where" in step else []))
 
     def execute(self, spark: Any, step: Step) -> Answer:
+        if "pyiceberg" in step:
+            iceberg_pyiceberg.write(self.path, spark, step)
+            return {}
+        if "times" in step:
+            with concurrent.futures.ThreadPoolExecutor(step["times"]) as threads:
+                statements = [self.filled(step["sql"])] * step["times"]
+                list(map(spark.sql, statements) if is_apache_spark(spark) else threads.map(spark.sql, statements))
+            return {}
         if "query" in step:
             self.write(spark, step)
             return {}
@@ -181,15 +194,27 @@ class Table:
         result = spark.sql(self.filled(step["sql"]))
         return {"result": collected(result), "has_orphan": (self.path / ORPHAN).exists()} if step["sql"].startswith("CALL") else {}
 
+    def rows(self, spark: Any) -> Answer:
+        """In format 3 also `lineage`: each row with its first version, the number of rows that share its id, and its sequence number."""
+        if self.described().get("format") != 3:
+            return collected(spark.table(self.full))
+        found = collected(spark.sql(f"SELECT *, _row_id, _last_updated_sequence_number FROM {self.full}"))
+        del found["schema"]["fields"][-2:]
+        ids = [row.pop("_row_id") for row in found["rows"]]
+        numbers = [row.pop("_last_updated_sequence_number") for row in found["rows"]]
+        lineage = [[row, row_id and self.first_rows.setdefault(row_id, row), row_id and ids.count(row_id), number]
+                   for row, row_id, number in zip(found["rows"], ids, numbers, strict=True)]
+        return {**found, "lineage": sorted(lineage, key=json.dumps), "ids": sorted(map(str, ids))}
+
     def contents(self, spark: Any) -> Answer:
-        answer = attempt(spark, {}, lambda _: collected(spark.table(self.full)))
+        answer = attempt(spark, {}, lambda _: self.rows(spark))
         return {"unreadable": answer["message"]} if "error" in answer else answer
 
     def answer(self, spark: Any, step: Step, reader: Any = None) -> Answer:
         """The answer to a step. After a write it describes the table, with the rows that `reader` finds if there was a commit."""
         before = iceberg_tables.metadata_files(self.path)
         answer = attempt(spark, step, lambda step: self.execute(spark, step))
-        if "sql" in step or "query" in step:
+        if step.keys() & {"sql", "query", "pyiceberg"}:
             answer.update(self.described())
             if reader and iceberg_tables.metadata_files(self.path) != before:
                 answer.update(self.contents(reader))
