@@ -11,7 +11,7 @@ from iceberg_tables import metadata, metadata_files, session
 from pyspark.errors import PySparkException
 from stores import Azurite
 
-pytestmark = pytest.mark.usefixtures("no_cloud")
+pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("no_cloud")]
 
 KEY = "spark.sql.catalog.ice"
 FEW_VERSIONS = "TBLPROPERTIES ('write.metadata.delete-after-commit.enabled' = 'true', 'write.metadata.previous-versions-max' = '2')"

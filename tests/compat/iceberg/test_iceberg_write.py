@@ -10,8 +10,6 @@ import uuid
 import pyarrow.parquet
 import pytest
 from iceberg_tables import add_catalog, metadata, pyiceberg_rows, pyiceberg_table
-from pyiceberg.conversions import from_bytes
-from pyiceberg.expressions import EqualTo
 from pyspark.errors import AnalysisException, PySparkException
 from pyspark.sql import functions as F
 
@@ -76,6 +74,9 @@ def generated(seed, count):
         "months(ts), truncate(2, s), bucket(5, d)", "days(ts), truncate(7, id), bucket(3, b)", "d, small, truncate(1000, l)", "bucket(2, ts), s",
         "bucket(2, id), months(d)", "bucket(2, small)", "years(ts), days(d)"])])
 def test_the_partitions_and_bounds_of_files_are_those_of_their_rows(spark, table, spec):
+    from pyiceberg.conversions import from_bytes
+    from pyiceberg.expressions import EqualTo
+
     rows = generated(spec, 24)
     table.create(COLUMNS, f"PARTITIONED BY ({spec})")
     spark.createDataFrame(rows, COLUMNS).repartition(3).writeTo(table.name).append()

@@ -13,6 +13,8 @@ from secured import AUTHORIZER, Broker, password, sasl_settings
 from server import free_port
 from stores import exchange
 
+pytestmark = pytest.mark.spark
+
 TOKEN = "the-token"
 TABLES = "/v1/namespaces/kafka/tables"
 

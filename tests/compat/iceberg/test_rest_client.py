@@ -11,6 +11,8 @@ from pyspark.errors import PySparkException
 from rest_catalogs import add_rest_catalog, pyiceberg_catalog
 from server import Andiron, free_port
 
+pytestmark = pytest.mark.spark
+
 QUICK_RETRIES = {"commit.retry.num-retries": "1", "commit.retry.min-wait-ms": "1", "commit.retry.max-wait-ms": "1"}
 
 

@@ -2,8 +2,10 @@
 from __future__ import annotations
 
 import collections
+import importlib
 import pathlib
 import re
+from collections.abc import Generator
 
 import pytest
 
@@ -24,6 +26,17 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if WIDE.search(item.nodeid):
             item.add_marker(pytest.mark.wide)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call() -> Generator[None, None, None]:
+    """Skips a test of PySpark 4 when it needs a reader of Iceberg tables, which only the environment of PySpark 3.5 has."""
+    try:
+        return (yield)
+    except ModuleNotFoundError as error:
+        if (error.name or "").startswith(("pyiceberg", "duckdb")) and not importlib.import_module("pyspark").__version__.startswith("3."):
+            pytest.skip(f"{error.name} is installed only with PySpark 3.5")
+        raise
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
