@@ -144,12 +144,11 @@ def test_upkeep_bounds_the_table_and_spares_the_files_of_recent_readers(andiron,
     first = iceberg_tables.metadata_files(lake.path)[5]
     assert len(iceberg_tables.pyiceberg_rows(first)) == 5
 
-    # The search for orphans spares what an expiry has just freed, and what is older than the table.
+    # The search for orphans spares what an expiry has just freed, and what lacks the table's mark.
     before, _ = lake.files()
-    left = [lake.path / name for name in ["data/killed.parquet", "metadata/.v9.metadata.json.1.tmp", "data/of-another-table", "notes"]]
+    left = [lake.path / name for name in [f"data/killed-{min(before)}", "metadata/.v9.metadata.json.1.tmp", "data/of-another-table", "notes"]]
     for path in left:
         path.touch()
-    os.utime(left[2], (0, 0))
     for key, is_freed_kept in [("orphan-file-age-ms", True), ("expired-file-age-ms", False)]:
         lake.spark.sql(f"ALTER TABLE {lake.name} SET TBLPROPERTIES ('andiron.mirror.{key}' = 0)")
         lake.forget_last_commit()

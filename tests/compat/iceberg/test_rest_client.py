@@ -1,6 +1,7 @@
 """The client of REST catalogs: behind a proxy that changes responses, and against Iceberg's reference server."""
 import concurrent.futures
 import json
+import time
 import urllib.parse
 
 import pytest
@@ -128,6 +129,35 @@ def test_the_credentials_that_come_with_a_table_are_used(spark, proxy):
         proxy.answer, tokens = lambda request: Response(200, table if "/tables/" in request.target else {}), set()
         bucket.answer = lambda request: tokens.add(request.headers["x-amz-security-token"]) or bucket.serve(request)
         assert (ids(spark, "rest.db.t"), tokens) == ([1], {"own-token"})
+
+
+@pytest.mark.parametrize("endpoint", [{}, {"client.refresh-credentials-endpoint": "v1/keys"}])
+def test_each_request_gets_unexpired_credentials_for_its_path_and_no_condition(spark, proxy, endpoint):
+    with Bucket() as bucket:
+        for key, value in {**{f"hadoop.{key}": value for key, value in bucket.hadoop_keys().items()}, "warehouse": "s3://lake/w"}.items():
+            spark.conf.set(f"spark.sql.catalog.ice.{key}", value)
+        spark.sql("CREATE TABLE ice.db.t USING iceberg TBLPROPERTIES (write.data.path = 's3://lake/rows') AS SELECT 1 AS id")
+        table = {"metadata-location": "s3://lake/w/db/t/metadata/v1.metadata.json", "config": {"s3.endpoint": bucket.endpoint, **endpoint},
+                 "metadata": json.loads(bucket.objects["w/db/t/metadata/v1.metadata.json"].content)}
+        seen = set()
+
+        def answer(request):
+            """Credentials have expired until the first file is read, unless they are from the endpoint."""
+            is_valid = request.target == "/v1/keys" if endpoint else bool(seen)
+            keys = {"s3.access-key-id": "id", "s3.secret-access-key": "secret",
+                    "s3.session-token-expires-at-ms": str(int(time.time() + 3600) * 1000 * is_valid)}
+            vended = [{"prefix": f"s3://lake/{name}/", "config": {**keys, "s3.session-token": f"{name} {is_valid}"}} for name in ("w", "rows")]
+            return Response(200, {**table, "storage-credentials": vended})
+
+        def serve(request):
+            seen.add((request.key.split("/")[0], request.headers["x-amz-security-token"], request.headers["if-none-match"]))
+            return bucket.serve(request)
+
+        proxy.answer = answer
+        bucket.answer = serve
+        assert ids(spark, "rest.db.t") == [1]
+        spark.sql("INSERT INTO rest.db.t VALUES (2)")
+        assert seen == {("w", f"w {bool(endpoint)}", None), ("w", "w True", None), ("rows", "rows True", None)}
 
 
 @pytest.fixture(scope="module")

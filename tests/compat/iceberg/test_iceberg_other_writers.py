@@ -1,0 +1,260 @@
+"""Tables with a history that other programs have given them: rollbacks, shared files, Avro delete files, and format 3."""
+import json
+import pathlib
+import re
+import shutil
+import uuid
+
+import iceberg_recorded
+import pyarrow.parquet
+import pytest
+from iceberg_rest import ReferenceCatalog
+from iceberg_tables import add_catalog, duckdb_connection, metadata, metadata_file, metadata_files
+from pyspark.errors import PySparkException
+from rest_catalogs import add_rest_catalog
+from samples import sample
+
+pytestmark = pytest.mark.spark
+
+MIRROR = {"schemaEvolution": True, "mergeSchema": True}
+EAGER = {f"andiron.mirror.{key}": value for key, value in [("max-snapshots-to-keep", 1), ("expired-file-age-ms", 0), ("orphan-file-age-ms", 0)]}
+EXPIRE = "CALL ice.system.expire_snapshots('db.t', TIMESTAMP '2999-01-01', 1)"
+COMPACT = "CALL ice.system.rewrite_data_files(table => 'db.t', options => map('rewrite-all', 'true'))"
+LINEAGE = "SELECT id, _row_id, _last_updated_sequence_number FROM ice.db.t"
+
+
+class Lake:
+    """The table `ice.db.t` in a new warehouse."""
+
+    def __init__(self, spark, folder):
+        self.spark = add_catalog(spark, folder)
+        self.folder = folder
+        self.path = folder / "db/t"
+
+    def sql(self, *statements):
+        """The sorted rows of the last one."""
+        return sorted(map(tuple, [self.spark.sql(statement) for statement in statements][-1].collect()))
+
+    def create(self, version, columns="id BIGINT", **properties):
+        listed = ", ".join(f"'{key}' = '{value}'" for key, value in {"format-version": version, **properties}.items())
+        self.sql(f"CREATE TABLE ice.db.t ({columns}) USING iceberg TBLPROPERTIES ({listed})")
+
+    def ids(self, table="ice.db.t", where="true"):
+        return [row[0] for row in self.sql(f"SELECT id FROM {table} WHERE {where}")]
+
+    def stream(self, *ids, table="ice.db.t", checkpoint="checkpoint", **options):
+        inbox = self.folder / "inbox"
+        inbox.mkdir(exist_ok=True)
+        if ids:
+            pyarrow.parquet.write_table(pyarrow.table({"id": ids}), inbox / f"{uuid.uuid4()}.parquet")
+        writer = self.spark.readStream.schema("id BIGINT").parquet(str(inbox)).writeStream.format("iceberg").trigger(availableNow=True)
+        writer.options(checkpointLocation=str(self.folder / checkpoint), **options).start(table).awaitTermination()
+
+    def edit(self, change):
+        """Commits a change of the metadata, as another program would."""
+        change(found := metadata(self.path))
+        version = int(metadata_files(self.path)[-1].name[1:].split(".")[0]) + 1
+        (self.path / f"metadata/v{version}.metadata.json").write_text(json.dumps(found))
+        (self.path / "metadata/version-hint.text").write_text(str(version))
+
+
+@pytest.fixture
+def lake(spark, tmp_path):
+    return Lake(spark, tmp_path)
+
+
+def roll_back(found):
+    found["current-snapshot-id"] = found["refs"]["main"]["snapshot-id"] = found["snapshots"][-1]["parent-snapshot-id"]
+
+
+def forget_positions(found):
+    """As a build before that property left the table."""
+    found["properties"] = {key: value for key, value in found["properties"].items() if not key.startswith("andiron.streaming.snapshot.")}
+
+
+def forget_parent(found):
+    """As pyiceberg's expiry does."""
+    del found["snapshots"][0]["parent-snapshot-id"]
+
+
+INSERT = "INSERT INTO ice.db.t VALUES (9)"
+HISTORIES = [([roll_back, INSERT, INSERT, EXPIRE], [1, 2, 8, 9, 9]), ([INSERT, EXPIRE, forget_positions], [1, 2, 8, 9]),
+             ([roll_back], [1, 2, 8]), ([forget_positions, roll_back], [1, 2, 8]), ([INSERT, INSERT, EXPIRE, forget_parent], [1, 2, 8, 9, 9]),
+             (["REPLACE TABLE ice.db.t USING iceberg AS SELECT 7L AS id", INSERT, EXPIRE], [2, 7, 9]), (["TRUNCATE TABLE ice.db.t", EXPIRE], [])]
+
+
+@pytest.mark.parametrize("version", sample([1, 2, 3], [2]))
+@pytest.mark.parametrize("number", sample(range(len(HISTORIES)), [0, 1]))
+def test_a_batch_is_written_again_only_if_it_has_left_the_history(lake, version, number):
+    changes, expected = HISTORIES[number]
+    lake.create(version)
+    lake.stream(1)
+    lake.sql("INSERT INTO ice.db.t VALUES (8)", EXPIRE)
+    shutil.copytree(lake.folder / "checkpoint", lake.folder / "saved")
+    lake.stream(2)
+    for change in changes:
+        lake.edit(change) if callable(change) else lake.sql(change)
+    lake.stream(checkpoint="saved")
+    assert lake.ids() == expected
+
+
+def test_a_mirror_deletes_no_imported_file_and_none_of_another_table(lake):
+    from iceberg_pyiceberg import FolderCatalog
+
+    lake.create(2, **EAGER, **{"andiron.mirror.created-ms": 0})
+    lake.stream(1, **MIRROR)
+    [own] = lake.path.glob("data/*.parquet")
+    lake.sql(f"CREATE TABLE ice.db.other USING iceberg TBLPROPERTIES (write.data.path = '{lake.path}/data') AS SELECT 5L AS id")
+    imported = [lake.folder / "00000-0.parquet", lake.path / "data/part-0.parquet"]
+    for file in imported:
+        pyarrow.parquet.write_table(pyarrow.table({"id": [7]}), file)
+    FolderCatalog(lake.path).load_table().add_files(list(map(str, imported)))
+    lake.sql(COMPACT)
+    lake.stream(2, **MIRROR)
+    assert [file.exists() for file in (own, *imported)] == [False, True, True]
+    assert (lake.ids(), lake.ids("ice.db.other")) == ([1, 2, 7, 7], [5])
+
+    shutil.copytree(lake.path, lake.folder / "db/copy")
+    lake.stream(3, table="ice.db.copy", **MIRROR)
+    assert lake.ids() == [1, 2, 7, 7]
+
+
+@pytest.mark.wide
+def test_a_mirror_deletes_nothing_if_gc_is_disabled_and_expires_no_staged_snapshot(lake):
+    lake.stream(1, **MIRROR)
+    lake.sql(INSERT)
+    lake.edit(roll_back)
+    properties = {**EAGER, "gc.enabled": "false", "write.metadata.previous-versions-max": 1}
+    lake.edit(lambda found: found["properties"].update({key: str(value) for key, value in properties.items()}))
+    before = set(lake.path.rglob("*"))
+    lake.stream(2, **MIRROR)
+    assert before < set(lake.path.rglob("*"))
+
+    lake.sql("ALTER TABLE ice.db.t UNSET TBLPROPERTIES (gc.enabled)")
+    lake.stream(3, **MIRROR)
+    assert [snapshot["sequence-number"] for snapshot in metadata(lake.path)["snapshots"]] == [2, 4]
+
+
+@pytest.mark.wide
+def test_a_mirror_spares_the_renamed_table_in_its_folder(lake):
+    with ReferenceCatalog(lake.folder) as catalog:
+        defaults = {f"table-default.{key}": value for key, value in {**EAGER, "format-version": 3}.items()}
+        add_rest_catalog(lake.spark, catalog.port, **defaults).sql("CREATE NAMESPACE rest.db")
+        lake.stream(1, 2, table="rest.db.t", checkpoint="old", **MIRROR)
+        lake.sql("ALTER TABLE rest.db.t RENAME TO db.archive")
+        lake.stream(table="rest.db.t", **MIRROR)
+        lake.sql("DELETE FROM rest.db.archive WHERE id = 1")
+        lake.stream(3, table="rest.db.t", **MIRROR)
+        assert lake.sql("SELECT id, _row_id FROM rest.db.archive") == [(2, 1)]
+        assert lake.sql("SELECT id, _row_id FROM rest.db.t") == [(1, 0), (2, 1), (3, 2)]
+
+
+def test_a_stream_skips_a_snapshot_without_an_operation_as_an_overwrite(lake):
+    lake.sql("CREATE TABLE ice.db.t USING iceberg AS SELECT 1 AS id", INSERT)
+    lake.edit(lambda found: found["snapshots"][0]["summary"].pop("operation"))
+    rows = lake.spark.readStream.option("streaming-skip-overwrite-snapshots", True).table("ice.db.t")
+    rows.writeStream.format("memory").queryName("skipped").trigger(availableNow=True).start().awaitTermination()
+    assert lake.ids("skipped") == [9]
+
+
+def test_no_commit_leaves_a_table_unreadable_and_stored_mistakes_can_be_corrected(lake):
+    lake.create(1)
+    for key in "schema.name-mapping.default", "read.split.target-size":
+        with pytest.raises(PySparkException, match=key):
+            lake.sql(f"ALTER TABLE ice.db.t SET TBLPROPERTIES ('{key}' = '1MB')")
+    lake.edit(lambda found: found.pop("table-uuid"))
+    lake.edit(lambda found: found["properties"].update({"commit.retry.num-retries": "x", "write.folder-storage.path": f"{lake.folder}/old"}))
+    lake.sql("ALTER TABLE ice.db.t SET TBLPROPERTIES ('commit.retry.num-retries' = 3, 'format-version' = 3)", INSERT)
+    assert uuid.UUID(metadata(lake.path)["table-uuid"]) and len(list(lake.folder.glob("old/*.parquet"))) == 1
+    with pytest.raises(PySparkException, match="not supported: the type VOID"):
+        lake.sql("CREATE TABLE ice.db.void USING iceberg TBLPROPERTIES ('format-version' = 3) AS SELECT NULL AS a")
+
+
+def delete_in_avro(lake, fields, rows, **described):
+    """Turns the file of a new append into a delete file. Each field is (id, name, type)."""
+    import fastavro
+
+    def change_first(path, change):
+        with open(path, "rb") as file:
+            records = list(reader := fastavro.reader(file))
+        change(records[0])
+        with open(path, "wb") as file:
+            fastavro.writer(file, reader.writer_schema, records)
+        return records[0]
+
+    path = lake.folder / f"{uuid.uuid4()}.avro"
+    with open(path, "wb") as file:
+        fields = [{"field-id": id, "name": name, "type": of} for id, name, of in fields]
+        fastavro.writer(file, {"type": "record", "name": "r", "fields": fields}, rows)
+    lake.sql(f"INSERT INTO ice.db.t SELECT * FROM ice.db.t LIMIT {len(rows)}")
+    manifest = change_first(metadata(lake.path)["snapshots"][-1]["manifest-list"], lambda it: it.update(content=1))
+    described |= {"file_path": str(path), "file_format": "AVRO", "lower_bounds": None, "upper_bounds": None, "null_value_counts": None}
+    change_first(manifest["manifest_path"], lambda entry: entry["data_file"].update(described))
+
+
+def test_delete_files_in_avro_apply_and_a_filter_still_reaches_the_scan(lake):
+    lake.create(2, "id BIGINT, s STRING")
+    lake.sql("INSERT INTO ice.db.t SELECT id, CASE id WHEN 2 THEN 'x' WHEN 3 THEN NULL ELSE string(id) END FROM range(0, 6, 1, 1)")
+    [(file,)] = lake.sql("SELECT DISTINCT _file FROM ice.db.t")
+    delete_in_avro(lake, [(2147483546, "file_path", "string"), (2147483545, "pos", "long")], [{"file_path": file, "pos": 1}], content=1)
+    delete_in_avro(lake, [(2, "old", ["null", "string"])], [{"old": "x"}, {"old": None}], content=2, equality_ids=[2])
+    assert lake.ids() == [0, 4, 5]
+    assert lake.ids(where="id > 1 AND to_number(s, '9') < 5") == [4]
+    [(plan,)] = lake.sql("EXPLAIN SELECT s FROM ice.db.t WHERE id = 4")
+    assert re.search(r"predicate=id@\d = 4", plan), plan
+
+    lake.sql("ALTER TABLE ice.db.t SET TBLPROPERTIES ('format-version' = 3)", "INSERT INTO ice.db.t VALUES (9, 'x')")
+    assert lake.sql(LINEAGE) == lake.sql(COMPACT, LINEAGE) == [(0, 1, 1), (4, 5, 1), (5, 6, 1), (9, 0, 4)]
+
+
+def test_rows_keep_their_lineage_through_all_writes(lake):
+    lake.create(3, **{"commit.manifest.min-count-to-merge": 2})
+    lake.stream(1, 2, 3, 4)
+    lake.stream(5, **MIRROR)
+    lake.sql("DELETE FROM ice.db.t WHERE _row_id = 0", "UPDATE ice.db.t SET id = 20 WHERE id = 2")
+    lake.sql("MERGE INTO ice.db.t t USING (VALUES (3), (6)) s(id) ON t.id = s.id WHEN MATCHED THEN UPDATE SET id = 30 WHEN NOT MATCHED THEN INSERT *")
+    [(new,)] = lake.sql("SELECT _row_id FROM ice.db.t WHERE id = 6")
+    found = metadata(lake.path)
+    assert found["snapshots"][-1]["first-row-id"] <= new < found["next-row-id"] == sum(it["added-rows"] for it in found["snapshots"])
+    assert lake.sql(LINEAGE) == lake.sql(COMPACT, LINEAGE) == [(4, 3, 1), (5, 4, 2), (6, new, 5), (20, 1, 4), (30, 2, 5)]
+    assert lake.ids(where="_last_updated_sequence_number > 2 AND _row_id < 3 AND _pos >= 0") == [20, 30]
+
+
+def test_deletion_vectors_go_with_their_files(andiron, spark):
+    iceberg_recorded.unpack(pathlib.Path(andiron.cwd))
+    lake = Lake(spark, pathlib.Path(andiron.cwd) / iceberg_recorded.WAREHOUSE)
+    rows = "SELECT id, n, s, _row_id, _last_updated_sequence_number FROM ice.db.vectors WHERE id <> 6"
+    vectors = "SELECT count(*) FROM ice.db.vectors.delete_files WHERE file_format = 'PUFFIN'"
+    before = lake.sql(rows)
+    assert lake.sql(vectors) == [(2,)]
+    lake.sql("ALTER TABLE ice.db.vectors SET TBLPROPERTIES ('commit.manifest.min-count-to-merge' = 1)", "DELETE FROM ice.db.vectors WHERE id = 6")
+    assert (lake.sql(rows), lake.sql(vectors)) == (before, [(1,)])
+
+
+def test_a_column_without_data_gets_its_default(lake):
+    def set_defaults(found):
+        _, number, text, day, point = found["schemas"][0]["fields"]
+        for field, value in (number, -7), (text, "it's \\"), (day, "2020-01-02"), (point, {}), (point["type"]["fields"][0], "1.50"):
+            field["write-default"] = value
+
+    lake.create(3, "id BIGINT, n INT NOT NULL, s STRING, d DATE, p STRUCT<x: DECIMAL(4, 2)>")
+    lake.edit(set_defaults)
+    lake.stream(1)
+    lake.stream(2, **MIRROR)
+    lake.sql("INSERT INTO ice.db.t (id) VALUES (3)", "INSERT INTO ice.db.t VALUES (4, 0, DEFAULT, DEFAULT, DEFAULT)",
+             "UPDATE ice.db.t t SET t.n = DEFAULT WHERE id = 4",
+             "MERGE INTO ice.db.t t USING range(5, 6) u ON t.id = u.id WHEN NOT MATCHED THEN INSERT (id, s) VALUES (u.id, DEFAULT)")
+    assert lake.sql("SELECT id, n, s, string(d), string(p.x) FROM ice.db.t") == [(id, -7, "it's \\", "2020-01-02", "1.50") for id in range(1, 6)]
+    lake.sql("ALTER TABLE ice.db.t ADD COLUMN p.y INT")
+    with pytest.raises(PySparkException, match="not supported: the default of `p`.`x`"):
+        lake.spark.sql("SELECT 6 AS id, named_struct('y', 1) AS p").writeTo("ice.db.t").append()
+
+
+def test_variants_are_written_at_every_depth(lake):
+    lake.create(3, "v VARIANT, id BIGINT, l ARRAY<STRUCT<v: VARIANT>>")
+    lake.sql("""INSERT INTO ice.db.t SELECT if(id = 1, NULL, parse_json('{"a": [1]}')), id, array(NULL, struct(parse_json('2'))) FROM range(2)""")
+    lake.stream(2)
+    lake.sql("UPDATE ice.db.t SET v = parse_json('true') WHERE id = 2", COMPACT)
+    assert lake.sql("SELECT id, to_json(v), to_json(l[1].v) FROM ice.db.t") == [(0, '{"a":[1]}', "2"), (1, None, "2"), (2, "true", None)]
+    found = duckdb_connection().execute("SELECT v::JSON FROM iceberg_scan(?) WHERE id <> 1 ORDER BY id", [metadata_file(lake.path)])
+    assert found.fetchall() == [('{"a":[1]}',), ("true",)]
