@@ -69,22 +69,6 @@ def test_to_table_follows_format_and_partitions_of_the_table(spark, stream, tmp_
     assert sorted(spark.table(f"old_{kind}").collect()) == ROWS
 
 
-@pytest.mark.parametrize("int96", [False, True])
-@pytest.mark.parametrize("column", ["day", "time"])
-def test_old_days_of_the_legacy_calendar_are_refused(spark, tmp_path, column, int96):
-    def read(year, version):
-        time = datetime.datetime(year, 3, 1, tzinfo=datetime.timezone.utc)
-        table = pa.table({"day": [None, time.date()], "time": [None, time]}, metadata={"org.apache.spark.version": version})
-        file = tmp_path / f"{year}-{version}.parquet"
-        pq.write_table(table, file, use_deprecated_int96_timestamps=int96)
-        return spark.read.parquet(str(file)).selectExpr(f"string(date(max({column})))").first()[0]
-
-    assert read(1900, "2.4.8") == "1900-03-01"
-    assert read(1500, "3.5.0") == "1500-03-01"
-    with pytest.raises(PySparkException, match=f"Julian.*column {column} of"):
-        read(1500, "2.4.8")
-
-
 def test_tables_are_in_the_configured_warehouse(spark, start, tmp_path):
     server = start(overrides=[f"spark.sql.warehouse.dir={tmp_path / 'tables'}"])
     session = spark.builder.remote(server.remote).create()

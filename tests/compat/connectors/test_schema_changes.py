@@ -126,14 +126,6 @@ def test_avro_files_name_their_calendar(spark, tmp_path):
     with next((tmp_path / "ours").glob("*.avro")).open("rb") as file:
         assert fastavro.reader(file).metadata["org.apache.spark.version"] >= "3.0"
 
-    with (tmp_path / "old.avro").open("wb") as file:
-        days = record("R", old=logical("int", "date"), new=logical("int", "date"))
-        fastavro.writer(file, days, [{"old": -700_000, "new": 0}], metadata={"org.apache.spark.version": "2.4.8"})
-    legacy = spark.read.format("avro").load(str(tmp_path / "old.avro"))
-    assert legacy.select("new").first()[0] == datetime.date(1970, 1, 1)
-    with pytest.raises(Exception, match="Julian.*column old"):
-        legacy.collect()
-
 
 def test_the_last_value_of_a_key_counts(spark, subject):
     prefix = register(subject, "message M { map<int32, int32> m = 1; }")

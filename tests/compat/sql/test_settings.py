@@ -118,7 +118,7 @@ def test_timestamps_are_collected_in_every_kind_of_zone(session):
 
 
 def operations(session, folder):
-    """An example of each operation that the table names, but for the old dates."""
+    """An example of each operation that the table names."""
     def sql(text):
         return lambda: session.sql(text).collect()
 
@@ -155,7 +155,7 @@ def operations(session, folder):
 def test_each_operation_refuses_its_settings(session, tmp_path):
     examples = operations(session, tmp_path)
     for setting in (setting for settings in TABLES.values() for setting in settings.values()):
-        if setting.operations == "-" or setting.operations.startswith("old "):
+        if setting.operations == "-":
             continue
         values = {"boolean": ["true", "false"], "string": ["other"]}.get(setting.type, setting.type.split("|"))
         session.conf.set(setting.key, next(value for value in values if value not in re.split("[ |]", setting.support)))
@@ -166,7 +166,7 @@ def test_each_operation_refuses_its_settings(session, tmp_path):
         session.conf.unset(setting.key)
 
 
-def test_the_rebase_mode_legacy_refuses_only_old_values_of_other_writers(session, tmp_path):
+def test_the_rebase_mode_legacy_converts_only_old_values_of_other_writers(session, tmp_path):
     old, new = datetime.datetime(1000, 1, 1), datetime.datetime(2000, 1, 1)
     for name, time in ("old", old), ("new", new):
         pq.write_table(pa.table({"d": [time.date()], "t": [time]}), tmp_path / name, use_deprecated_int96_timestamps=True)
@@ -182,8 +182,7 @@ def test_the_rebase_mode_legacy_refuses_only_old_values_of_other_writers(session
                                     ("avro.datetimeRebaseModeInRead", "avro", "unmarked.avro", "d")]:
         assert years(form, name, column) == 1000
         session.conf.set(SQL + key, "LEGACY")
-        with pytest.raises(PySparkException, match="Julian"):
-            years(form, name, column)
+        assert years(form, name, column) == 999
     assert (years("parquet", "new"), years("parquet", "parquet"), years("avro", "avro")) == (2000, 1000, 1000)
 
 

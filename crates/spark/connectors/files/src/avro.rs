@@ -14,6 +14,8 @@ use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_schemas::avro::DataSchema;
 use andiron_store::blocking;
 use andiron_values::conf::Conf;
+use andiron_values::datetime::Zone;
+use andiron_values::leaves::map_rows;
 use andiron_values::limits::BATCH_ROWS;
 use andiron_values::{Exception, Options, SparkError, settings, types};
 use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StructArray};
@@ -22,7 +24,7 @@ use arrow::datatypes::{DataType, SchemaRef};
 use datafusion::catalog::TableProvider;
 
 use super::format::{Encoder, FileFormat, FileWriter, Output};
-use super::legacy_calendar;
+use super::legacy_calendar::{Rebase, RebaseModes};
 use super::listing::{Listing, no_schema};
 use super::options::avro_write;
 use super::paths::{Content, FoundFile};
@@ -68,7 +70,7 @@ impl FileFormat for Avro {
         let shape = Shape::parse(options)?;
         let case_sensitive = conf.case_sensitive();
         Ok(Arc::new(AvroFileReader {
-            assumes_legacy: conf.check("old dates in avro").is_err(),
+            rebase: RebaseModes::of_avro(conf, options)?,
             reader_schema: reader_schema(options)?,
             matching: Matching { shape, record_names: RecordNames::Ignored, case_sensitive },
             schema: types::arrow_schema(&types::nullable_schema(&columns))?,
@@ -120,8 +122,7 @@ impl FileWriter for AvroWriter {
 
 #[derive(Debug)]
 struct AvroFileReader {
-    /// Whether a file that names no version of Spark is in the legacy calendar.
-    assumes_legacy: bool,
+    rebase: RebaseModes,
     /// The option `avroSchema`.
     reader_schema: Option<Arc<DataSchema>>,
     matching: Matching,
@@ -144,6 +145,51 @@ fn columns_of(schema: &DataSchema, shape: Shape) -> Result<StructType, SparkErro
 
 fn reader_schema(options: &Options) -> Result<Option<Arc<DataSchema>>, SparkError> {
     options.value(avro_read::AVRO_SCHEMA).map(parse).transpose()
+}
+
+/// Converts the rows of a file in the legacy calendar.
+struct LegacyRows {
+    /// The type of the rows, with the file's atomic types.
+    stored: SparkType,
+    zone: Zone,
+}
+
+impl LegacyRows {
+    fn new(target: &SparkType, file: &DataSchema, matching: Matching, zone: Zone) -> Self {
+        let mut stored = target.clone();
+        // A recursive schema has no type, but can be read with a given one.
+        if let Ok((of_file, _)) = spark_type(file, matching.shape) {
+            copy_time_types(&mut stored, &of_file, matching.case_sensitive);
+        }
+        Self { stored, zone }
+    }
+
+    fn rebase(&self, rows: &RecordBatch) -> Result<RecordBatch, SparkError> {
+        map_rows(rows, &self.stored, &|values, stored| {
+            let rebase = Rebase::new(stored, &types::from_arrow_type(values.data_type())?, self.zone);
+            Ok(rebase.map_or_else(|| Arc::clone(values), |rebase| rebase.apply(values)))
+        })
+    }
+}
+
+/// Replaces the types whose conversion depends on the type in the file.
+fn copy_time_types(target: &mut SparkType, stored: &SparkType, case_sensitive: bool) {
+    match (target, stored) {
+        (SparkType::Array { element: inner, .. }, SparkType::Array { element: stored, .. })
+        | (SparkType::Map { value: inner, .. }, SparkType::Map { value: stored, .. }) => {
+            copy_time_types(inner, stored, case_sensitive);
+        }
+        (SparkType::Struct(target), SparkType::Struct(stored)) => {
+            for field in &mut target.fields {
+                let names = stored.fields.iter().map(|field| field.name.as_str());
+                if let Ok(Some(index)) = types::position_by_name(names, &field.name, case_sensitive) {
+                    copy_time_types(&mut field.data_type, &stored.fields[index].data_type, case_sensitive);
+                }
+            }
+        }
+        (target @ (SparkType::Date | SparkType::TimestampNtz), _) => target.clone_from(stored),
+        _ => {}
+    }
 }
 
 impl RowReader for AvroFileReader {
@@ -192,6 +238,8 @@ impl RowReader for AvroFileReader {
             }
         };
         let step = Step::new(&writer, reader, self.matching, &target)?;
+        let zones = self.rebase.in_file(&|key| file.metadata.get(key).map(String::as_str));
+        let legacy = zones.datetime.map(|zone| LegacyRows::new(&target, reader, self.matching, zone));
 
         while let Some((count, bytes)) = file.block(end)? {
             let buffer = Buffer::from_vec(bytes);
@@ -212,10 +260,7 @@ impl RowReader for AvroFileReader {
                 let columns = column.finish(std::slice::from_ref(&buffer))?.values.as_struct().columns().to_vec();
                 let options = RecordBatchOptions::new().with_row_count(Some(rows));
                 let batch = RecordBatch::try_new_with_options(Arc::clone(&schema), columns, &options)?;
-                if file.has_legacy_calendar.unwrap_or(self.assumes_legacy) {
-                    legacy_calendar::check_batch(&split.file.file, &batch)?;
-                }
-                if !emit(batch) {
+                if !emit(if let Some(legacy) = &legacy { legacy.rebase(&batch)? } else { batch }) {
                     return Ok(());
                 }
             }

@@ -39,6 +39,7 @@ pub use self::csv::Csv;
 pub use self::format::FileFormat;
 pub use self::ignored::IgnoredFiles;
 pub use self::json::Json;
+pub use self::legacy_calendar::RebaseModes;
 use self::listing::Listing;
 pub use self::listing::check_names;
 pub use self::parquet::Parquet;

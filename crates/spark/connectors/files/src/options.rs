@@ -67,8 +67,8 @@ option_table! {
 
     pub(crate) mod parquet_read {
         "mergeSchema" as MERGE_SCHEMA: Flag;
-        "datetimeRebaseMode": Only("CORRECTED");
-        "int96RebaseMode": Only("CORRECTED");
+        "datetimeRebaseMode" as DATETIME_REBASE_MODE: Text;
+        "int96RebaseMode" as INT96_REBASE_MODE: Text;
         "compression": Harmless;
     }
 

@@ -5,13 +5,15 @@ mod binary_text;
 pub mod conversion;
 mod counted;
 pub mod field_ids;
+pub mod footer;
 mod intervals;
 pub mod listed;
 mod merge;
-mod null_counts;
+mod reader;
 pub mod scan;
 mod skipping;
 mod stores;
+mod times;
 mod variants;
 pub mod write;
 
@@ -26,19 +28,17 @@ use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session as PlanSession, TableProvider};
 use datafusion::common::Result as DataFusionResult;
 use datafusion::datasource::TableType;
-use datafusion::datasource::file_format::FileFormat as _;
-use datafusion::datasource::file_format::parquet::ParquetFormat;
-use datafusion::datasource::physical_plan::parquet::metadata::DFParquetMetadata;
 use datafusion::datasource::table_schema::TableSchema;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown};
 use futures::StreamExt;
+use parquet::file::metadata::PageIndexPolicy;
 
 use self::scan::ParquetScan;
 pub use self::stores::forget_footer;
-use self::stores::{footer, object, store_of};
+use self::stores::{object, store_of};
 use super::format::{Encoder, FileFormat};
 use super::ignored::IgnoredFiles;
-use super::legacy_calendar::{self, AssumedLegacy};
+use super::legacy_calendar::RebaseModes;
 use super::listing::{InferenceFiles, Listing, no_schema};
 use super::options::parquet_read;
 use super::paths::FoundFile;
@@ -76,6 +76,7 @@ impl FileFormat for Parquet {
     ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
             options.check("reading parquet", parquet_read::TABLE)?;
+            let rebase = RebaseModes::of_parquet(session.conf(), options)?;
             let merge = options.value(parquet_read::MERGE_SCHEMA)?;
             let merge = merge.unwrap_or_else(|| session.conf().value(settings::PARQUET_MERGE_SCHEMA));
             let (columns, stored_schema) = match listing.schema.take() {
@@ -96,9 +97,8 @@ impl FileFormat for Parquet {
             let (partitions, files) = listing.into_files(&columns)?;
             Ok(Arc::new(ParquetTable {
                 stored_schema,
-                assumed_legacy: AssumedLegacy::of(session.conf()),
                 ignored,
-                ..ParquetTable::new(&columns, partitions, files, case_sensitive)
+                ..ParquetTable::new(&columns, partitions, files, case_sensitive, rebase)
             }) as _)
         })
     }
@@ -117,7 +117,7 @@ pub struct ParquetTable {
     partitions: SchemaRef,
     pub(super) files: Vec<TableFile>,
     pub(super) stored_schema: Option<StructType>,
-    assumed_legacy: AssumedLegacy,
+    rebase: RebaseModes,
 }
 
 /// Infers the schema from the first Parquet file, or from all files if `merge` is set. Also returns the first schema
@@ -127,21 +127,24 @@ async fn infer_schema(
     InferenceFiles { files, ignored }: InferenceFiles,
     merge: bool,
 ) -> Result<(StructType, Option<StructType>), SparkError> {
-    let state = session.context().state();
+    let runtime = session.context().runtime_env();
     let files = if merge { &files[..] } else { &files[..files.len().min(1)] };
-    let located = |file: &FoundFile| Ok((store_of(&file.location, state.runtime_env())?, [object(file)?]));
+    let located = |file: &FoundFile| Ok((store_of(&file.location, &runtime)?, object(file)?));
     let objects = files.iter().map(located).collect::<DataFusionResult<Vec<_>>>()?;
 
-    let format = ParquetFormat::default().with_options(state.default_table_options().parquet).with_skip_metadata(false);
-    let reads: Vec<_> = objects.iter().map(|(store, object)| format.infer_schema(&state, store, object)).collect();
-    let mut schemas =
+    let cache = runtime.cache_manager.get_file_metadata_cache();
+    let reads: Vec<_> = objects
+        .iter()
+        .map(|(store, object)| footer::cached(&**store, object, &*cache, PageIndexPolicy::Optional))
+        .collect();
+    let mut footers =
         futures::stream::iter(reads).buffered(FOOTERS_AT_ONCE).zip(futures::stream::iter(&objects)).boxed();
     let mut merged = None;
     let case_sensitive = session.conf().case_sensitive();
     let mut stored = None;
-    while let Some((schema, (store, [object]))) = schemas.next().await {
-        let schema = match schema {
-            Ok(schema) => schema,
+    while let Some((footer, (store, object))) = footers.next().await {
+        let (schema, footer) = match footer.and_then(|footer| Ok((times::arrow_schema(&footer)?, footer))) {
+            Ok(read) => read,
             Err(error) => {
                 skipping::skip(ignored, &**store, object, error).await?;
                 continue;
@@ -150,7 +153,6 @@ async fn infer_schema(
         let of_spark = schema.metadata().get(SPARK_SCHEMA_KEY).and_then(|json| schema_from_json(json).ok());
         let mut columns = types::nullable_schema(&types::struct_from_arrow(schema.fields())?);
         if schema.flattened_fields().iter().any(|field| variants::has_variant_fields(field.data_type())) {
-            let footer = DFParquetMetadata::new(&**store, object).fetch_metadata().await?;
             let leaves = variants::annotated_leaves(footer.file_metadata().schema());
             variants::restore(&mut columns, of_spark.as_ref(), &mut leaves.as_slice());
         }
@@ -165,19 +167,17 @@ async fn infer_schema(
 
 impl ParquetTable {
     /// The table has `columns`, which must be nullable at every depth, followed by the partition columns.
-    fn new(columns: &Schema, partitions: SchemaRef, files: Vec<TableFile>, case_sensitive: bool) -> Self {
+    fn new(
+        columns: &Schema,
+        partitions: SchemaRef,
+        files: Vec<TableFile>,
+        case_sensitive: bool,
+        rebase: RebaseModes,
+    ) -> Self {
         let table = TableSchema::builder(Arc::new(columns.clone()))
             .with_table_partition_cols(partitions.fields().clone())
             .build();
-        Self {
-            table,
-            case_sensitive,
-            ignored: IgnoredFiles::default(),
-            partitions,
-            files,
-            stored_schema: None,
-            assumed_legacy: AssumedLegacy::default(),
-        }
+        Self { table, case_sensitive, ignored: IgnoredFiles::default(), partitions, files, stored_schema: None, rebase }
     }
 
     pub(crate) fn with_property(&self, property: FileProperty, name: &str) -> Self {
@@ -193,7 +193,7 @@ impl ParquetTable {
             partitions,
             files,
             stored_schema: None,
-            assumed_legacy: self.assumed_legacy,
+            rebase: self.rebase,
         }
     }
 }
@@ -223,32 +223,14 @@ impl ParquetTable {
         limit: Option<usize>,
     ) -> Planned<'a> {
         Box::pin(async move {
-            let schema =
-                projection.map_or(Ok(self.schema()), |columns| self.schema().project(columns).map(Arc::new))?;
-
             let mut scan = ParquetScan::new(self.table.clone(), self.case_sensitive);
-            let mut scanned = Vec::new();
+            scan.rebase = Some(self.rebase);
             scan.ignored = self.ignored;
             for file in &self.files {
                 if file.file.size == 0 || !may_pass(state, filters, &self.partitions, &file.values)? {
                     continue;
                 }
                 scan.add(file, None, state)?;
-                scanned.push(&file.file);
-            }
-
-            if schema.flattened_fields().iter().any(|field| field.data_type().is_temporal()) {
-                let columns: Vec<String> = schema.fields().iter().map(|field| field.name().clone()).collect();
-                let footers: Vec<_> = scanned.iter().map(|file| footer(file, state.runtime_env())).collect();
-                let is_legacy = futures::stream::iter(footers).buffered(FOOTERS_AT_ONCE).map(|footer| {
-                    // A request that has failed may succeed for the scan.
-                    footer.map_or(true, |footer| self.assumed_legacy.in_file(footer.file_metadata()) != (false, false))
-                });
-                let is_legacy: Vec<bool> = is_legacy.boxed().collect().await;
-                let legacy = scanned.into_iter().zip(is_legacy).filter(|(_, is)| *is).map(|(file, _)| file.clone());
-                legacy_calendar::check_files(legacy.collect(), columns, self.assumed_legacy)
-                    .await
-                    .map_err(SparkError::into_datafusion)?;
             }
 
             let limit = if filters.is_empty() { limit } else { None };

@@ -16,6 +16,7 @@ pub mod kernel;
 pub mod lossless;
 mod map_keys;
 pub mod options;
+pub mod parquet_footer;
 pub mod parquet_keys;
 pub mod parse_mode;
 pub mod protobuf;

@@ -107,7 +107,7 @@ option_table! {
         "avroSchemaUrl": Refused;
         "ignoreExtension": Only("true");
         "mode": Only("FAILFAST");
-        "datetimeRebaseMode": Only("CORRECTED");
+        "datetimeRebaseMode" as DATETIME_REBASE_MODE: Text;
         "positionalFieldMatching": Only("false");
         "enableStableIdentifiersForUnionType" as STABLE_UNIONS: Flag(false);
         "recursiveFieldMaxDepth" as RECURSIVE_FIELD_MAX_DEPTH: Integer(-1);

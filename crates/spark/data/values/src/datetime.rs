@@ -2,6 +2,7 @@
 //! or a space precedes the time, and any form of time zone may follow it.
 
 mod formats;
+pub mod julian;
 mod pattern;
 mod zone;
 mod zone_names;

@@ -114,6 +114,9 @@ constants! {
     CORRUPT_RECORD_COLUMN: String = "spark.sql.columnNameOfCorruptRecord";
     JSON_IGNORE_NULL_FIELDS: bool = "spark.sql.jsonGenerator.ignoreNullFields";
     AVRO_CODEC: String = "spark.sql.avro.compression.codec";
+    AVRO_REBASE_MODE: String = "spark.sql.avro.datetimeRebaseModeInRead";
+    PARQUET_REBASE_MODE: String = "spark.sql.parquet.datetimeRebaseModeInRead";
+    PARQUET_INT96_REBASE_MODE: String = "spark.sql.parquet.int96RebaseModeInRead";
     PARQUET_CODEC: String = "spark.sql.parquet.compression.codec";
     PARQUET_MERGE_SCHEMA: bool = "spark.sql.parquet.mergeSchema";
     PARQUET_TIMESTAMP_TYPE: String = "spark.sql.parquet.outputTimestampType";

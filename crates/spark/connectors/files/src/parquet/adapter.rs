@@ -28,6 +28,7 @@ use datafusion::physical_expr_adapter::{PhysicalExprAdapter, PhysicalExprAdapter
 
 use super::binary_text::BinaryText;
 use super::conversion::{Conversion, Matching, mismatch, position};
+use super::times::legacy_zone;
 
 /// Creates the adapter of each file.
 #[derive(Debug)]
@@ -142,7 +143,8 @@ impl FileAdapter {
             arguments.push(lit(stored.name().as_str()));
         }
 
-        let of_stored = || Conversion::new(stored.data_type(), target, &path.join(", "), &self.matching);
+        let of_stored =
+            || Conversion::new(stored.data_type(), legacy_zone(stored), target, &path.join(", "), &self.matching);
         let conversion = match default.map_or_else(of_stored, Ok)? {
             Conversion::Unchanged if self.validates_text && *target == DataType::Utf8View => Conversion::Text,
             conversion => conversion,

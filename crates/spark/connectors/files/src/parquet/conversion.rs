@@ -17,7 +17,9 @@ use datafusion::common::ScalarValue;
 use uuid::Uuid;
 
 use super::field_ids::FieldIds;
+use super::times::legacy_zone;
 use super::{intervals, variants};
+use crate::legacy_calendar::Rebase;
 
 /// How the fields of a table are found in its files.
 #[derive(Debug, Clone, Default)]
@@ -43,6 +45,8 @@ pub(super) enum Conversion {
     Constant(ScalarValue),
     Variant,
     WholeDays,
+    /// A cast, and then the conversion from the legacy calendar.
+    Rebased(DataType, Rebase),
     /// For each of the table's fields, the index of the file's and its conversion, or else a conversion of the struct.
     Struct(Fields, Vec<(Option<usize>, Conversion)>),
     List(FieldRef, Box<Conversion>),
@@ -51,14 +55,22 @@ pub(super) enum Conversion {
 }
 
 impl Conversion {
-    /// Refuses the types that Spark refuses. `path` names the column in the error.
-    pub(super) fn new(from: &DataType, to: &DataType, path: &str, matching: &Matching) -> Result<Self, SparkError> {
+    /// Refuses the types that Spark refuses. `path` names the column in the error. `legacy` is the writer's zone
+    /// if the values are in the legacy calendar.
+    pub(super) fn new(
+        from: &DataType,
+        legacy: Option<Zone>,
+        to: &DataType,
+        path: &str,
+        matching: &Matching,
+    ) -> Result<Self, SparkError> {
         let inner = |from: &FieldRef, to: &FieldRef| {
-            Self::new(from.data_type(), to.data_type(), &format!("{path}, {}", to.name()), matching)
+            let legacy = legacy_zone(from).or(legacy);
+            Self::new(from.data_type(), legacy, to.data_type(), &format!("{path}, {}", to.name()), matching)
         };
 
         Ok(match (from, to) {
-            _ if from == to => Self::Unchanged,
+            _ if from == to && legacy.is_none() => Self::Unchanged,
             (DataType::Null, _) => Self::Null(to.clone()),
             (DataType::Int64, DataType::Duration(TimeUnit::Second)) => Self::WholeDays,
             _ if is_variant(to) && variants::has_variant_fields(from) => Self::Variant,
@@ -90,11 +102,21 @@ impl Conversion {
                 _ => return Err(mismatch(from, to, path)),
             },
             (DataType::FixedSizeBinary(16), DataType::Utf8View) if matching.ids.is_some() => Self::Uuid,
-            _ if !is_readable(from, &types::from_arrow_type(from)?, &types::from_arrow_type(to)?) => {
-                return Err(mismatch(from, to, path));
-            }
-            _ if is_bytes(from) && is_text(to) => Self::Text,
-            _ => Self::Cast(to.clone()),
+            _ => Self::of_atomic(from, legacy, to, path)?,
+        })
+    }
+
+    fn of_atomic(from: &DataType, legacy: Option<Zone>, to: &DataType, path: &str) -> Result<Self, SparkError> {
+        let stored = types::from_arrow_type(from)?;
+        let target = types::from_arrow_type(to)?;
+        if !is_readable(from, &stored, &target) {
+            return Err(mismatch(from, to, path));
+        }
+        Ok(match legacy.and_then(|zone| Rebase::new(&stored, &target, zone)) {
+            Some(rebase) => Self::Rebased(to.clone(), rebase),
+            None if from == to => Self::Unchanged,
+            None if is_bytes(from) && is_text(to) => Self::Text,
+            None => Self::Cast(to.clone()),
         })
     }
 
@@ -102,6 +124,7 @@ impl Conversion {
         Ok(match self {
             Self::Unchanged => Arc::clone(values),
             Self::Cast(to) => cast_with_options(values, to, &CastOptions { safe: false, ..CastOptions::default() })?,
+            Self::Rebased(to, rebase) => rebase.apply(&Self::Cast(to.clone()).apply(values)?),
             Self::Text => Arc::new(to_text(&cast(values, &DataType::BinaryView)?, Zone::UTC)?),
             Self::Null(to) => new_null_array(to, values.len()),
             Self::Uuid => {

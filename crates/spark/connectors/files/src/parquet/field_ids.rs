@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
-use parquet::arrow::ARROW_SCHEMA_META_KEY;
 use parquet::basic::ConvertedType;
 use parquet::errors::Result;
-use parquet::file::metadata::{FileMetaData, ParquetMetaData, ParquetMetaDataBuilder};
+use parquet::file::metadata::ParquetMetaData;
 use parquet::schema::types::{SchemaDescriptor, Type, TypePtr};
 use serde::{Deserialize, Serialize};
+
+use super::footer::with_schema;
 
 /// A field of a table.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -41,16 +42,7 @@ impl FieldIds {
         }
 
         // Arrow's schema would have the old names.
-        let mut entries = file.key_value_metadata().cloned();
-        entries.iter_mut().for_each(|entries| entries.retain(|entry| entry.key != ARROW_SCHEMA_META_KEY));
-        let (writer, schema) = (file.created_by().map(str::to_owned), Arc::new(SchemaDescriptor::new(renamed)));
-        let file =
-            FileMetaData::new(file.version(), file.num_rows(), writer, entries, schema, file.column_orders().cloned());
-        let renamed = ParquetMetaDataBuilder::new(file)
-            .set_row_groups(footer.row_groups().to_vec())
-            .set_column_index(footer.column_index().cloned())
-            .set_offset_index(footer.offset_index().cloned());
-        Ok(Arc::new(renamed.build()))
+        Ok(Arc::new(with_schema(&footer, Arc::new(SchemaDescriptor::new(renamed)), None)))
     }
 }
 

@@ -20,14 +20,16 @@ use parquet::arrow::arrow_reader::{RowSelection, RowSelector};
 use serde::{Deserialize, Serialize};
 
 use super::adapter::ByName;
-use super::binary_text::{BinaryText, Inspecting};
+use super::binary_text::BinaryText;
 use super::conversion::Matching;
 use super::field_ids::FieldIds;
+use super::reader::ReaderFactory;
 use super::skipping::Skipping;
-use super::stores::{ReaderFactory, object, store_of};
+use super::stores::{object, store_of};
 use andiron_connector_api::connector::spec::{decode_values, encode_values, shared};
 
 use crate::IgnoredFiles;
+use crate::legacy_calendar::RebaseModes;
 use crate::scan::TableFile;
 
 /// Collects the files of a scan, in the order of their rows.
@@ -39,6 +41,8 @@ pub struct ParquetScan {
     pub statistics: Statistics,
     /// None at first. If any are, the statistics must not be exact.
     pub ignored: IgnoredFiles,
+    /// None at first, with which no file is in the legacy calendar, as in Iceberg. Set it before files are added.
+    pub rebase: Option<RebaseModes>,
     /// The most partitions of the plan, if not the session's.
     pub tasks: Option<usize>,
 }
@@ -47,6 +51,7 @@ pub struct ParquetScan {
 struct Origin {
     location: Location,
     matching: Arc<Matching>,
+    rebase: Option<RebaseModes>,
 }
 
 impl Origin {
@@ -81,6 +86,7 @@ impl ParquetScan {
             matching: Arc::new(matching),
             files: Vec::new(),
             ignored: IgnoredFiles::default(),
+            rebase: None,
             tasks: None,
         }
     }
@@ -91,7 +97,8 @@ impl ParquetScan {
 
     /// Adds a file, or only some of its rows.
     pub fn add(&mut self, file: &TableFile, rows: Option<RowSelection>, state: &dyn Session) -> Result<()> {
-        let origin = Origin { location: file.file.location.clone(), matching: Arc::clone(&self.matching) };
+        let origin =
+            Origin { location: file.file.location.clone(), matching: Arc::clone(&self.matching), rebase: self.rebase };
         let file = PartitionedFile::new_from_meta(object(&file.file)?).with_partition_values(file.values.clone());
         self.files.push(origin.extend(file, rows, state.runtime_env())?);
         Ok(())
@@ -110,7 +117,7 @@ impl ParquetScan {
         if scan.file_groups.is_empty() {
             return Ok(Arc::new(EmptyExec::new(scan.projected_schema()?)));
         }
-        with_own_reader(scan, self.matching, self.ignored, state.runtime_env())
+        with_own_reader(scan, self.matching, self.rebase, self.ignored, state.runtime_env())
     }
 }
 
@@ -137,18 +144,16 @@ fn task_groups(files: Vec<PartitionedFile>, tasks: usize) -> Vec<Vec<Partitioned
 fn with_own_reader(
     mut scan: FileScanConfig,
     matching: Arc<Matching>,
+    rebase: Option<RebaseModes>,
     ignored: IgnoredFiles,
     runtime: &RuntimeEnv,
 ) -> Result<Plan> {
-    let Some(mut source) = scan.file_source.downcast_ref::<ParquetSource>().cloned() else {
+    let Some(source) = scan.file_source.downcast_ref::<ParquetSource>().cloned() else {
         return internal_err!("a Parquet scan has another source");
     };
-    if let Some(bytes) = source.table_parquet_options().global.metadata_size_hint {
-        source = source.with_metadata_size_hint(bytes);
-    }
     let binary_text = Arc::new(BinaryText::new(Arc::clone(scan.file_schema())));
-    let inner = ReaderFactory(runtime.cache_manager.get_file_metadata_cache());
-    let readers = Inspecting { inner, binary_text: Arc::clone(&binary_text), ids: matching.ids.clone() };
+    let cache = runtime.cache_manager.get_file_metadata_cache();
+    let readers = ReaderFactory { cache, rebase, binary_text: Arc::clone(&binary_text), ids: matching.ids.clone() };
     scan.file_source = Skipping::wrap(Arc::new(source.with_parquet_file_reader_factory(Arc::new(readers))), ignored);
     scan.expr_adapter_factory = Some(Arc::new(ByName { matching, binary_text }));
     Ok(DataSourceExec::from_data_source(scan))
@@ -175,6 +180,7 @@ pub struct ScanSpec {
     /// Paths and their values.
     defaults: (Vec<String>, Vec<Blob>),
     ignored: IgnoredFiles,
+    rebase: Option<RebaseModes>,
     preserve_order: bool,
 }
 
@@ -203,6 +209,7 @@ impl NodeCodec for ParquetScan {
         let (paths, values): (_, Vec<_>) = matching.defaults.clone().into_iter().unzip();
         Ok(ScanSpec {
             ignored,
+            rebase: origins().next().and_then(|origin| origin.rebase),
             locations: Locations(origins().map(|origin| shared(&origin.location, encoder)).collect::<Result<_>>()?),
             scan: encoder.built_in(&(Arc::new(plain) as Plan))?,
             selections: files_of(node).map(|file| file.extension().map(runs)).collect(),
@@ -214,7 +221,8 @@ impl NodeCodec for ParquetScan {
     }
 
     fn decode(spec: ScanSpec, _: Vec<Plan>, decoder: &Decoder<'_>) -> Result<Plan> {
-        let ScanSpec { scan, locations, selections, case_sensitive, ids, defaults, ignored, preserve_order } = spec;
+        let ScanSpec { scan, locations, selections, case_sensitive, ids, defaults, ignored, rebase, preserve_order } =
+            spec;
         let defaults = defaults.0.into_iter().zip(decode_values(&defaults.1, decoder)?).collect();
         let matching = Arc::new(Matching { case_sensitive, ids: ids.map(Arc::new), defaults });
         let malformed = || internal_datafusion_err!("an encoded Parquet scan is malformed");
@@ -227,10 +235,10 @@ impl NodeCodec for ParquetScan {
                 let (location, runs) = origins.next().ok_or_else(malformed)?;
                 let rows = runs
                     .map(|runs| runs.into_iter().map(|(row_count, skip)| RowSelector { row_count, skip }).collect());
-                Origin { location, matching: Arc::clone(&matching) }.extend(file.clone(), rows, runtime)
+                Origin { location, matching: Arc::clone(&matching), rebase }.extend(file.clone(), rows, runtime)
             });
             *group = files.collect::<Result<_>>()?;
         }
-        with_own_reader(scan, matching, ignored, runtime)
+        with_own_reader(scan, matching, rebase, ignored, runtime)
     }
 }

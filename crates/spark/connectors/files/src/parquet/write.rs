@@ -21,6 +21,7 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPrope
 use super::variants::{annotated_schema, has_variants};
 use super::{SPARK_SCHEMA_KEY, intervals};
 use crate::format::{Encoder, FileWriter, Output};
+use crate::legacy_calendar::SPARK_VERSION_KEY;
 use crate::options::parquet_write;
 
 /// The properties of every Parquet file. Without a Spark version in the metadata, Spark assumes the hybrid calendar for
@@ -38,7 +39,7 @@ pub fn parquet_properties(schema: &Schema) -> Result<WriterPropertiesBuilder, Sp
 }
 
 fn spark_version() -> KeyValue {
-    KeyValue::new("org.apache.spark.version".to_owned(), "3.5.0".to_owned())
+    KeyValue::new(SPARK_VERSION_KEY.to_owned(), "3.5.0".to_owned())
 }
 
 /// Parquet's compression by Spark's name, and its part of the file extension.

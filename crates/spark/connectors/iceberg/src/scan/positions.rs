@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::error::Error;
 use std::fmt::Display;
 
+use andiron_files::parquet::footer;
 use andiron_iceberg_metadata::avro::visit_rows;
 use andiron_iceberg_metadata::io::FileIo;
 use andiron_iceberg_metadata::limits::REQUESTS_CONCURRENT_MAX;
@@ -19,7 +20,7 @@ use arrow::datatypes::{DataType, Int64Type};
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _};
 use parquet::arrow::ProjectionMask;
-use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
 use roaring::RoaringTreemap;
 
 use super::reader::check_readable;
@@ -104,7 +105,8 @@ fn listed_in_avro(content: &[u8], path: &str) -> Result<Positions, SparkError> {
 }
 
 fn listed(content: Bytes) -> Result<Positions, Box<dyn Error>> {
-    let reader = ParquetRecordBatchReaderBuilder::try_new(content)?;
+    let metadata = ArrowReaderMetadata::try_new(footer::of_content(&content)?.into(), ArrowReaderOptions::new())?;
+    let reader = ParquetRecordBatchReaderBuilder::new_with_metadata(content, metadata);
     let columns = ProjectionMask::columns(reader.parquet_schema(), ["file_path", "pos"]);
     let mut found = Positions::new();
     for batch in reader.with_projection(columns).build()? {

@@ -1,6 +1,7 @@
 //! Avro object container files: a header with the schema, then blocks of records. Each block is compressed separately
 //! and ends with the file's sync marker.
 
+use std::collections::HashMap;
 use std::io::{BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 use std::sync::Arc;
 
@@ -142,8 +143,8 @@ pub struct Container<R> {
     sync_marker: [u8; SYNC_MARKER_BYTES],
     /// The writer's schema.
     pub schema: Arc<DataSchema>,
-    /// Whether Spark wrote it with the Julian calendar; none if it names no version of Spark.
-    pub has_legacy_calendar: Option<bool>,
+    /// The entries of the header other than the schema and the codec.
+    pub metadata: HashMap<String, String>,
     url: String,
 }
 
@@ -162,20 +163,11 @@ impl<R: Read + Seek> Container<R> {
             let before = header.len();
             file.by_ref().take(wanted - before as u64).read_to_end(&mut header).map_err(failed)?;
             match parse_header(&header) {
-                Some(Header { len, schema, codec, sync_marker, has_legacy_calendar }) => {
+                Some(Header { len, schema, codec, sync_marker, metadata }) => {
                     let codec = Codec::parse(&String::from_utf8_lossy(&codec))?;
                     file.seek(SeekFrom::Start(len as u64)).map_err(failed)?;
                     let schema = parse(&String::from_utf8_lossy(&schema))?;
-                    return Ok(Self {
-                        file,
-                        at: len as u64,
-                        size,
-                        codec,
-                        sync_marker,
-                        schema,
-                        has_legacy_calendar,
-                        url,
-                    });
+                    return Ok(Self { file, at: len as u64, size, codec, sync_marker, schema, metadata, url });
                 }
                 None if !header.starts_with(&MAGIC[..MAGIC.len().min(header.len())]) || header.len() < MAGIC.len() => {
                     return Err(failed(std::io::Error::other("it does not begin as one")));
@@ -263,7 +255,7 @@ struct Header {
     schema: Vec<u8>,
     codec: Vec<u8>,
     sync_marker: [u8; SYNC_MARKER_BYTES],
-    has_legacy_calendar: Option<bool>,
+    metadata: HashMap<String, String>,
 }
 
 /// Returns `None` if the header is incomplete or invalid.
@@ -273,7 +265,9 @@ fn parse_header(bytes: &[u8]) -> Option<Header> {
         return None;
     }
 
-    let (mut schema, mut codec, mut has_legacy_calendar) = (Vec::new(), b"null".to_vec(), None);
+    let mut schema = Vec::new();
+    let mut codec = b"null".to_vec();
+    let mut metadata = HashMap::new();
     loop {
         let mut count = input.zigzag().ok()?;
         if count == 0 {
@@ -292,17 +286,15 @@ fn parse_header(bytes: &[u8]) -> Option<Header> {
             match key.as_slice() {
                 b"avro.schema" => schema = value,
                 b"avro.codec" => codec = value,
-                b"org.apache.spark.legacyDateTime" => has_legacy_calendar = Some(true),
-                key if key == SPARK_VERSION_KEY.as_bytes() => {
-                    has_legacy_calendar = has_legacy_calendar.max(Some(value.as_slice() < b"3.0".as_slice()));
+                key => {
+                    metadata.insert(String::from_utf8_lossy(key).into(), String::from_utf8_lossy(&value).into());
                 }
-                _ => {}
             }
         }
     }
 
     let sync_marker = input.array().ok()?;
-    Some(Header { len: input.at(), schema, codec, sync_marker, has_legacy_calendar })
+    Some(Header { len: input.at(), schema, codec, sync_marker, metadata })
 }
 
 /// Writes the rows of Arrow arrays.

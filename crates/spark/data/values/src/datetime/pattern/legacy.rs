@@ -238,7 +238,7 @@ fn seasonal_offsets(zone: Zone) -> [i32; 2] {
 fn julian_lag(moment: &Moment) -> i64 {
     const END_OF_JULIAN_CALENDAR_DAYS: i64 = -141_437;
     let year = moment.get(Field::Year) - i64::from(moment.get(Field::Month) < 3);
-    if moment.days < END_OF_JULIAN_CALENDAR_DAYS { year.div_euclid(100) - year.div_euclid(400) - 2 } else { 0 }
+    if moment.days < END_OF_JULIAN_CALENDAR_DAYS { crate::datetime::julian::lag_days(year) } else { 0 }
 }
 
 /// The value of the field that a pattern letter denotes.
