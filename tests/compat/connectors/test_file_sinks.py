@@ -1,7 +1,5 @@
 """Files and tables that PySpark writes: nothing of a failed write is seen, and every row of a stream is, also by pyarrow."""
-import datetime
 
-import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from pyspark.errors import PySparkException

@@ -28,6 +28,8 @@ pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("no_cloud"), pytest.mar
 Fault = collections.namedtuple("Fault", "kind is_late")
 FAULTS = [Fault(kind, is_late) for kind in ["cut", "refusal", "kill"] for is_late in [False, True]]
 OLD, NEW = [0, 1, 2, 3], [10, 11, 12, 13]
+# In the place of a format, for a table that is read through the catalog.
+BY_NAME = "by name"
 NAMES = (f"t{number:05}" for number in itertools.count())
 
 
@@ -64,7 +66,8 @@ class Table:
     def ids(self, format):
         """None if there is no table."""
         try:
-            return sorted(row.id for row in self.spark.read.load(self.path, format).select("id").collect())
+            rows = self.spark.table(self.name) if format == BY_NAME else self.spark.read.load(self.path, format)
+            return sorted(row.id for row in rows.select("id").collect())
         except PySparkException as failure:
             if not re.search("PATH_NOT_FOUND|DELTA_MISSING_DELTA_TABLE|DELTA_TABLE_NOT_FOUND|DELTA_PATH_DOES_NOT_EXIST", str(failure)):
                 raise
@@ -153,6 +156,7 @@ WRITES = {
     "multipart overwrite": Write(old_files(), lambda table: table.save(NEW, mode="overwrite", padding=2_200_000, tasks=1), OLD, NEW),
     "create table as": Write(nothing, statement("CREATE TABLE {name} USING json AS {new}"), None, NEW, is_repeated=False),
     "saveAsTable": Write(old_table(), lambda table: table.writer(NEW, mode="overwrite", by=["k"]).saveAsTable(table.name), OLD, NEW),
+    "saveAsTable as CSV": Write(old_table(), lambda table: table.writer(NEW, "csv", "overwrite").saveAsTable(table.name), OLD, NEW, BY_NAME),
     "insert into": Write(old_table(), statement("INSERT INTO {name} {new}"), OLD, OLD + NEW, is_repeated=False),
     "insert overwrite": Write(marked_like_hadoop, statement("INSERT OVERWRITE {name} {new}"), OLD, NEW),
     "truncate": Write(old_table(), statement("TRUNCATE TABLE {name}"), OLD, []),

@@ -242,3 +242,36 @@ def test_a_local_overwrite_replaces_a_partition_that_is_a_link(spark, tmp_path, 
     (tmp_path / "t/k=0").symlink_to(tmp_path / "elsewhere")
     numbers(spark, 2, 4).write.save(str(tmp_path / "t"), "json", "overwrite", "k", partitionOverwriteMode=mode)
     assert [ids(spark.read.json(str(tmp_path / name))) for name in ["t", "elsewhere"]] == [[2, 3], [0]]
+
+
+def test_a_dynamic_overwrite_follows_a_link_above_the_partitions(spark, tmp_path):
+    numbers(spark, 0, 2).write.partitionBy("k").json(str(tmp_path / "elsewhere"))
+    (tmp_path / "t").mkdir()
+    (tmp_path / "t/j=0").symlink_to(tmp_path / "elsewhere")
+    numbers(spark, 2, 3).withColumn("j", lit(0)).write.save(str(tmp_path / "t"), "json", "overwrite", ["j", "k"], partitionOverwriteMode="dynamic")
+    assert [ids(spark.read.json(str(tmp_path / name))) for name in ["t", "elsewhere"]] == [[1, 2], [1, 2]]
+
+
+def test_the_next_use_of_a_table_completes_its_overwrite(spark, tmp_path):
+    def overwrite(rows):
+        writer = rows.withColumn("j", lit(0)).write
+        writer.saveAsTable("resumed", "json", "overwrite", ["k", "j"], path=str(tmp_path), partitionOverwriteMode="dynamic")
+
+    overwrite(numbers(spark, 0, 1))
+    (tmp_path / "k=1").write_text("a file in the place of the second partition")
+    with pytest.raises(PySparkException, match="resumes its overwrite"):
+        overwrite(numbers(spark, 2, 4).withColumnRenamed("id", "renamed"))
+    (tmp_path / "k=1").unlink()
+    assert sorted(row.renamed for row in spark.table("resumed").collect()) == [2, 3]
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["_SUCCESS", "k=0", "k=1"]
+
+
+@pytest.mark.parametrize("form", ["parquet", "delta"])
+def test_a_table_stays_if_the_query_of_its_overwrite_fails(spark, form):
+    name = f"kept_from_{form}"
+    numbers(spark, 0, 2).write.saveAsTable(name, "json")
+    with pytest.raises(PySparkException, match="no rows"):
+        spark.range(1).selectExpr("string(raise_error('no rows' || id)) other").write.saveAsTable(name, form, "overwrite")
+    assert ids(spark.table(name)) == [0, 1]
+    spark.table(name).selectExpr("id + 2 id").write.saveAsTable(name, form, "overwrite")
+    assert ids(spark.table(name)) == [2, 3]

@@ -1,6 +1,5 @@
 """Records and files whose schemas change: what tests/generators/schema_pairs.py cannot compare, since Spark has no registry or is wrong."""
 
-import datetime
 import io
 import json
 from decimal import Decimal

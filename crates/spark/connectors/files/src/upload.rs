@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use andiron_store::{Remote, remote_error};
-use andiron_values::{Exception, SparkError};
+use andiron_values::SparkError;
 use bytes::{Bytes, BytesMut};
 use futures::channel::{mpsc, oneshot};
 use futures::{SinkExt, StreamExt};
@@ -62,12 +62,7 @@ impl Uploads {
         let keys = self.keys.clone();
         let task = tokio::spawn(async move {
             let _ = keys.unbounded_send(to.key().clone());
-            to.client().copy(from.key(), to.key()).await.map_err(remote_error)?;
-            // A store may respond before it has finished the copy.
-            match to.client().head(to.key()).await.map_err(remote_error)?.size == size {
-                true => Ok(()),
-                false => Err(SparkError::plain(Exception::Spark, format!("The copy of {from} to {to} is incomplete."))),
-            }
+            andiron_store::replacement::copy(from, to, size).await
         });
         task.await.map_err(|error| SparkError::internal(format!("a copy ended: {error}")))?
     }

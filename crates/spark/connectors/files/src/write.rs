@@ -1,6 +1,8 @@
 //! Writes rows to a folder: each task writes one file, or one for each partition folder if the write is partitioned.
 
 mod markers;
+mod replaced;
+mod staged;
 mod workers;
 
 use std::collections::{BTreeSet, HashMap};
@@ -13,6 +15,7 @@ use andiron_planner::resolved::BatchStream;
 use andiron_store::durable::io_error;
 use andiron_store::local::{self, StagingDirectory};
 use andiron_store::{Location, Remote, SUCCESS_MARKER, Store, blocking, catalog, exists};
+use andiron_values::conf::Conf;
 use andiron_values::datetime::Zone;
 use andiron_values::options::location;
 use andiron_values::print::to_text;
@@ -24,10 +27,12 @@ use futures::{StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
 
 use self::markers::Markers;
+use self::replaced::OldFiles;
+pub use self::staged::StagedOverwrite;
 use self::workers::{STAGED_OBJECT_BYTES_MAX, StagedObjects};
 use super::format::{Encoder, FileFormat, FileWriter, Output};
 use super::listing::check_names;
-use super::objects::{self, REQUESTS_AT_ONCE};
+use super::objects::REQUESTS_AT_ONCE;
 use super::spec::FormatSpec;
 use super::upload::{Upload, Uploads};
 use andiron_connector_api::connector::{
@@ -45,6 +50,8 @@ pub struct FolderWriter {
     partitions: Vec<usize>,
     schema: SchemaRef,
     zone: Zone,
+    /// Whether its objects are copied to their final keys.
+    is_staged: bool,
 }
 
 /// A complete file of a write.
@@ -137,7 +144,7 @@ impl Job {
     }
 
     fn is_full(&self, file: &OpenFile) -> bool {
-        matches!(self.destination, Destination::OfDriver(_))
+        self.target.is_staged
             && matches!(&file.content, FileContent::Uploaded(upload) if upload.sent_bytes >= STAGED_OBJECT_BYTES_MAX)
     }
 }
@@ -211,13 +218,13 @@ impl FolderWriter {
         let zone = Zone::of_session(&session.conf().time_zone_name())?;
         let encoder = format.encoder(session.conf(), options, &data_columns)?;
         let format = Arc::new(FormatSpec::new(format, session.conf(), options, data_columns));
-        Ok(Self { folder, encoder, format, partitions, schema: rows.arrow_schema(), zone })
+        Ok(Self { folder, encoder, format, partitions, schema: rows.arrow_schema(), zone, is_staged: false })
     }
 
     /// Writes the rows and returns the new files. If a task fails, no file appears in a local folder, and those that
     /// have appeared in an object store are deleted.
     pub async fn write(&self, rows: WriteInput) -> Result<Vec<WrittenFile>, SparkError> {
-        self.write_over(rows, Markers::default(), &mut Vec::new()).await
+        self.write_over(rows, Markers::default(), &mut OldFiles::default()).await
     }
 
     /// Like [`FolderWriter::write`], and removes the markers above the new files before these appear. So it does with the
@@ -226,7 +233,7 @@ impl FolderWriter {
         &self,
         rows: WriteInput,
         markers: Markers,
-        old: &mut Vec<PathBuf>,
+        old: &mut OldFiles,
     ) -> Result<Vec<WrittenFile>, SparkError> {
         let id = uuid::Uuid::new_v4();
         let markers = Arc::new(markers);
@@ -249,9 +256,7 @@ impl FolderWriter {
 
         let staging = Arc::new(StagingDirectory::create(folder, &staging_name(id)).await?);
         let files = job(Destination::Staging(Arc::clone(&staging))).run(rows).await?;
-        let needed: BTreeSet<&Path> = subfolders(&files).into_iter().flat_map(Path::ancestors).collect();
-        let obstacles = old.extract_if(.., |file| needed.contains(file.as_path())).collect();
-        Store::new(self.folder.clone()).delete(obstacles).await?;
+        Store::new(self.folder.clone()).delete(old.take_obstacles(&subfolders(&files))).await?;
         for file in &files {
             staging.publish(&file.name)?;
         }
@@ -302,10 +307,9 @@ pub async fn write(
     rows: &Resolved,
     request: &SinkWrite,
 ) -> Result<(), SparkError> {
-    let path = request.options.value(location::PATH).ok_or_else(path_missing)?;
-    Location::check_options(path, &request.options, "files")?;
-    let location = Location::parse(path, session.conf())?;
+    let location = folder_of(session.conf(), request)?;
     let writer = FolderWriter::new(format, session, location.clone(), rows, &request.options, &request.partition_by)?;
+    let writer = FolderWriter { is_staged: request.table.is_staged, ..writer };
 
     let is_new_only = matches!(request.mode, SaveMode::ErrorIfExists | SaveMode::Ignore);
     if is_new_only && exists(&location).await? {
@@ -319,42 +323,24 @@ pub async fn write(
         );
     }
 
-    let mode = request.options.value(location::PARTITION_OVERWRITE_MODE);
-    let dynamic =
-        mode.map_or_else(|| session.conf().overwrites_dynamically(), |mode| mode.eq_ignore_ascii_case("dynamic"));
-    let dynamic = dynamic && !request.partition_by.is_empty();
     let folder = Store::new(location);
-    let mut old = if request.mode == SaveMode::Overwrite { old_files(&folder, dynamic).await? } else { Vec::new() };
-    let markers =
-        if request.mode == SaveMode::Append { Markers::of_append(&folder) } else { Markers::among(&folder, &old) };
-
-    if dynamic {
-        // A link above the partitions may also lead to some that stay.
-        old.retain(|file| file.iter().count() >= request.partition_by.len());
-    }
+    let mut old = match request.mode {
+        SaveMode::Overwrite => OldFiles::list(&folder, session.conf(), request).await?,
+        _ => OldFiles::default(),
+    };
+    let markers = if request.mode == SaveMode::Append {
+        Markers::of_append(&folder)
+    } else {
+        Markers::among(&folder, &old.files)
+    };
     let files = writer.write_over(WriteInput::new(session, rows).await?, markers, &mut old).await?;
-    if dynamic {
-        let written = subfolders(&files);
-        old.retain(|file| file.ancestors().skip(1).any(|above| written.contains(above)));
-    }
-    complete(&folder, old).await
+    complete(&folder, old.replaced_by(&subfolders(&files))).await
 }
 
-/// The files that an overwrite may replace, relative to the folder. Hidden files are included.
-async fn old_files(folder: &Store, dynamic: bool) -> Result<Vec<PathBuf>, SparkError> {
-    match folder.root() {
-        Location::Local(path) if local::is_file(path) => Ok(local::remove_file(path).map(|()| Vec::new())?),
-        Location::Local(path) if !local::exists(path) => Ok(Vec::new()),
-        Location::Local(_) => folder.contents().await,
-        Location::Remote(root) if root.key().is_root() && !dynamic => {
-            Err(SparkError::unsupported(format!("overwriting the whole bucket {root}")))
-        }
-        Location::Remote(root) => {
-            let files = folder.contents().await?;
-            let is_object = files.is_empty() && objects::head(root).await?.is_some();
-            Ok(if is_object { vec![PathBuf::new()] } else { files })
-        }
-    }
+fn folder_of(conf: &Conf, request: &SinkWrite) -> Result<Location, SparkError> {
+    let path = request.options.value(location::PATH).ok_or_else(path_missing)?;
+    Location::check_options(path, &request.options, "files")?;
+    Location::parse(path, conf)
 }
 
 /// Deletes the replaced files and marks the folder as complete.

@@ -12,6 +12,7 @@ pub mod local;
 mod location;
 mod remote;
 mod removal;
+pub mod replacement;
 mod routed;
 mod serialized;
 mod settings;

@@ -20,6 +20,11 @@ pub fn is_directory(path: &Path) -> bool {
     path.is_dir()
 }
 
+/// False for a symbolic link to a directory.
+pub(crate) fn is_real_directory(path: &Path) -> bool {
+    path.is_dir() && !path.is_symlink()
+}
+
 pub fn metadata(path: &Path) -> io::Result<Metadata> {
     path.metadata()
 }
@@ -60,7 +65,7 @@ pub fn visible_files(directory: &Path, is_hidden: fn(&str) -> bool) -> io::Resul
 /// All files at any depth below a directory. A symbolic link counts as a file, so that deleting the result deletes
 /// nothing outside the directory.
 pub fn all_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    walk(directory, &|_| false, |path| path.is_dir() && !path.is_symlink())
+    walk(directory, &|_| false, is_real_directory)
 }
 
 fn walk(directory: &Path, skips: &dyn Fn(&OsStr) -> bool, descends: fn(&Path) -> bool) -> io::Result<Vec<PathBuf>> {
@@ -100,6 +105,23 @@ pub fn create_below(directory: &Path, name: &str) -> io::Result<(File, PathBuf)>
     Ok((File::create(&path)?, path))
 }
 
+/// Creates the target's directory if that is missing. The file appears in one piece, also if a symbolic link leads to
+/// another file system.
+pub(crate) fn move_file(from: &Path, to: &Path) -> io::Result<()> {
+    create_parent(to)?;
+    match std::fs::rename(from, to) {
+        Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
+            let hidden = to.with_file_name(format!(".{}.tmp", uuid::Uuid::new_v4()));
+            std::fs::copy(from, &hidden)?;
+            // The original may be durable.
+            File::open(&hidden)?.sync_all()?;
+            std::fs::rename(hidden, to)?;
+            remove_file(from)
+        }
+        renamed => renamed,
+    }
+}
+
 pub fn remove_file(path: &Path) -> io::Result<()> {
     std::fs::remove_file(path)
 }
@@ -134,9 +156,7 @@ impl StagingDirectory {
 
     /// Moves a file to the same relative path in the target directory.
     pub fn publish(&self, name: &str) -> io::Result<()> {
-        let file = self.target.join(name);
-        create_parent(&file)?;
-        std::fs::rename(self.path.join(name), file)
+        move_file(&self.path.join(name), &self.target.join(name))
     }
 }
 

@@ -38,6 +38,8 @@ pub struct TableWrite {
     pub by_name: bool,
     /// The entire table is replaced, regardless of `partitionOverwriteMode`.
     pub replaces: bool,
+    /// The files are moved afterwards, so each must be small enough for an object store to copy it.
+    pub is_staged: bool,
     /// The rows that an overwrite replaces; none for all rows.
     pub replaced: Option<Replaced>,
     /// The columns that CREATE TABLE declares. Such a write has no rows.

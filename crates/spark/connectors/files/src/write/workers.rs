@@ -17,7 +17,7 @@ use super::{Destination, FolderWriter, FormatSpec, Job, REQUESTS_AT_ONCE, Upload
 use andiron_connector_api::connector::RepeatableWriter;
 use andiron_connector_api::connector::spec::shared;
 
-/// A worker begins another file beyond this size. One request must copy it, and S3 copies at most 5 GiB.
+/// A staged write begins another file beyond this size. One request must copy it, and S3 copies at most 5 GiB.
 pub(super) const STAGED_OBJECT_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Serialize, Deserialize)]
@@ -34,7 +34,7 @@ impl RepeatableWriter for Job {
     type OnWorker = Self;
 
     fn encode(&self, encoder: &Encoder<'_>) -> DataFusionResult<JobSpec> {
-        let FolderWriter { folder, format, partitions, schema, zone, encoder: _ } = &self.target;
+        let FolderWriter { folder, format, partitions, schema, zone, encoder: _, is_staged: _ } = &self.target;
         Ok(JobSpec {
             staging: shared(folder, encoder)?.join(staging_name(self.id)),
             format: FormatSpec::clone(format),
@@ -47,7 +47,8 @@ impl RepeatableWriter for Job {
     fn decode(spec: JobSpec, decoder: &Decoder<'_>) -> Result<Self, SparkError> {
         let JobSpec { staging, format, partitions, schema, zone } = spec;
         let (folder, encoder, schema) = (staging.clone(), format.encoder()?, decoder.schema(schema)?);
-        let target = FolderWriter { folder, encoder, format: Arc::new(format), partitions, schema, zone };
+        let target =
+            FolderWriter { folder, encoder, format: Arc::new(format), partitions, schema, zone, is_staged: true };
         let destination = Destination::OfDriver(staging);
         Ok(Self { id: uuid::Uuid::new_v4(), target, destination, markers: Arc::default() })
     }

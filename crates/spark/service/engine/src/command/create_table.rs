@@ -17,7 +17,7 @@ use futures::future::OptionFuture;
 use super::alter_table::{not_supported, set_pairs, shown};
 use super::insert::{ColumnMatching, insert};
 use super::table_command::{as_path, columns, details, find, get, inferred_columns, read};
-use super::{buckets, cache_command, catalog_command, default_format, plugged, write_to};
+use super::{buckets, cache_command, catalog_command, default_format, overwrite_table, plugged, write_to};
 use crate::CommandOutcome;
 
 /// Moves the partition columns to the end, as in file-based tables.
@@ -358,8 +358,8 @@ async fn write_table(
         partition_by: write.partitioning_columns.clone(),
         table,
     };
-    write_to(session, session.connector(&provider, Capability::Write)?, &rows, &request).await?;
     if as_path(session, name).is_some() {
+        write_to(session, session.connector(&provider, Capability::Write)?, &rows, &request).await?;
         return Ok(CommandOutcome::Done);
     }
 
@@ -368,10 +368,10 @@ async fn write_table(
     if entry.format(session).is_none() {
         entry.schema = Some(to_json(&DataType::Struct(partitions_last(&schema, &write.partitioning_columns))));
         (entry.buckets, entry.created_ms) = (buckets, Some(now_ms()));
-        entry.properties = request.table.properties;
+        entry.properties = request.table.properties.clone();
         entry.partition_by = write.partitioning_columns.clone();
         entry.options = write.options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case("path")).cloned().collect();
     }
-    tables::remember(session, name, entry).await?;
+    Box::pin(overwrite_table::write(session, name, existing, entry, &rows, request)).await?;
     Ok(CommandOutcome::Done)
 }

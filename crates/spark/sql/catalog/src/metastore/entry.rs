@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use andiron_connector_api::connector::{Capability, TableFormat};
 use andiron_plan::spec::{DataType, StructType};
 use andiron_store::Location;
+use andiron_store::replacement::Replacement;
 use andiron_values::SparkError;
 use serde::{Deserialize, Serialize};
 
@@ -45,6 +46,9 @@ pub struct TableEntry {
     /// DEFAULT COLLATION, which the strings of new columns get.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub collation: Option<String>,
+    /// Set from the commit of an overwrite until its files are in place. A lookup of the table completes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replacement: Option<Replacement>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,6 +107,7 @@ impl TableEntry {
             statistics: None,
             partitions: BTreeMap::new(),
             collation: None,
+            replacement: None,
         }
     }
 

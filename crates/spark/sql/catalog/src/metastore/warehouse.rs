@@ -63,7 +63,7 @@ impl TableCatalog for Warehouse {
         Box::pin(async move {
             let what = format!("the table {}.{}", name.database, name.table);
             for warehouse in session.warehouses()? {
-                if let Some(entry) = tables::load(&file(session, &warehouse, name)?, &what).await? {
+                if let Some(entry) = load(session, &file(session, &warehouse, name)?, &what).await? {
                     return Ok(Some(entry));
                 }
                 let location = tables::directory(session, &warehouse, &name.parts()[1..])?;
@@ -109,6 +109,21 @@ impl TableCatalog for Warehouse {
             let entry = needs_file(session, &warehouse, to, &entry)?.then_some(entry);
             Move::new([&old, &new], [&file(session, &warehouse, from)?, &file(session, &warehouse, to)?], entry)?.run()
         })
+    }
+}
+
+/// Reads an entry, after it has completed the overwrite that the entry records.
+async fn load(session: &CatalogSession, file: &Location, what: &str) -> Result<Option<TableEntry>, SparkError> {
+    static COMPLETING: futures::lock::Mutex<()> = futures::lock::Mutex::new(());
+    loop {
+        let found: Option<TableEntry> = tables::load(file, what).await?;
+        let Some(entry @ TableEntry { replacement: Some(replacement), .. }) = &found else { return Ok(found) };
+        let _completing = COMPLETING.lock().await;
+        let completed = replacement.complete(&entry.folder(session)?).await;
+        completed.map_err(|error| error.with_note(&format!("The next use of {what} resumes its overwrite.")))?;
+        if tables::load::<TableEntry>(file, what).await? == found {
+            tables::store(file, &TableEntry { replacement: None, ..entry.clone() }).await?;
+        }
     }
 }
 

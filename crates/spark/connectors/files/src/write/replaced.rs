@@ -1,0 +1,76 @@
+//! The files that an overwrite replaces.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use andiron_connector_api::connector::SinkWrite;
+use andiron_store::{Location, Store, local};
+use andiron_values::SparkError;
+use andiron_values::conf::Conf;
+use andiron_values::options::location;
+
+use crate::objects;
+
+/// The default has no files.
+#[derive(Default)]
+pub(super) struct OldFiles {
+    /// Those that may be replaced, relative to the folder. Hidden files are included.
+    pub(super) files: Vec<PathBuf>,
+    /// The number of partition columns if only the partitions that get rows are replaced, and otherwise 0.
+    dynamic_levels: usize,
+}
+
+impl OldFiles {
+    pub(super) async fn list(folder: &Store, conf: &Conf, request: &SinkWrite) -> Result<Self, SparkError> {
+        let mode = request.options.value(location::PARTITION_OVERWRITE_MODE);
+        let is_dynamic =
+            mode.map_or_else(|| conf.overwrites_dynamically(), |mode| mode.eq_ignore_ascii_case("dynamic"));
+        let dynamic_levels = if is_dynamic { request.partition_by.len() } else { 0 };
+        let files = match folder.root() {
+            Location::Local(path) if local::is_file(path) => local::remove_file(path).map(|()| Vec::new())?,
+            Location::Local(path) if !local::exists(path) => Vec::new(),
+            Location::Local(path) => through_links(path, dynamic_levels).await?,
+            Location::Remote(root) if root.key().is_root() && dynamic_levels == 0 => {
+                return Err(SparkError::unsupported(format!("overwriting the whole bucket {root}")));
+            }
+            Location::Remote(root) => {
+                let files = folder.contents().await?;
+                let is_object = files.is_empty() && objects::head(root).await?.is_some();
+                if is_object { vec![PathBuf::new()] } else { files }
+            }
+        };
+        Ok(Self { files, dynamic_levels })
+    }
+
+    /// Takes out the files and symbolic links that are in the place of the subfolders with new files.
+    pub(super) fn take_obstacles(&mut self, written: &BTreeSet<&Path>) -> Vec<PathBuf> {
+        let needed: BTreeSet<&Path> = written.iter().flat_map(|folder| folder.ancestors()).collect();
+        let levels = self.dynamic_levels;
+        self.files.extract_if(.., |file| needed.contains(file.as_path()) && file.iter().count() >= levels).collect()
+    }
+
+    /// The files to delete, given the subfolders with new files.
+    pub(super) fn replaced_by(mut self, written: &BTreeSet<&Path>) -> Vec<PathBuf> {
+        if self.dynamic_levels > 0 {
+            self.files.retain(|file| file.ancestors().any(|above| written.contains(above)));
+        }
+        self.files
+    }
+}
+
+/// The contents of a folder. A link above the last level of partitions is followed, because it also leads to partitions
+/// that stay. Any other counts as a file.
+async fn through_links(root: &Path, levels: usize) -> Result<Vec<PathBuf>, SparkError> {
+    let mut files = Vec::new();
+    let mut folders = vec![PathBuf::new()];
+    while let Some(folder) = folders.pop() {
+        for name in Store::new(root.join(&folder).into()).contents().await? {
+            let path = folder.join(name);
+            let is_followed = path.iter().count() < levels
+                && path.iter().all(|name| name.as_encoded_bytes().contains(&b'='))
+                && local::is_directory(&root.join(&path));
+            if is_followed { folders.push(path) } else { files.push(path) }
+        }
+    }
+    Ok(files)
+}
