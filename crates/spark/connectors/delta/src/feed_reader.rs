@@ -5,7 +5,7 @@ mod commit;
 use std::sync::Arc;
 
 use andiron_connector_api::connector::ConnectorSession;
-use andiron_files::IgnoredFiles;
+use andiron_files::{IgnoredFiles, RebaseModes};
 use andiron_plan::spec::StructField;
 use andiron_plan::types::to_ddl;
 use andiron_values::datetime::Zone;
@@ -62,7 +62,8 @@ pub(crate) async fn table(
     }
     let columns = columns.fields.iter().chain(&fields()).map(with_comment).collect::<Result<Vec<_>, _>>()?;
     let zone = Zone::of_session(&session.conf().time_zone_name())?;
-    let reader = Reader::new(&read, zone, IgnoredFiles::parse(session.conf(), options)?)?;
+    let rebase = RebaseModes::of_parquet(session.conf(), options)?;
+    let reader = Reader::new(&read, zone, IgnoredFiles::parse(session.conf(), options)?, rebase)?;
     Ok(Arc::new(FileScan { reader, files: files.into(), schema: Arc::new(Schema::new(columns)), file_column: None }))
 }
 

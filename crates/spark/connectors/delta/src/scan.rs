@@ -9,8 +9,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use andiron_connector_api::connector::{ConnectorSession, FileProperty};
-use andiron_files::IgnoredFiles;
 use andiron_files::parquet::listed::Planning;
+use andiron_files::{IgnoredFiles, RebaseModes};
 use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_plan::spec::{StructField, StructType};
 use andiron_planner::read_set::{ReadSet, RecordedScan};
@@ -53,7 +53,7 @@ pub(super) async fn table(
 ) -> Result<Arc<dyn TableProvider>, SparkError> {
     // The rows of a corrupt file would be lost for good when it is rewritten.
     let ignored = IgnoredFiles { missing: session.conf().value(IGNORE_MISSING_FILES), corrupt: false };
-    Ok(Arc::new(VersionScan::new(session, table, scan, ignored)?))
+    Ok(Arc::new(VersionScan::new(session, table, scan, ignored, &Options::default())?))
 }
 
 /// The rows of a version for a user's query: of the newest one, or of one that time travel has selected.
@@ -66,7 +66,8 @@ pub(super) async fn for_query(
     if is_newest {
         session.statement().reads().record_resolved(version_of(table));
     }
-    let scan = VersionScan::new(session, table, Scan::default(), IgnoredFiles::parse(session.conf(), options)?)?;
+    let ignored = IgnoredFiles::parse(session.conf(), options)?;
+    let scan = VersionScan::new(session, table, Scan::default(), ignored, options)?;
     Ok(Arc::new(VersionScan { is_tracked: is_newest, ..scan }))
 }
 
@@ -85,8 +86,10 @@ impl VersionScan {
         table: &Table,
         scan: Scan,
         ignored: IgnoredFiles,
+        options: &Options,
     ) -> Result<Self, SparkError> {
-        let reader = Reader::new(table, Zone::of_session(&session.conf().time_zone_name())?, ignored)?;
+        let rebase = RebaseModes::of_parquet(session.conf(), options)?;
+        let reader = Reader::new(table, Zone::of_session(&session.conf().time_zone_name())?, ignored, rebase)?;
         let columns = table.state()?.schema()?.fields.iter().map(arrow_column).collect::<Result<Vec<_>, _>>()?;
 
         // The files keep the order of the log.

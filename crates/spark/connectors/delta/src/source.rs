@@ -19,7 +19,7 @@ use andiron_connector_api::connector::{
     BoundedRows, ConnectorSession, Endpoint, FileProperty, MicroBatchSource, Pending, SourceRead, StreamingSource,
     path_missing,
 };
-use andiron_files::IgnoredFiles;
+use andiron_files::{IgnoredFiles, RebaseModes};
 use andiron_values::datetime::Zone;
 use andiron_values::limits::DELTA_STREAM_RELOAD_MS;
 use andiron_values::{Exception, Options, SparkError, types};
@@ -114,11 +114,12 @@ impl DeltaSource {
             columns.fields.truncate(columns.fields.len().saturating_sub(change_feed::fields().len()));
         }
         let zone = Zone::of_session(&session.conf().time_zone_name())?;
+        let rebase = RebaseModes::of_parquet(session.conf(), &stream.read.options)?;
         Ok(Self {
             stream: stream.clone(),
             options,
             expected: Expected::new(session, &newest, columns, &stream.read.options)?,
-            reader: Reader::new(&newest, zone, IgnoredFiles::parse(session.conf(), &stream.read.options)?)?,
+            reader: Reader::new(&newest, zone, IgnoredFiles::parse(session.conf(), &stream.read.options)?, rebase)?,
             start: start(session, &newest, &stream.read.options).await,
             log: newest.log.clone(),
             loaded_commit: newest_commit(&newest).await?,

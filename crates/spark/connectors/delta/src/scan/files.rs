@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use andiron_connector_api::connector::Pending;
-use andiron_files::IgnoredFiles;
+use andiron_files::parquet::footer;
 use andiron_files::parquet::listed::{self, ListedFiles, OpenedFile, Planning, without};
 use andiron_files::parquet::scan::ParquetScan;
 use andiron_files::paths::FoundFile;
+use andiron_files::{IgnoredFiles, RebaseModes};
 use andiron_functions::scalar::cast::{CastRules, cast_array};
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_operators::codec::Plan;
@@ -20,7 +21,6 @@ use arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::{DFSchema, Result, ScalarValue, project_schema};
 use datafusion::datasource::TableType;
-use datafusion::datasource::physical_plan::parquet::metadata::DFParquetMetadata;
 use datafusion::datasource::table_schema::TableSchema;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, ident};
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -43,11 +43,17 @@ pub(crate) struct Reader {
     /// Of partition values that have none.
     zone: Zone,
     pub(super) ignored: IgnoredFiles,
+    rebase: RebaseModes,
 }
 
 impl Reader {
     /// Reads with the columns of a loaded version.
-    pub(crate) fn new(table: &Table, zone: Zone, ignored: IgnoredFiles) -> Result<Arc<Self>, SparkError> {
+    pub(crate) fn new(
+        table: &Table,
+        zone: Zone,
+        ignored: IgnoredFiles,
+        rebase: RebaseModes,
+    ) -> Result<Arc<Self>, SparkError> {
         let (state, url) = (table.state()?, table.table_url().clone());
         features::check_readable(url.as_str(), &state.protocol)?;
 
@@ -57,7 +63,7 @@ impl Reader {
             let stored = mapping::file_schema(&columns)?;
             physical.extend(columns.fields.into_iter().map(|field| field.name).zip(stored.fields().iter().cloned()));
         }
-        Ok(Arc::new(Self { root: table.log.root(), url, physical, zone, ignored }))
+        Ok(Arc::new(Self { root: table.log.root(), url, physical, zone, ignored, rebase }))
     }
 
     pub(super) fn url_of(&self, file: &DataFile) -> String {
@@ -102,7 +108,7 @@ impl Reader {
             };
             size = found.size;
             if has_vector && count.is_none() {
-                let footer = match DFParquetMetadata::new(&*store, &found).fetch_metadata().await {
+                let footer = match footer::read(&*store, &found).await {
                     Err(_) if self.ignored.corrupt => return Ok(None),
                     footer => footer?,
                 };
@@ -226,6 +232,7 @@ impl ListedFiles for FileScan {
         let table = TableSchema::builder(Arc::new(Schema::new(stored))).with_table_partition_cols(constants).build();
         let mut scan = ParquetScan::new(table, false);
         scan.ignored = self.reader.ignored;
+        scan.rebase = Some(self.reader.rebase);
         Ok(scan)
     }
 
