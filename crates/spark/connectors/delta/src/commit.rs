@@ -30,9 +30,12 @@ impl TableState {
         self.metadata["id"].as_str().unwrap_or_default()
     }
 
+    /// The columns, without metadata that has no effect in this table.
     pub fn schema(&self) -> Result<StructType, SparkError> {
         let text = self.metadata["schemaString"].as_str().unwrap_or_default();
-        Ok(andiron_plan::types::schema_from_json(text)?.without_collations())
+        let mut schema = andiron_plan::types::schema_from_json(text)?.without_collations();
+        super::mapping::apply_mode(&mut schema, &self.configuration());
+        Ok(schema)
     }
 
     pub fn configuration(&self) -> Map<String, Value> {

@@ -1,10 +1,11 @@
 //! Table features: which ones are supported, and which ones a schema or property requires.
 
-use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
+use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_values::{Exception, SparkError, units};
 use serde_json::{Map, Value, json};
 
 use super::rules::generated;
+use super::schema::any_field;
 
 /// Whether tables with a feature can be written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,18 +67,6 @@ const PROPERTIES: &[(&str, &str, LegacyVersions)] = &[
 
 /// The supported features that are also reader features.
 const READER_FEATURES: &[&str] = &["columnMapping", "deletionVectors", "timestampNtz", "v2Checkpoint"];
-
-fn any_field(schema: &StructType, predicate: &dyn Fn(&StructField) -> bool) -> bool {
-    fn within(data_type: &SparkType, predicate: &dyn Fn(&StructField) -> bool) -> bool {
-        match data_type {
-            SparkType::Struct(fields) => any_field(fields, predicate),
-            SparkType::Array { element, .. } => within(element, predicate),
-            SparkType::Map { key, value, .. } => within(key, predicate) || within(value, predicate),
-            _ => false,
-        }
-    }
-    schema.fields.iter().any(|field| predicate(field) || within(&field.data_type, predicate))
-}
 
 /// `access` is `read` or `write`, and `role` is `reader` or `writer`.
 fn unsupported(path: &str, access: &str, role: &str, names: &[&str]) -> SparkError {

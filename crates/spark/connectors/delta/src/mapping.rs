@@ -1,8 +1,13 @@
 //! Column mapping: data files identify columns by physical names and ids instead of their logical names.
+//!
+//! The schema of a `TableState` has passed [`apply_mode`]. Readers and writers take from it alone how a column is known in
+//! files, statistics and partition values.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use andiron_files::parquet::conversion::Matching;
+use andiron_files::parquet::field_ids::{FieldIds, NumberedField};
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_plan::types::catalog_string;
 use andiron_values::{Exception, SparkError, types};
@@ -10,17 +15,36 @@ use arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef};
 use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
 use serde_json::{Map, Value};
 
+use super::schema::for_each_field;
+
+const PREFIX: &str = "delta.columnMapping.";
 const MODE: &str = "delta.columnMapping.mode";
 pub const MAX_ID: &str = "delta.columnMapping.maxColumnId";
 const ID: &str = "delta.columnMapping.id";
 const PHYSICAL_NAME: &str = "delta.columnMapping.physicalName";
 
+fn mode(configuration: &Map<String, Value>) -> String {
+    configuration.get(MODE).and_then(Value::as_str).unwrap_or("none").to_ascii_lowercase()
+}
+
 /// Whether a table with this configuration maps its columns, by name or by id.
 pub fn is_mapped(configuration: &Map<String, Value>) -> Result<bool, SparkError> {
-    match configuration.get(MODE).and_then(Value::as_str).unwrap_or("none").to_ascii_lowercase().as_str() {
+    match mode(configuration).as_str() {
         "none" => Ok(false),
         "name" | "id" => Ok(true),
         other => Err(SparkError::unsupported(format!("the value {other} of {MODE}"))),
+    }
+}
+
+/// Makes a stored schema agree with the table's mode. Old versions of Delta left physical names and ids in the copies of
+/// mapped tables, whose files do not have them.
+pub fn apply_mode(schema: &mut StructType, configuration: &Map<String, Value>) {
+    if mode(configuration) == "none" {
+        for_each_field(schema, &mut |field| field.metadata.retain(|key, _| !key.starts_with(PREFIX)));
+    } else {
+        for_each_field(schema, &mut |field| {
+            field.metadata.entry(PHYSICAL_NAME).or_insert_with(|| field.name.clone().into());
+        });
     }
 }
 
@@ -30,12 +54,9 @@ pub fn change_mode(
     before: &Map<String, Value>,
     after: &Map<String, Value>,
 ) -> Result<(), SparkError> {
-    let mode = |all: &Map<String, Value>| all.get(MODE).and_then(Value::as_str).unwrap_or("none").to_ascii_lowercase();
     match (mode(before).as_str(), mode(after).as_str()) {
         (old, new) if old == new => {}
-        ("none", "name") => for_each_field(schema, &mut |field| {
-            field.metadata.entry(PHYSICAL_NAME.to_owned()).or_insert_with(|| field.name.clone().into());
-        }),
+        ("none", "name") => apply_mode(schema, after),
         (old, new) => {
             let message = format!("Changing column mapping mode from '{old}' to '{new}' is not supported.");
             let class = "DELTA_UNSUPPORTED_COLUMN_MAPPING_MODE_CHANGE";
@@ -56,7 +77,7 @@ pub fn strip_metadata(schema: &mut StructType, declared: bool) {
     for_each_field(schema, &mut |field| {
         field.metadata.retain(|key, _| {
             let is_rule = key.starts_with("delta.") || key == "CURRENT_DEFAULT" || key == "EXISTS_DEFAULT";
-            !key.starts_with("delta.columnMapping.") && (declared || !is_rule)
+            !key.starts_with(PREFIX) && (declared || !is_rule)
         });
     });
 }
@@ -103,26 +124,6 @@ pub fn reuse(schema: &mut StructType, old: &StructType) {
     }
 }
 
-/// Visits every field, including nested ones.
-fn for_each_field(schema: &mut StructType, visit: &mut dyn FnMut(&mut StructField)) {
-    fn within(data_type: &mut SparkType, visit: &mut dyn FnMut(&mut StructField)) {
-        match data_type {
-            SparkType::Struct(fields) => for_each_field(fields, visit),
-            SparkType::Array { element, .. } => within(element, visit),
-            SparkType::Map { key, value, .. } => {
-                within(key, visit);
-                within(value, visit);
-            }
-            _ => {}
-        }
-    }
-
-    for field in &mut schema.fields {
-        visit(field);
-        within(&mut field.data_type, visit);
-    }
-}
-
 /// The schema of the data files, with physical names and field ids if the columns are mapped.
 pub fn file_schema(schema: &StructType) -> Result<SchemaRef, SparkError> {
     Ok(Arc::new(Schema::new(file_fields(schema)?)))
@@ -150,6 +151,35 @@ fn file_type(data_type: &SparkType) -> Result<DataType, SparkError> {
         }
         other => types::to_arrow(other)?,
     })
+}
+
+/// How a scan finds the columns of [`file_schema`]. In the mode `id` the files may have other names for them.
+pub fn matching(schema: &StructType, configuration: &Map<String, Value>) -> Matching {
+    let columns = if mode(configuration) == "id" { numbered_fields(schema) } else { Vec::new() };
+    if columns.is_empty() {
+        return Matching::default();
+    }
+    let ids = FieldIds { columns, has_mapping: true, refuses_unmatched: true };
+    Matching { case_sensitive: true, ids: Some(Arc::new(ids)), ..Matching::default() }
+}
+
+fn numbered_fields(schema: &StructType) -> Vec<NumberedField> {
+    let numbered = |field: &StructField| {
+        let id = field.metadata.get(ID)?.as_i64()?.try_into().ok()?;
+        Some(numbered(id, physical_name(field), &field.data_type))
+    };
+    schema.fields.iter().filter_map(numbered).collect()
+}
+
+fn numbered(id: i32, name: &str, data_type: &SparkType) -> NumberedField {
+    // The parts of arrays and maps are matched by position.
+    let children = match data_type {
+        SparkType::Struct(fields) => numbered_fields(fields),
+        SparkType::Array { element, .. } => vec![numbered(id, "element", element)],
+        SparkType::Map { key, value, .. } => vec![numbered(id, "key", key), numbered(id, "value", value)],
+        _ => Vec::new(),
+    };
+    NumberedField { id, name: name.to_owned(), mapped_names: vec![name.to_owned()], children }
 }
 
 #[cfg(test)]

@@ -18,6 +18,38 @@ pub fn field<'a>(schema: &'a StructType, name: &str) -> Option<&'a StructField> 
     schema.field(name).or_else(|| schema.fields.iter().find(|field| same_name(&field.name, name)))
 }
 
+/// Visits every field, including nested ones.
+pub fn for_each_field(schema: &mut StructType, visit: &mut dyn FnMut(&mut StructField)) {
+    fn within(data_type: &mut SparkType, visit: &mut dyn FnMut(&mut StructField)) {
+        match data_type {
+            SparkType::Struct(fields) => for_each_field(fields, visit),
+            SparkType::Array { element, .. } => within(element, visit),
+            SparkType::Map { key, value, .. } => {
+                within(key, visit);
+                within(value, visit);
+            }
+            _ => {}
+        }
+    }
+
+    for field in &mut schema.fields {
+        visit(field);
+        within(&mut field.data_type, visit);
+    }
+}
+
+pub fn any_field(schema: &StructType, predicate: &dyn Fn(&StructField) -> bool) -> bool {
+    fn within(data_type: &SparkType, predicate: &dyn Fn(&StructField) -> bool) -> bool {
+        match data_type {
+            SparkType::Struct(fields) => any_field(fields, predicate),
+            SparkType::Array { element, .. } => within(element, predicate),
+            SparkType::Map { key, value, .. } => within(key, predicate) || within(value, predicate),
+            _ => false,
+        }
+    }
+    schema.fields.iter().any(|field| predicate(field) || within(&field.data_type, predicate))
+}
+
 /// The declared type of a column that contains CHAR or VARCHAR.
 pub fn declared(field: &StructField) -> Option<SparkType> {
     noted(&field.metadata)

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use andiron_connector_api::connector::Pending;
+use andiron_files::parquet::conversion::Matching;
 use andiron_files::parquet::footer;
 use andiron_files::parquet::listed::{self, ListedFiles, OpenedFile, Planning, without};
 use andiron_files::parquet::scan::ParquetScan;
@@ -40,6 +41,7 @@ pub(crate) struct Reader {
     url: Url,
     /// The columns in the files by their logical names; empty without column mapping.
     physical: HashMap<String, FieldRef>,
+    matching: Matching,
     /// Of partition values that have none.
     zone: Zone,
     pub(super) ignored: IgnoredFiles,
@@ -57,13 +59,14 @@ impl Reader {
         let (state, url) = (table.state()?, table.table_url().clone());
         features::check_readable(url.as_str(), &state.protocol)?;
 
+        let columns = state.schema()?;
+        let matching = mapping::matching(&columns, &state.configuration());
         let mut physical = HashMap::new();
         if mapping::is_mapped(&state.configuration())? {
-            let columns = state.schema()?;
             let stored = mapping::file_schema(&columns)?;
             physical.extend(columns.fields.into_iter().map(|field| field.name).zip(stored.fields().iter().cloned()));
         }
-        Ok(Arc::new(Self { root: table.log.root(), url, physical, zone, ignored, rebase }))
+        Ok(Arc::new(Self { root: table.log.root(), url, physical, matching, zone, ignored, rebase }))
     }
 
     pub(super) fn url_of(&self, file: &DataFile) -> String {
@@ -230,7 +233,7 @@ impl ListedFiles for FileScan {
 
     fn empty_scan(&self, stored: Vec<FieldRef>, constants: Vec<FieldRef>) -> Result<ParquetScan, SparkError> {
         let table = TableSchema::builder(Arc::new(Schema::new(stored))).with_table_partition_cols(constants).build();
-        let mut scan = ParquetScan::new(table, false);
+        let mut scan = ParquetScan::matching(table, self.reader.matching.clone());
         scan.ignored = self.reader.ignored;
         scan.rebase = Some(self.reader.rebase);
         Ok(scan)

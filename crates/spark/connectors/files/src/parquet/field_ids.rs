@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use parquet::basic::ConvertedType;
-use parquet::errors::Result;
+use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::ParquetMetaData;
 use parquet::schema::types::{SchemaDescriptor, Type, TypePtr};
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,8 @@ pub struct FieldIds {
     pub columns: Vec<NumberedField>,
     /// Without a mapping of names, the columns of a file without ids are numbered from 1, as Iceberg does.
     pub has_mapping: bool,
+    /// Whether a file that has neither ids nor a mapped name is an error. Otherwise its rows are null.
+    pub refuses_unmatched: bool,
 }
 
 impl FieldIds {
@@ -35,6 +37,13 @@ impl FieldIds {
         let file = footer.file_metadata();
         let root = file.schema_descr().root_schema_ptr();
         let has_ids = root.get_fields().iter().any(|field| field.get_basic_info().has_id());
+        let is_mapped =
+            |stored: &TypePtr| self.columns.iter().flat_map(|it| &it.mapped_names).any(|name| name == stored.name());
+        if self.refuses_unmatched && !has_ids && !root.get_fields().iter().any(is_mapped) {
+            return Err(ParquetError::General(
+                "the table finds its columns by field ids, and the file has none".into(),
+            ));
+        }
         let key = if has_ids || self.has_mapping { Key::Id } else { Key::Position };
         let renamed = with_fields(&root, root.name(), struct_fields(&root, &self.columns, key)?)?;
         if Arc::ptr_eq(&renamed, &root) {

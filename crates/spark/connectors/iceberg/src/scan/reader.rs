@@ -129,7 +129,7 @@ impl Reader {
             columns.push(numbered(column, mapping.as_deref().unwrap_or_default()));
             collect_defaults(column, column.name.clone(), &mut defaults)?;
         }
-        let ids = FieldIds { columns, has_mapping: mapping.is_some() };
+        let ids = FieldIds { columns, has_mapping: mapping.is_some(), refuses_unmatched: false };
         Ok(Matching { case_sensitive: true, ids: Some(Arc::new(ids)), defaults })
     }
 }
