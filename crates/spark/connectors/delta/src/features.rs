@@ -4,6 +4,7 @@ use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_values::{Exception, SparkError, units};
 use serde_json::{Map, Value, json};
 
+use super::mapping;
 use super::rules::generated;
 use super::schema::any_field;
 
@@ -33,8 +34,7 @@ const FEATURES: &[(&str, Support)] = &[
     ("clustering", Support::Yes),
     ("inCommitTimestamp", Support::Yes),
     ("checkpointProtection", Support::Yes),
-    // The library that scans tables refuses it, so what was written could not be read.
-    ("vacuumProtocolCheck", Support::No),
+    ("vacuumProtocolCheck", Support::Yes),
     ("rowTracking", Support::No),
     ("typeWidening", Support::No),
     ("typeWidening-preview", Support::No),
@@ -55,6 +55,7 @@ type LegacyVersions = Option<(u64, u64)>;
 
 /// Properties that require a feature, each with the feature's name and legacy versions.
 const PROPERTIES: &[(&str, &str, LegacyVersions)] = &[
+    ("delta.appendOnly", "appendOnly", Some((1, 2))),
     ("delta.enableChangeDataFeed", "changeDataFeed", Some((1, 4))),
     ("delta.enableDeletionVectors", "deletionVectors", None),
     ("delta.enableRowTracking", "rowTracking", None),
@@ -66,7 +67,8 @@ const PROPERTIES: &[(&str, &str, LegacyVersions)] = &[
 ];
 
 /// The supported features that are also reader features.
-const READER_FEATURES: &[&str] = &["columnMapping", "deletionVectors", "timestampNtz", "v2Checkpoint"];
+const READER_FEATURES: &[&str] =
+    &["columnMapping", "deletionVectors", "timestampNtz", "v2Checkpoint", "vacuumProtocolCheck"];
 
 /// `access` is `read` or `write`, and `role` is `reader` or `writer`.
 fn unsupported(path: &str, access: &str, role: &str, names: &[&str]) -> SparkError {
@@ -132,6 +134,9 @@ pub fn required_protocol(current: &Value, schema: &StructType, configuration: &M
     if any_field(schema, &|field| has_ntz(&field.data_type)) {
         required.push(("timestampNtz", None));
     }
+    if any_field(schema, &|field| !field.nullable) {
+        required.push(("invariants", Some((1, 2))));
+    }
     if any_field(schema, &|field| generated(field).is_some()) {
         required.push(("generatedColumns", Some((1, 4))));
     }
@@ -142,7 +147,7 @@ pub fn required_protocol(current: &Value, schema: &StructType, configuration: &M
     if configuration.keys().any(|key| key.starts_with("delta.constraints.")) {
         required.push(("checkConstraints", Some((1, 3))));
     }
-    if configuration.get("delta.columnMapping.mode").and_then(Value::as_str).is_some_and(|mode| mode != "none") {
+    if mapping::is_mapped(configuration) == Ok(true) {
         required.push(("columnMapping", Some((2, 5))));
     }
     if configuration.get("delta.checkpointPolicy").and_then(Value::as_str) == Some("v2") {
@@ -161,7 +166,14 @@ pub fn required_protocol(current: &Value, schema: &StructType, configuration: &M
 }
 
 pub fn with_clustering(current: &Value) -> Value {
-    with_features(current, &[("domainMetadata", None), ("clustering", None)], &Map::new())
+    with_listed(current, &["domainMetadata", "clustering"])
+}
+
+/// Adds those of the features that a protocol lacks.
+pub fn with_listed(current: &Value, names: &[&str]) -> Value {
+    let present = supported(current);
+    let missing = Vec::from_iter(names.iter().filter(|name| !present.contains(name)).map(|name| (*name, None)));
+    if missing.is_empty() { current.clone() } else { with_features(current, &missing, &Map::new()) }
 }
 
 /// The features that a protocol lists, or that its legacy version implies.
@@ -204,7 +216,7 @@ fn with_features(current: &Value, required: &[(&str, LegacyVersions)], configura
     };
     let (mut readers, mut writers) = (list("readerFeatures"), list("writerFeatures"));
 
-    let lists_features = writer >= 7 || required.iter().any(|(_, legacy)| legacy.is_none());
+    let lists_features = reader >= 3 || writer >= 7 || required.iter().any(|(_, legacy)| legacy.is_none());
     if !lists_features {
         for (r, w) in required.iter().filter_map(|(_, legacy)| *legacy) {
             (reader, writer) = (reader.max(r), writer.max(w));
@@ -216,9 +228,6 @@ fn with_features(current: &Value, required: &[(&str, LegacyVersions)], configura
         if !writers.iter().any(|known| known == name) {
             writers.push(name.to_owned());
         }
-        if READER_FEATURES.contains(&name) && !readers.iter().any(|known| known == name) {
-            readers.push(name.to_owned());
-        }
     };
     if current["writerFeatures"].is_null() {
         // A table that starts to list its features must list all that its legacy version implied.
@@ -228,6 +237,11 @@ fn with_features(current: &Value, required: &[(&str, LegacyVersions)], configura
         supported(&json!({ "minWriterVersion": version })).into_iter().for_each(&mut add);
     }
     required.iter().for_each(|(name, _)| add(name));
+    for name in writers.iter().filter(|name| READER_FEATURES.contains(&name.as_str())) {
+        if !readers.contains(name) {
+            readers.push(name.clone());
+        }
+    }
 
     writer = 7;
     let mut protocol = json!({"minReaderVersion": reader, "minWriterVersion": writer, "writerFeatures": writers});
@@ -276,7 +290,7 @@ mod tests {
         let schema = schema_from_ddl("a INT").unwrap();
         let of = |features: &[&str]| json!({"minReaderVersion": 3, "minWriterVersion": 7, "writerFeatures": features});
         check_writable("t", &of(&["appendOnly", "columnMapping", "identityColumns"]), &schema).unwrap();
-        for feature in ["rowTracking", "icebergCompatV2", "typeWidening", "vacuumProtocolCheck", "somethingNew"] {
+        for feature in ["rowTracking", "icebergCompatV2", "somethingNew"] {
             let refused = check_writable("t", &of(&["appendOnly", feature]), &schema).unwrap_err().to_string();
             assert!(refused.contains(feature) && !refused.contains("appendOnly"), "{refused}");
         }

@@ -6,6 +6,7 @@ mod cleanup;
 mod engine;
 mod file;
 mod replay;
+mod snapshot;
 mod store;
 mod table;
 #[cfg(test)]
@@ -31,6 +32,7 @@ use serde_json::Value;
 
 use self::cache::LogCache;
 pub use self::file::{DIRECTORY, LogFile, checkpoints, commit_name};
+pub use self::snapshot::check_loadable;
 pub use self::table::Table;
 
 const INLINE_READ_BYTES_MAX: u64 = 64 * 1024;

@@ -16,7 +16,8 @@ use super::options::writing;
 use super::properties::{self, IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
 use super::rules::{self, Rules};
 use super::target::Target;
-use super::{DeltaWrite, change_feed, clustering, features, mapping, options, schema};
+use super::transaction::FileChanges;
+use super::{DeltaWrite, change_feed, clustering, features, log, mapping, options, schema};
 
 /// A table before and after a write.
 #[derive(Clone)]
@@ -59,6 +60,7 @@ impl WritePlan {
             plan.cluster_by(&cluster_by)?;
         }
         features::check_writable(&write.path, &plan.after.protocol, &plan.schema)?;
+        plan.check_definition()?;
         Ok(plan)
     }
 
@@ -94,6 +96,35 @@ impl WritePlan {
             self.after.protocol = features::with_clustering(&self.after.protocol);
         }
         Ok(())
+    }
+
+    /// Whether the write changes the protocol or the metadata.
+    pub(super) fn changes_definition(&self) -> bool {
+        self.before.as_ref() != Some(&self.after)
+    }
+
+    /// Refuses a new definition that readers would refuse.
+    fn check_definition(&self) -> Result<(), SparkError> {
+        if !self.changes_definition() {
+            return Ok(());
+        }
+        log::check_loadable(&self.after)
+    }
+
+    /// Completes a plan that has taken the metadata of an earlier version, whose features may have been dropped since.
+    pub(super) fn restore(&mut self, path: &str, earlier: &TableState) -> Result<(), SparkError> {
+        let mut configuration = self.after.configuration();
+        configuration.retain(|key, _| !properties::is_protocol_property(key));
+        let protocol = features::with_listed(&self.after.protocol, &features::supported(&earlier.protocol));
+        self.after.protocol = features::required_protocol(&protocol, &self.schema, &configuration);
+        features::check_writable(path, &self.after.protocol, &self.schema)
+    }
+
+    /// The plan as it is committed, once the rows are written.
+    pub(super) fn finished(&self, changes: &FileChanges) -> Result<Self, SparkError> {
+        let plan = self.clone();
+        plan.check_definition()?;
+        Ok(plan)
     }
 
     /// Adopts the metadata that another writer has committed. The plan then changes no metadata.

@@ -209,6 +209,7 @@ impl<'a> Transaction<'a> {
     ) -> Result<Option<Committed>, SparkError> {
         #[cfg(feature = "tested")]
         super::test_hook::pause().await;
+        let plan = &plan.finished(changes)?;
         if let Some(before) = &plan.before
             && !changes.removed.is_empty()
             && !changes.keeps_rows

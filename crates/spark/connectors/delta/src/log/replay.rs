@@ -8,8 +8,8 @@ use arrow::datatypes::{Int32Type, Int64Type};
 use delta_kernel::actions::get_commit_schema;
 use delta_kernel::engine::arrow_data::EngineDataArrowExt;
 use delta_kernel::scan::{ScanBuilder, StatsOptions};
-use delta_kernel::{DeltaResult, Engine, Error, Snapshot};
-use serde_json::json;
+use delta_kernel::{DeltaResult, Engine, EngineData, Error, Snapshot};
+use serde_json::{Value, json};
 
 use crate::data_file::{DataFile, DeletionVector};
 
@@ -49,6 +49,20 @@ pub(super) fn removed_files(snapshot: &Snapshot, engine: &dyn Engine, since_ms: 
         }
     }
     Ok(files)
+}
+
+/// The action `protocol`, if the batch has one.
+pub(super) fn protocol(actions: Box<dyn EngineData>) -> DeltaResult<Option<Value>> {
+    let rows = StructArray::from(actions.try_into_record_batch()?);
+    Ok((0..rows.len()).find_map(|index| {
+        let action = Row { rows: &rows, index }.nested("protocol")?;
+        Some(json!({
+            "minReaderVersion": action.integer("minReaderVersion")?,
+            "minWriterVersion": action.integer("minWriterVersion")?,
+            "readerFeatures": action.texts("readerFeatures"),
+            "writerFeatures": action.texts("writerFeatures"),
+        }))
+    }))
 }
 
 /// A row whose fields are read by name. Each method returns none for a field that is null or missing.
@@ -94,6 +108,11 @@ impl<'a> Row<'a> {
 
     fn text(self, name: &str) -> Option<String> {
         text(self.rows.column_by_name(name)?, self.index)
+    }
+
+    fn texts(self, name: &str) -> Option<Vec<String>> {
+        let list = self.column(name)?.as_list_opt::<i32>()?.value(self.index);
+        (0..list.len()).map(|index| text(&list, index)).collect()
     }
 
     fn integer(self, name: &str) -> Option<i64> {

@@ -12,8 +12,8 @@ use url::Url;
 
 use super::engine::with_engine;
 use super::store::{LogFileStore, LogView};
-use super::{Log, checkpoints, replay};
-use crate::commit::{TableState, without_nulls};
+use super::{Log, checkpoints, replay, snapshot};
+use crate::commit::TableState;
 use crate::data_file::DataFile;
 use crate::not_a_table;
 
@@ -83,7 +83,7 @@ impl Table {
     ) -> Result<T, SparkError> {
         let (url, loaded) = (self.url.clone(), self.snapshot.clone().filter(|loaded| loaded.version() == version));
         with_engine(self.store(), move |engine| {
-            work(loaded.map_or_else(|| snapshot(&url, Some(version), engine), Ok)?, engine)
+            work(loaded.map_or_else(|| snapshot::load(&url, Some(version), engine).map(|it| it.0), Ok)?, engine)
         })
         .await
     }
@@ -100,12 +100,7 @@ impl Table {
     async fn replayed(&self, store: Arc<LogFileStore>, version: Option<u64>) -> Result<Self, SparkError> {
         let url = self.url.clone();
         let replayed = with_engine(store, move |engine| {
-            let snapshot = snapshot(&url, version, engine)?;
-            let definition = snapshot.table_configuration();
-            let state = TableState {
-                metadata: serde_json::to_value(definition.metadata())?,
-                protocol: without_nulls(serde_json::to_value(definition.protocol())?),
-            };
+            let (snapshot, state) = snapshot::load(&url, version, engine)?;
             Ok((replay::active_files(&snapshot, engine)?, state, snapshot))
         });
 
@@ -117,13 +112,6 @@ impl Table {
             snapshot: Some(snapshot),
             ..self.clone()
         })
-    }
-}
-
-fn snapshot(url: &Url, version: Option<u64>, engine: &dyn Engine) -> DeltaResult<Arc<Snapshot>> {
-    match version {
-        Some(version) => Snapshot::builder_for(url).at_version(version).build(engine),
-        None => Snapshot::builder_for(url).build(engine),
     }
 }
 

@@ -59,6 +59,7 @@ pub(super) async fn restore(
     mapping::change_mode(&mut schema, &current, &configuration)?;
     state.metadata["configuration"] = configuration.into();
     (plan.partition_by, plan.after.metadata, plan.schema) = (state.partition_by(), state.metadata, schema);
+    plan.restore(&target.path, earlier.state()?)?;
 
     let (files, current_files) = (earlier.files()?, table.files()?);
     let (restored, removed) = (without(files, current_files), without(current_files, files));

@@ -1,0 +1,109 @@
+//! The kernel's snapshot of a version, and the definitions of a table that the kernel accepts.
+
+use std::sync::Arc;
+
+use andiron_values::SparkError;
+use delta_kernel::actions::{Metadata, get_commit_schema};
+use delta_kernel::log_segment::LogSegment;
+use delta_kernel::log_segment_files::{LogSegmentFiles, list_delta_log_from_storage};
+use delta_kernel::path::{LogPathFileType, ParsedLogPath};
+use delta_kernel::table_configuration::TableConfiguration;
+use delta_kernel::{DeltaResult, Engine, Error, Snapshot};
+use url::Url;
+
+use super::{DIRECTORY, replay};
+use crate::commit::{TableState, without_nulls};
+use crate::features;
+
+/// Loads a version, or the newest one, with its definition as the log has it.
+pub(super) fn load(url: &Url, version: Option<u64>, engine: &dyn Engine) -> DeltaResult<(Arc<Snapshot>, TableState)> {
+    let built = match version {
+        Some(version) => Snapshot::builder_for(url).at_version(version).build(engine),
+        None => Snapshot::builder_for(url).build(engine),
+    };
+    let snapshot = match built {
+        Err(Error::Unsupported(_)) => return with_features_of_types(url, version, engine),
+        built => built?,
+    };
+    let definition = snapshot.table_configuration();
+    let state = TableState {
+        metadata: serde_json::to_value(definition.metadata())?,
+        protocol: without_nulls(serde_json::to_value(definition.protocol())?),
+    };
+    Ok((snapshot, state))
+}
+
+/// Fails if readers would refuse a version with this definition.
+pub fn check_loadable(state: &TableState) -> Result<(), SparkError> {
+    let configured = Url::parse("memory:///").map_err(Error::from).and_then(|url| configuration(state, url, 0));
+    configured.map(drop).map_err(|error| {
+        SparkError::illegal_argument(format!("The change would leave a Delta table that cannot be read: {error}"))
+    })
+}
+
+fn configuration(state: &TableState, url: Url, version: u64) -> DeltaResult<TableConfiguration> {
+    let metadata = serde_json::from_value(state.metadata.clone())?;
+    let protocol = serde_json::from_value(state.protocol.clone())?;
+    TableConfiguration::try_new(metadata, protocol, url, version)
+}
+
+/// Some writers add a column without the feature of its type. Spark reads such a table and the kernel does not, so the
+/// kernel is given a protocol with those features.
+fn with_features_of_types(
+    url: &Url,
+    version: Option<u64>,
+    engine: &dyn Engine,
+) -> DeltaResult<(Arc<Snapshot>, TableState)> {
+    let segment = segment(url.join(&format!("{DIRECTORY}/"))?, version, engine)?;
+    let state = definition(&segment, engine)?;
+    let protocol = features::with_listed(&state.protocol, &["timestampNtz"]);
+    let completed = TableState { protocol, metadata: state.metadata.clone() };
+    let configuration = configuration(&completed, url.clone(), segment.end_version)?;
+    Ok((Arc::new(Snapshot::new(segment, configuration)), state))
+}
+
+/// The last complete checkpoint and the commits after it.
+fn segment(log: Url, version: Option<u64>, engine: &dyn Engine) -> DeltaResult<LogSegment> {
+    let storage = engine.storage_handler();
+    let mut listed = LogSegmentFiles::default();
+    let mut parts: Vec<ParsedLogPath> = Vec::new();
+    for file in list_delta_log_from_storage(&*storage, &log, 0, version.unwrap_or(u64::MAX), None)? {
+        let file = file?;
+        if file.is_commit() {
+            listed.max_published_version = Some(file.version);
+            listed.ascending_commit_files.push(file);
+        } else if file.is_checkpoint() && file.location.size > 0 {
+            let count = part_count(&file);
+            parts.retain(|part| part.version == file.version && part_count(part) == count);
+            parts.push(file);
+            if parts.len() == count {
+                listed.checkpoint_parts = std::mem::take(&mut parts);
+                listed.ascending_commit_files.clear();
+            }
+        }
+    }
+    listed.latest_commit_file = listed.ascending_commit_files.last().cloned();
+    LogSegment::try_new(listed, log, version, None)
+}
+
+fn part_count(checkpoint: &ParsedLogPath) -> usize {
+    match checkpoint.file_type {
+        LogPathFileType::MultiPartCheckpoint { num_parts, .. } => num_parts as usize,
+        _ => 1,
+    }
+}
+
+fn definition(segment: &LogSegment, engine: &dyn Engine) -> DeltaResult<TableState> {
+    let mut metadata = None;
+    let mut protocol = None;
+    // The newest actions come first.
+    for batch in segment.read_actions(engine, get_commit_schema().project(&["metaData", "protocol"])?)? {
+        let actions = batch?.actions;
+        metadata = metadata.or(Metadata::try_new_from_data(&*actions)?);
+        protocol = protocol.or(replay::protocol(actions)?);
+    }
+    Ok(TableState {
+        metadata: serde_json::to_value(metadata.ok_or(Error::MissingMetadata)?)?,
+        protocol: without_nulls(protocol.ok_or(Error::MissingProtocol)?),
+    })
+}
