@@ -44,7 +44,11 @@ impl TableState {
 
     /// Whether changes are recorded row by row.
     pub fn has_feed(&self) -> bool {
-        super::features::is_on(&self.configuration(), "delta.enableChangeDataFeed")
+        let configuration = self.configuration();
+        // The second is the property's former name.
+        let keys = ["delta.enableChangeDataFeed", "delta.enableChangeDataCapture"];
+        let key = keys.into_iter().find(|key| configuration.contains_key(*key));
+        key.is_some_and(|key| super::features::is_on(&configuration, key))
     }
 
     pub fn partition_by(&self) -> Vec<String> {

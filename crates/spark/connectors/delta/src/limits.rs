@@ -5,3 +5,6 @@ pub(crate) const RERUNS_MAX: u32 = 31;
 
 /// The commits that a stream keeps in memory between its search for rewinds and the planning of a batch.
 pub(crate) const STREAM_LOOKAHEAD_COMMITS_MAX: usize = 16;
+
+/// How often one commit writes its manifests while other writers commit.
+pub(crate) const MANIFEST_WRITES_MAX: u32 = 5;

@@ -3,7 +3,7 @@
 mod alter;
 mod convert;
 mod describe;
-mod manifest;
+pub(crate) mod manifest;
 mod optimize;
 pub(crate) mod restore;
 mod vacuum;

@@ -12,6 +12,7 @@ use arrow::datatypes::SchemaRef;
 use serde_json::{Map, Value, json};
 
 use super::commit::TableState;
+use super::operations::manifest;
 use super::options::writing;
 use super::properties::{self, IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
 use super::rules::{self, Rules};
@@ -108,7 +109,14 @@ impl WritePlan {
         if !self.changes_definition() {
             return Ok(());
         }
+        manifest::check(&self.after, &[])?;
         log::check_loadable(&self.after)
+    }
+
+    /// Fails if a stored property asks for something that a change of the files would not do.
+    fn check_properties(&self) -> Result<(), SparkError> {
+        manifest::check(&self.after, &[])?;
+        properties::Properties::of(&self.after).check_no_other_format()
     }
 
     /// Completes a plan that has taken the metadata of an earlier version, whose features may have been dropped since.
@@ -122,6 +130,9 @@ impl WritePlan {
 
     /// The plan as it is committed, once the rows are written.
     pub(super) fn finished(&self, changes: &FileChanges) -> Result<Self, SparkError> {
+        if !changes.added.is_empty() || !changes.removed.is_empty() {
+            self.check_properties()?;
+        }
         let plan = self.clone();
         plan.check_definition()?;
         Ok(plan)
@@ -155,6 +166,7 @@ impl WritePlan {
 
     /// The target for the table's data files, whose rows must satisfy `rules`.
     pub(super) fn target(&self, files: &Arc<NewFiles>, rules: Rules, options: &Options) -> Result<Target, SparkError> {
+        self.check_properties()?;
         let partition_by = self
             .partition_by
             .iter()

@@ -19,6 +19,8 @@ const CHECKPOINT_PROTECTION: &str = "delta.requireCheckpointProtectionBeforeVers
 const ISOLATION_LEVEL: &str = "delta.isolationLevel";
 const LOG_CLEANUP: &str = "delta.enableExpiredLogCleanup";
 const LOG_RETENTION: &str = "delta.logRetentionDuration";
+pub const MANIFESTS: &str = "delta.compatibility.symlinkFormatManifest.enabled";
+const OTHER_FORMATS: &str = "delta.universalFormat.enabledFormats";
 pub const STATS_COLUMNS: &str = "delta.dataSkippingStatsColumns";
 const FEATURE_PREFIX: &str = "delta.feature.";
 
@@ -63,7 +65,7 @@ const KNOWN: &[(&str, Kind)] = &[
     ("delta.checkpointRetentionDuration", Kind::Interval),
     ("delta.columnMapping.maxColumnId", Kind::Internal),
     ("delta.columnMapping.mode", Kind::ColumnMapping),
-    ("delta.compatibility.symlinkFormatManifest.enabled", Kind::OnlyFalse),
+    (MANIFESTS, Kind::Boolean),
     ("delta.dataSkippingNumIndexedCols", Kind::Integer(-1, INT_MAX, "needs to be larger than or equal to -1.")),
     (STATS_COLUMNS, Kind::Text),
     (DELETED_FILE_RETENTION, Kind::Interval),
@@ -94,7 +96,7 @@ const KNOWN: &[(&str, Kind)] = &[
     (CHECKPOINT_PROTECTION, LONG),
     ("delta.sampleRetentionDuration", Kind::Interval),
     (TRANSACTION_RETENTION, Kind::Interval),
-    ("delta.universalFormat.enabledFormats", Kind::OnlyEmpty),
+    (OTHER_FORMATS, Kind::OnlyEmpty),
     // The hints of Databricks for the layout of files, which change no rows.
     ("delta.dataSkippingStringPrefixLength", Kind::Text),
     ("delta.targetFileSize", Kind::Text),
@@ -352,6 +354,11 @@ impl Properties {
 
     pub fn interval_ms(&self, key: &str) -> Result<Option<i64>, SparkError> {
         self.get(key).map(|value| interval_ms(key, value)).transpose()
+    }
+
+    /// Fails if UniForm keeps metadata of another format, whose readers would go on seeing the old files.
+    pub fn check_no_other_format(&self) -> Result<(), SparkError> {
+        validate_value(OTHER_FORMATS, Kind::OnlyEmpty, self.get(OTHER_FORMATS).unwrap_or_default().trim()).map(drop)
     }
 
     /// Fails if rows must not be removed from the table.

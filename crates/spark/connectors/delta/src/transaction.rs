@@ -26,6 +26,7 @@ use super::conflicts::{ConflictChecker, WinningCommit, concurrent_write, is_tran
 use super::data_file::DataFile;
 use super::limits::RERUNS_MAX;
 use super::log::{self, CommitDigest, Log, LogIdentity, Table};
+use super::operations::manifest;
 use super::plan::WritePlan;
 use super::properties::{
     IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION, IsolationLevel, Properties,
@@ -260,6 +261,7 @@ impl<'a> Transaction<'a> {
         // Fails only if no stream reads a Delta table.
         let _ = COMMITS.send(checker.plan.after.id().into());
         checkpoint::after_commit(&self.table, &checker.plan.after, commit.version).await;
+        manifest::after_commit(&self.table.log, plan, changes).await?;
         actions.extend(checker.plan.actions());
         Ok(Some(Committed { commit, actions }))
     }

@@ -1,13 +1,21 @@
-//! GENERATE: lists of the data files for engines that do not read the log, one for each partition.
+//! GENERATE and automatic manifests: lists of the data files for engines that do not read the log, one for each partition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 
 use andiron_connector_api::connector::{ConnectorSession, TargetTable};
 use andiron_connector_api::folders::{NULL_PARTITION, escaped};
 use andiron_store::{Listing, Store, catalog};
 use andiron_values::{Exception, SparkError};
 
-use crate::{dml, mapping};
+use crate::commit::TableState;
+use crate::data_file::DataFile;
+use crate::limits::MANIFEST_WRITES_MAX;
+use crate::log::{Log, Table};
+use crate::plan::WritePlan;
+use crate::properties::MANIFESTS;
+use crate::transaction::FileChanges;
+use crate::{dml, features, mapping};
 
 const MODE: &str = "symlink_format_manifest";
 
@@ -20,35 +28,109 @@ pub(super) async fn generate(
         let message = format!("Specified mode '{mode}' is not supported. Supported modes are: {MODE}");
         return Err(SparkError::new(Exception::IllegalArgument, "DELTA_MODE_NOT_SUPPORTED", "0AKDC", message));
     }
-    let (table, plan) = dml::open(session, target).await?;
-    let (root, files) = (table.log.root(), table.files()?);
-    if mapping::is_mapped(&plan.after.configuration())? || files.iter().any(|file| file.deletion_vector.is_some()) {
+    let (table, _) = dml::open(session, target).await?;
+    write(&table, None).await
+}
+
+fn is_automatic(state: &TableState) -> bool {
+    features::is_on(&state.configuration(), MANIFESTS)
+}
+
+/// Refuses automatic manifests for a table whose files cannot be read without the log.
+pub(crate) fn check(state: &TableState, files: &[Arc<DataFile>]) -> Result<(), SparkError> {
+    if !is_automatic(state) {
+        return Ok(());
+    }
+    let configuration = state.configuration();
+    if mapping::is_mapped(&configuration)? {
+        let class = "DELTA_UNSUPPORTED_MANIFEST_GENERATION_WITH_COLUMN_MAPPING";
+        let message = format!("{MANIFESTS} is not supported for a table with column mapping.");
+        return Err(SparkError::new(Exception::Unsupported, class, "0AKDC", message));
+    }
+    let kind = if features::is_on(&configuration, "delta.enableDeletionVectors") {
+        "PERSISTENT"
+    } else if has_vectors(files) {
+        "EXISTING"
+    } else {
+        return Ok(());
+    };
+    let class = format!(
+        "DELTA_VIOLATE_TABLE_PROPERTY_VALIDATION_FAILED.{kind}_DELETION_VECTORS_WITH_INCREMENTAL_MANIFEST_GENERATION"
+    );
+    let message = format!("{MANIFESTS} is not supported for a table with deletion vectors.");
+    Err(SparkError::new(Exception::Unsupported, &class, "0A000", message))
+}
+
+fn has_vectors(files: &[Arc<DataFile>]) -> bool {
+    files.iter().any(|file| file.deletion_vector.is_some())
+}
+
+/// Renews the manifests of the partitions that a commit has changed, if the table asks for that.
+pub(crate) async fn after_commit(log: &Log, plan: &WritePlan, changes: &FileChanges) -> Result<(), SparkError> {
+    if !is_automatic(&plan.after) || changes.added.is_empty() && changes.removed.is_empty() {
+        return Ok(());
+    }
+    let files = changes.added.iter().chain(changes.removed.iter().map(|file| &**file));
+    let folders: HashSet<String> = files.map(|file| folder(file, &plan.partition_by)).collect();
+    let keeps_partitioning = plan.before.as_ref().is_some_and(|before| before.partition_by() == plan.partition_by);
+    Box::pin(renew(log, keeps_partitioning.then_some(&folders))).await.map_err(|error| {
+        let message = format!("The commit succeeded, but the manifests were not renewed: {}", error.message());
+        SparkError::new(Exception::Runtime, "DELTA_POST_COMMIT_HOOK_FAILED", "2DKD0", message)
+    })
+}
+
+/// Writes again after a concurrent commit, whose newer manifests it may have replaced.
+async fn renew(log: &Log, folders: Option<&HashSet<String>>) -> Result<(), SparkError> {
+    for _ in 0..MANIFEST_WRITES_MAX {
+        let Some(table) = log.open().await? else { break };
+        write(&table, folders).await?;
+        if log.commit_file(table.version().map_or(0, |version| version + 1)).await?.is_none() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// The folder of a file's manifest, with a trailing slash unless it is empty.
+fn folder(file: &DataFile, partition_by: &[String]) -> String {
+    let part = |name: &String| {
+        let value = file.partition_values.get(name).and_then(Option::as_deref).filter(|value| !value.is_empty());
+        format!("{}={}/", escaped(name), escaped(value.unwrap_or(NULL_PARTITION)))
+    };
+    partition_by.iter().map(part).collect()
+}
+
+/// Writes the manifests of some folders, or all. A table without manifests gets all.
+async fn write(table: &Table, folders: Option<&HashSet<String>>) -> Result<(), SparkError> {
+    let state = table.state()?;
+    let files = table.files()?;
+    if mapping::is_mapped(&state.configuration())? || has_vectors(files) {
         return Err(SparkError::unsupported("GENERATE for a table with column mapping or deletion vectors"));
     }
 
-    let mut manifests =
-        BTreeMap::from_iter(plan.partition_by.is_empty().then(|| ("manifest".to_owned(), String::new())));
+    let root = table.log.root();
+    let partition_by = state.partition_by();
+    let mut manifests = BTreeMap::from_iter(partition_by.is_empty().then(|| (String::new(), String::new())));
     for file in files {
-        let (path, values) = (file.unescaped_path(), &file.partition_values);
-        let folder = |name: &String| {
-            format!(
-                "{}={}/",
-                escaped(name),
-                escaped(values.get(name).and_then(Option::as_deref).unwrap_or(NULL_PARTITION))
-            )
-        };
-        let key = plan.partition_by.iter().map(folder).collect::<String>() + "manifest";
+        let path = file.unescaped_path();
         let path = if path.contains(":/") { path } else { root.join(path).to_string() };
-        *manifests.entry(key).or_default() += &format!("{path}\n");
+        *manifests.entry(folder(file, &partition_by)).or_default() += &format!("{path}\n");
     }
 
     let store = Store::new(root.join(format!("_{MODE}")));
-    for (key, content) in &manifests {
-        catalog::replace(&store.root().join(key), content.clone().into_bytes()).await?;
+    let mut old = if store.try_exists("").await? { store.files(Listing::ALL).await? } else { Vec::new() };
+    let folders = folders.filter(|_| !old.is_empty());
+    let is_selected = |folder: &str| folders.is_none_or(|folders| folders.contains(folder));
+    manifests.retain(|folder, _| is_selected(folder));
+    for (folder, content) in &manifests {
+        catalog::replace(&store.root().join(format!("{folder}manifest")), content.clone().into_bytes()).await?;
     }
-    if !plan.partition_by.is_empty() && store.try_exists("").await? {
-        let keys = store.files(Listing::ALL).await?.into_iter().map(|file| file.key);
-        store.delete(keys.filter(|key| !manifests.contains_key(key)).map(Into::into).collect()).await?;
-    }
+
+    old.retain(|file| match file.key.strip_suffix("manifest") {
+        Some(folder) => is_selected(folder) && !manifests.contains_key(folder),
+        // Hadoop would check the new content against the checksum of the old.
+        None => file.key.strip_suffix(".manifest.crc").is_some_and(is_selected),
+    });
+    store.delete(old.into_iter().map(|file| file.key.into()).collect()).await?;
     Ok(())
 }
