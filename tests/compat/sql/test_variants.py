@@ -119,7 +119,7 @@ def test_json_records_are_read_as_one_variant(spark, tmp_path):
     assert read.count() == 3
 
 
-@pytest.mark.parametrize("kind", ["csv", "avro", "text", "delta"])
+@pytest.mark.parametrize("kind", ["csv", "avro", "text"])
 def test_other_formats_refuse_variants(frame, tmp_path, kind):
     with pytest.raises(PySparkException, match="(?i)type.* \"?variant"):
         frame.select("v").write.format(kind).save(str(tmp_path / "out"))

@@ -7,6 +7,7 @@ use andiron_functions::scalar::conversion::Conversion;
 use andiron_operators::codec::{Blob, Decoder, Encoder};
 use andiron_tables::assignments::{self, Action, SetItem};
 use andiron_values::nulls::field_of;
+use andiron_values::types::is_variant;
 use andiron_values::{Exception, SparkError};
 use arrow::array::{ArrayRef, AsArray, RecordBatch, StructArray, UInt32Array, new_null_array};
 use arrow::datatypes::{DataType, Fields, Int32Type, SchemaRef};
@@ -24,7 +25,7 @@ type Origin = assignments::Origin<Conversion>;
 /// Turns unassigned structs into structs of nulls, because Delta's UPDATE sets each field of a new column to null.
 fn set_each_field(origin: &mut Origin, data_type: &DataType) {
     let DataType::Struct(fields) = data_type else { return };
-    if matches!(origin, Origin::Unchanged) {
+    if matches!(origin, Origin::Unchanged) && !is_variant(data_type) {
         *origin = Origin::Fields(fields.iter().map(|_| Origin::Unchanged).collect());
     }
     if let Origin::Fields(origins) = origin {

@@ -39,12 +39,12 @@ fn logical_name(schema: &StructType, path: &[String]) -> Option<NameParts> {
 
 /// The protocol requires statistics of each clustering column.
 fn with_statistics(schema: &StructType) -> impl Iterator<Item = &StructField> {
-    use DataType::{Array, Binary, Boolean, Map, Struct};
+    use DataType::{Array, Binary, Boolean, Map, Struct, Variant};
     schema
         .fields
         .iter()
         .take(stats::COLUMNS_MAX)
-        .filter(|field| !matches!(field.data_type, Array { .. } | Binary | Boolean | Map { .. } | Struct(_)))
+        .filter(|field| !matches!(field.data_type, Array { .. } | Binary | Boolean | Map { .. } | Struct(_) | Variant))
 }
 
 fn missing_statistics(name: &str) -> SparkError {

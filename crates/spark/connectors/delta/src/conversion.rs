@@ -7,6 +7,7 @@ use andiron_functions::scalar::cast_rules::{can_cast, check_cast};
 use andiron_functions::scalar::conversion::Conversion;
 use andiron_functions::scalar::table::pair_of;
 use andiron_plan::types::catalog_string;
+use andiron_values::types::is_variant;
 use andiron_values::{SparkError, types};
 use arrow::datatypes::{DataType, Field, FieldRef, Fields};
 
@@ -23,6 +24,7 @@ pub(super) fn by_name(from: &DataType, to: &DataType, evolves: bool) -> Result<C
     // fields.
     let needs_names = |may_differ: bool| (may_differ && !can_cast(from, to)) || is_reordered(from, to);
     match (from, to) {
+        _ if has_variant_side(from, to) => cast(from, to),
         (DataType::List(source), DataType::List(element)) if is_struct(element) || needs_names(evolves) => {
             let conversion = by_name(source.data_type(), element.data_type(), evolves)?;
             Ok(Conversion::Array(Arc::clone(element), Box::new(conversion)))
@@ -54,8 +56,11 @@ pub(super) fn by_name(from: &DataType, to: &DataType, evolves: bool) -> Result<C
 pub(super) fn by_position(from: &DataType, to: &DataType, name: &str) -> Result<Conversion, SparkError> {
     match (from, to) {
         _ if is_same(from, to, str::eq) => Ok(Conversion::Cast(to.clone())),
+        _ if has_variant_side(from, to) => cast(from, to),
         (DataType::Struct(source), DataType::Struct(fields)) => struct_by_position(source, fields, name),
-        (DataType::List(source), DataType::List(element)) if source.is_nullable() => {
+        (DataType::List(source), DataType::List(element))
+            if source.is_nullable() && !has_variant_side(source.data_type(), element.data_type()) =>
+        {
             let (DataType::Struct(source), DataType::Struct(fields)) = (source.data_type(), element.data_type()) else {
                 return cast(from, to);
             };
@@ -78,6 +83,7 @@ fn struct_by_position(source: &Fields, fields: &Fields, name: &str) -> Result<Co
     for (index, source_field) in source.iter().enumerate() {
         let field = fields.get(index).unwrap_or(source_field);
         let conversion = match (source_field.data_type(), field.data_type()) {
+            (from, to) if has_variant_side(from, to) => cast(from, to)?,
             (DataType::Struct(source), DataType::Struct(inner)) if index < fields.len() => {
                 struct_by_position(source, inner, field.name())?
             }
@@ -98,6 +104,11 @@ fn struct_by_position(source: &Fields, fields: &Fields, name: &str) -> Result<Co
 /// The index of a field, ignoring case.
 fn position(fields: &Fields, name: &str) -> Option<usize> {
     fields.iter().position(|field| same_name(field.name(), name))
+}
+
+/// Arrow holds a variant as a struct, whose fields must not be assigned one by one.
+fn has_variant_side(from: &DataType, to: &DataType) -> bool {
+    is_variant(from) || is_variant(to)
 }
 
 fn is_struct(field: &Field) -> bool {

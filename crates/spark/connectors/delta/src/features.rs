@@ -38,9 +38,11 @@ const FEATURES: &[(&str, Support)] = &[
     ("rowTracking", Support::No),
     ("typeWidening", Support::No),
     ("typeWidening-preview", Support::No),
-    ("variantType", Support::No),
-    ("variantType-preview", Support::No),
-    ("variantShredding", Support::No),
+    ("variantType", Support::Yes),
+    ("variantType-preview", Support::Yes),
+    // A writer may leave variants whole.
+    ("variantShredding", Support::Yes),
+    ("variantShredding-preview", Support::Yes),
     ("icebergCompatV1", Support::No),
     ("icebergCompatV2", Support::No),
     ("icebergCompatV3", Support::No),
@@ -60,6 +62,7 @@ const PROPERTIES: &[(&str, &str, LegacyVersions)] = &[
     ("delta.enableDeletionVectors", "deletionVectors", None),
     ("delta.enableRowTracking", "rowTracking", None),
     ("delta.enableTypeWidening", "typeWidening", None),
+    ("delta.enableVariantShredding", "variantShredding-preview", None),
     ("delta.enableInCommitTimestamps", "inCommitTimestamp", None),
     ("delta.enableIcebergCompatV1", "icebergCompatV1", None),
     ("delta.enableIcebergCompatV2", "icebergCompatV2", None),
@@ -67,8 +70,17 @@ const PROPERTIES: &[(&str, &str, LegacyVersions)] = &[
 ];
 
 /// The supported features that are also reader features.
-const READER_FEATURES: &[&str] =
-    &["columnMapping", "deletionVectors", "timestampNtz", "v2Checkpoint", "vacuumProtocolCheck"];
+const READER_FEATURES: &[&str] = &[
+    "columnMapping",
+    "deletionVectors",
+    "timestampNtz",
+    "v2Checkpoint",
+    "vacuumProtocolCheck",
+    "variantType",
+    "variantType-preview",
+    "variantShredding",
+    "variantShredding-preview",
+];
 
 /// `access` is `read` or `write`, and `role` is `reader` or `writer`.
 fn unsupported(path: &str, access: &str, role: &str, names: &[&str]) -> SparkError {
@@ -131,8 +143,11 @@ pub fn is_on(configuration: &Map<String, Value>, property: &str) -> bool {
 /// Upgrades the current protocol to the one that the schema and configuration require.
 pub fn required_protocol(current: &Value, schema: &StructType, configuration: &Map<String, Value>) -> Value {
     let mut required: Vec<(&str, LegacyVersions)> = Vec::new();
-    if any_field(schema, &|field| has_ntz(&field.data_type)) {
+    if any_field(schema, &|field| has_type(&field.data_type, &SparkType::TimestampNtz)) {
         required.push(("timestampNtz", None));
+    }
+    if any_field(schema, &|field| has_type(&field.data_type, &SparkType::Variant)) {
+        required.push(("variantType", None));
     }
     if any_field(schema, &|field| !field.nullable) {
         required.push(("invariants", Some((1, 2))));
@@ -156,6 +171,11 @@ pub fn required_protocol(current: &Value, schema: &StructType, configuration: &M
 
     let of_properties = PROPERTIES.iter().filter(|(property, ..)| is_on(configuration, property));
     required.extend(of_properties.map(|(_, name, legacy)| (*name, *legacy)));
+    // Readers that know only a feature's preview must not be shut out by its final name.
+    required.retain(|(name, legacy)| legacy.is_some() || !has(current, name));
+    if configuration.contains_key("delta.feature.variantShredding") {
+        required.push(("variantType", None));
+    }
     for key in configuration.keys() {
         let is_new = |name: &&str| current["minWriterVersion"].is_null() || !supported(current).contains(name);
         if let Some(name) = key.strip_prefix("delta.feature.").filter(is_new) {
@@ -194,13 +214,17 @@ pub fn supported(protocol: &Value) -> Vec<&str> {
     LEGACY.into_iter().filter(|(_, since)| version >= *since).map(|(name, _)| name).collect()
 }
 
-fn has_ntz(data_type: &SparkType) -> bool {
+/// Whether a protocol supports a feature under its final name or that of its preview.
+pub fn has(protocol: &Value, name: &str) -> bool {
+    supported(protocol).iter().any(|own| own.trim_end_matches("-preview") == name.trim_end_matches("-preview"))
+}
+
+fn has_type(data_type: &SparkType, wanted: &SparkType) -> bool {
     match data_type {
-        SparkType::TimestampNtz => true,
-        SparkType::Array { element, .. } => has_ntz(element),
-        SparkType::Map { key, value, .. } => has_ntz(key) || has_ntz(value),
+        SparkType::Array { element, .. } => has_type(element, wanted),
+        SparkType::Map { key, value, .. } => has_type(key, wanted) || has_type(value, wanted),
         // The caller visits the fields of structs.
-        _ => false,
+        other => other == wanted,
     }
 }
 

@@ -82,6 +82,7 @@ const KNOWN: &[(&str, Kind)] = &[
     ("delta.enableInCommitTimestamps-preview", Kind::OnlyFalse),
     ("delta.enableRowTracking", Kind::Boolean),
     ("delta.enableTypeWidening", Kind::Boolean),
+    ("delta.enableVariantShredding", Kind::Boolean),
     ("delta.ignoreProtocolDefaults", Kind::Boolean),
     (IN_COMMIT_TIMESTAMPS_TIMESTAMP, LONG),
     (IN_COMMIT_TIMESTAMPS_VERSION, LONG),

@@ -12,6 +12,7 @@ use andiron_values::types::nullable;
 
 use super::assign::Assignment;
 pub use super::assign::same_name;
+use super::rules::generated;
 
 /// Finds a field, ignoring case unless there is an exact match.
 pub fn field<'a>(schema: &'a StructType, name: &str) -> Option<&'a StructField> {
@@ -88,7 +89,6 @@ pub fn check_types(schema: &StructType) -> Result<(), SparkError> {
             | SparkType::YearMonthInterval { .. }
             | SparkType::DayTimeInterval { .. }
             | SparkType::Time { .. }
-            | SparkType::Variant
             | SparkType::Collated(_)
             | SparkType::Udt(_) => {
                 let shown = simple_string(data_type);
@@ -96,6 +96,9 @@ pub fn check_types(schema: &StructType) -> Result<(), SparkError> {
             }
             _ => Ok(()),
         }
+    }
+    if let Some(field) = schema.fields.iter().find(|it| it.data_type == SparkType::Variant && generated(it).is_some()) {
+        return Err(SparkError::unsupported(format!("the generated column {} of the type variant", field.name)));
     }
     schema.fields.iter().try_for_each(|field| check(&field.name, &field.data_type))
 }
@@ -164,7 +167,10 @@ pub fn partition_column_not_found(schema: &StructType, name: &str) -> SparkError
 pub fn partition_columns(schema: &StructType, requested: &[String]) -> Result<Vec<String>, SparkError> {
     let columns = requested.iter().map(|name| {
         let found = field(schema, name).ok_or_else(|| partition_column_not_found(schema, name))?;
-        if matches!(found.data_type, SparkType::Struct(_) | SparkType::Array { .. } | SparkType::Map { .. }) {
+        if matches!(
+            found.data_type,
+            SparkType::Struct(_) | SparkType::Array { .. } | SparkType::Map { .. } | SparkType::Variant
+        ) {
             let shown = simple_string(&found.data_type);
             return Err(SparkError::analysis(
                 "DELTA_INVALID_PARTITION_COLUMN_TYPE",

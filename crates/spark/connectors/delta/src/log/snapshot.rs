@@ -56,7 +56,7 @@ fn with_features_of_types(
 ) -> DeltaResult<(Arc<Snapshot>, TableState)> {
     let segment = segment(url.join(&format!("{DIRECTORY}/"))?, version, engine)?;
     let state = definition(&segment, engine)?;
-    let protocol = features::with_listed(&state.protocol, &["timestampNtz"]);
+    let protocol = features::with_listed(&state.protocol, &["timestampNtz", "variantType"]);
     let completed = TableState { protocol, metadata: state.metadata.clone() };
     let configuration = configuration(&completed, url.clone(), segment.end_version)?;
     Ok((Arc::new(Snapshot::new(segment, configuration)), state))
