@@ -7,6 +7,7 @@ use andiron_values::SparkError;
 use super::commit::TableState;
 use super::mapping::{is_mapped, physical_name};
 use super::schema;
+use super::widening::Widening;
 
 /// Whether each column and field of `found` is in `known`, with its name and type.
 pub fn has_fields_of(known: &StructType, found: &StructType) -> bool {
@@ -18,6 +19,15 @@ pub fn has_fields_of(known: &StructType, found: &StructType) -> bool {
 
 fn holds(known: &DataType, found: &DataType) -> bool {
     pairwise(known, found, has_fields_of, |known, found| simple_string(known) == simple_string(found))
+}
+
+/// [`has_fields_of`] for a table with type widening, in which `known` may have the wider types.
+pub fn has_widened_fields_of(known: &StructType, found: &StructType) -> bool {
+    let leaves = |known: &DataType, found: &DataType| holds(known, found) || Widening::Always.allows(found, known);
+    found.fields.iter().all(|field| {
+        let known = schema::field(known, &field.name);
+        known.is_some_and(|known| pairwise(&known.data_type, &field.data_type, has_widened_fields_of, leaves))
+    })
 }
 
 /// False if the table maps its columns, and between the two versions a column or field was renamed or dropped or the

@@ -4,9 +4,9 @@ use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_values::{Exception, SparkError, units};
 use serde_json::{Map, Value, json};
 
-use super::mapping;
 use super::rules::generated;
 use super::schema::any_field;
+use super::{mapping, widening};
 
 /// Whether tables with a feature can be written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,8 +36,8 @@ const FEATURES: &[(&str, Support)] = &[
     ("checkpointProtection", Support::Yes),
     ("vacuumProtocolCheck", Support::Yes),
     ("rowTracking", Support::No),
-    ("typeWidening", Support::No),
-    ("typeWidening-preview", Support::No),
+    ("typeWidening", Support::Yes),
+    ("typeWidening-preview", Support::Yes),
     ("variantType", Support::Yes),
     ("variantType-preview", Support::Yes),
     // A writer may leave variants whole.
@@ -76,6 +76,8 @@ const READER_FEATURES: &[&str] = &[
     "timestampNtz",
     "v2Checkpoint",
     "vacuumProtocolCheck",
+    "typeWidening",
+    "typeWidening-preview",
     "variantType",
     "variantType-preview",
     "variantShredding",
@@ -107,6 +109,7 @@ pub fn check_writable(path: &str, protocol: &Value, schema: &StructType) -> Resu
         return Err(unsupported(path, "write", "writer", &[&format!("writer version {version}")]));
     }
 
+    widening::check_recorded(protocol, schema)?;
     let is_missing = |name: &&str| match FEATURES.iter().find(|(known, _)| known == name) {
         Some((_, Support::Yes)) => false,
         Some((_, Support::Unless(key))) => any_field(schema, &|field| field.metadata.contains_key(*key)),

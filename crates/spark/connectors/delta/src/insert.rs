@@ -1,18 +1,43 @@
 //! Casts the rows of an INSERT to the types of a Delta table.
 
-use andiron_connector_api::connector::ConnectorSession;
+use andiron_connector_api::connector::{ConnectorSession, path_missing};
 use andiron_functions::scalar::cast::CastRules;
 use andiron_functions::scalar::conversion::Conversion;
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_planner::Resolved;
 use andiron_values::datetime::Zone;
-use andiron_values::{SparkError, types};
+use andiron_values::options::location;
+use andiron_values::{Options, SparkError, types};
 use datafusion::common::Column;
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
 
 use super::conversion::{by_position, too_few_columns};
-use super::schema;
+use super::widening::Widening;
+use super::{log, options, schema};
+
+/// Widens the types to which the rows are cast, so that schema evolution then finds them in the rows.
+pub(super) async fn widen(
+    session: &dyn ConnectorSession,
+    options: &Options,
+    rows: &Resolved,
+    table: &mut StructType,
+    names: &[String],
+) -> Result<(), SparkError> {
+    let source = rows.schema()?.without_udts().without_collations();
+    if fits(&source, table, names) || !options::merge_schema(session, options)? {
+        return Ok(());
+    }
+    let path = options.value(location::PATH).ok_or_else(path_missing)?;
+    let Some(opened) = log::open(path, session.conf()).await? else { return Ok(()) };
+    let widening = Widening::automatic(session, opened.state()?);
+    for (column, name) in source.fields.iter().zip(names) {
+        if let Some(held) = table.fields.iter_mut().find(|held| schema::same_name(&held.name, name)) {
+            widening.of_column(held).by_position(&mut held.data_type, &column.data_type);
+        }
+    }
+    Ok(())
+}
 
 /// Renames the first columns to `names` and casts them to the table's types. Extra columns are left to schema
 /// evolution. As in Delta, struct fields are matched by name only if no column needs a new name or a cast.
@@ -28,11 +53,7 @@ pub(super) fn inserted_rows(
 
     let rows = session.without_collations(rows)?;
     let source = rows.schema()?.without_udts();
-    let fits = source.fields.iter().zip(names).all(|(column, name)| {
-        &column.name == name
-            && table.field(name).is_some_and(|target| has_all_fields(&column.data_type, &target.data_type))
-    });
-    if fits {
+    if fits(&source, table, names) {
         return Ok(rows);
     }
 
@@ -62,6 +83,14 @@ pub(super) fn inserted_rows(
         expressions.push(cast.alias(&column.internal));
     }
     Ok(Resolved { plan: LogicalPlanBuilder::from(rows.plan).project(expressions)?.build()?, columns: rows.columns })
+}
+
+/// Whether no column needs a new name or a cast.
+fn fits(source: &StructType, table: &StructType, names: &[String]) -> bool {
+    source.fields.iter().zip(names).all(|(column, name)| {
+        &column.name == name
+            && table.field(name).is_some_and(|target| has_all_fields(&column.data_type, &target.data_type))
+    })
 }
 
 fn cast_for_insert(value: Expr, conversion: Conversion, rules: CastRules) -> Expr {

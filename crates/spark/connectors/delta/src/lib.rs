@@ -47,6 +47,7 @@ mod target;
 pub mod test_hook;
 mod transaction;
 mod update;
+mod widening;
 mod write;
 
 use std::sync::Arc;

@@ -16,6 +16,7 @@ use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
 use serde_json::{Map, Value};
 
 use super::schema::for_each_field;
+use super::widening::TYPE_CHANGES;
 
 const PREFIX: &str = "delta.columnMapping.";
 const MODE: &str = "delta.columnMapping.mode";
@@ -71,13 +72,14 @@ pub fn physical_name(field: &StructField) -> &str {
     field.metadata.get(PHYSICAL_NAME).and_then(Value::as_str).unwrap_or(&field.name)
 }
 
-/// Removes physical names and ids, which are meaningless outside the table that the rows came from. Also removes other
+/// Removes the metadata that describes the files of the table that the rows came from. Also removes other
 /// Delta metadata and defaults, unless the user has `declared` the columns.
 pub fn strip_metadata(schema: &mut StructType, declared: bool) {
     for_each_field(schema, &mut |field| {
         field.metadata.retain(|key, _| {
             let is_rule = key.starts_with("delta.") || key == "CURRENT_DEFAULT" || key == "EXISTS_DEFAULT";
-            !key.starts_with(PREFIX) && (declared || !is_rule)
+            let is_of_files = key.starts_with(PREFIX) || key == TYPE_CHANGES;
+            !is_of_files && (declared || !is_rule)
         });
     });
 }

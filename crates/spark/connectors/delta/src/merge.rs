@@ -64,7 +64,7 @@ pub(super) async fn merge_rows(
     };
     let mut clauses = analyzer.clauses(merge).await?;
     if evolves {
-        let evolved = evolution::evolved_schema(&plan.schema, &incoming, &clauses)?;
+        let evolved = evolution::evolved_schema(session, &plan, &incoming, &clauses)?;
         if evolved != plan.schema {
             schema::check_types(&evolved)?;
             plan.set_schema(evolved)?;

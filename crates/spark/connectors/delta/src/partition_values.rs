@@ -72,6 +72,10 @@ pub fn partition_key(
             SparkType::Float | SparkType::Double => {
                 text.parse::<f64>().map_or_else(|_| text.clone(), |value| value.to_string())
             }
+            // The scale may have been widened since the file was written.
+            SparkType::Decimal { .. } if text.contains('.') && !text.contains(['E', 'e']) => {
+                text.trim_end_matches('0').trim_end_matches('.').to_owned()
+            }
             SparkType::Boolean => text.to_ascii_lowercase(),
             _ => text.clone(),
         })

@@ -18,6 +18,7 @@ use super::properties::{self, IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTA
 use super::rules::{self, Rules};
 use super::target::Target;
 use super::transaction::FileChanges;
+use super::widening::{self, Widening};
 use super::{DeltaWrite, change_feed, clustering, features, log, mapping, options, schema};
 
 /// A table before and after a write.
@@ -136,6 +137,14 @@ impl WritePlan {
         let plan = self.clone();
         plan.check_definition()?;
         Ok(plan)
+    }
+
+    /// Stores the commit's version where the metadata must have it.
+    pub(super) fn set_version(&mut self, version: u64) {
+        if self.changes_definition() && features::supported(&self.after.protocol).contains(&"typeWidening-preview") {
+            widening::set_version(&mut self.schema, version);
+            self.after.metadata["schemaString"] = schema_text(&self.schema);
+        }
     }
 
     /// Adopts the metadata that another writer has committed. The plan then changes no metadata.
@@ -299,7 +308,8 @@ fn plan_existing_table(
         }
         new
     } else {
-        let merged = schema::merged(&existing, incoming, write.assignment)?;
+        let widening = if write.merge_schema { Widening::automatic(session, &before) } else { Widening::Never };
+        let merged = schema::merged(&existing, incoming, write.assignment, widening)?;
         let is_missing = |name: &&String| {
             schema::field(incoming, name).is_none() && !schema::field(&existing, name).is_some_and(rules::is_computed)
         };
@@ -320,7 +330,7 @@ fn plan_existing_table(
         {
             return Err(schema::partition_column_not_found(incoming, name));
         }
-        merged
+        widening::evolved(&before, &existing, merged)?
     };
 
     let is_unchanged = schema == existing && partition_by == before.partition_by() && !write.table.replaces;

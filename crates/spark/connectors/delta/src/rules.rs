@@ -7,7 +7,7 @@ use andiron_connector_api::connector::ConnectorSession;
 use andiron_files::parquet::write::{truncated_to_millis, writes_millis};
 use andiron_functions::scalar::cast::CastRules;
 use andiron_operators::codec::{Blob, Decoder, Encoder};
-use andiron_plan::spec::{DataType as SparkType, Expr, Relation, RelationNode, StructField, StructType};
+use andiron_plan::spec::{DataType as SparkType, Expr, Relation, RelationNode, StructField, StructType, walk};
 use andiron_plan::types::{schema_from_json, to_json};
 use andiron_values::datetime::Zone;
 use andiron_values::lengths::Lengths;
@@ -116,6 +116,32 @@ fn constraints(schema: &StructType, configuration: &serde_json::Map<String, Valu
         }
     }
     all
+}
+
+/// The kind and the text of a constraint or generated column that depends on the type of the field with these names.
+pub fn dependent(
+    schema: &StructType,
+    configuration: &serde_json::Map<String, Value>,
+    names: &[String],
+) -> Result<Option<(&'static str, String)>, SparkError> {
+    let own = names.first().and_then(|name| generated(schema.field(name)?));
+    let checks = constraints(schema, configuration).into_iter().map(|constraint| ("CONSTRAINT", constraint.sql));
+    let columns = schema.fields.iter().filter_map(generated).map(|sql| ("GENERATED_COLUMNS", sql.to_owned()));
+    for (kind, sql) in checks.chain(columns) {
+        let expression = andiron_plan::sql::expression(&sql)?;
+        if own == Some(&sql) || uses(&expression, names) {
+            return Ok(Some((kind, sql)));
+        }
+    }
+    Ok(None)
+}
+
+/// Whether an expression uses a field, a part of it or a struct that contains it.
+fn uses(expression: &Expr, names: &[String]) -> bool {
+    match expression {
+        Expr::Attribute { name, .. } => name.iter().zip(names).all(|(used, name)| same_name(used, name)),
+        other => walk::parts(other).into_iter().any(|part| uses(part, names)),
+    }
 }
 
 /// The SQL expression of a generated column.

@@ -13,6 +13,7 @@ use andiron_values::types::nullable;
 use super::assign::Assignment;
 pub use super::assign::same_name;
 use super::rules::generated;
+use super::widening::Widening;
 
 /// Finds a field, ignoring case unless there is an exact match.
 pub fn field<'a>(schema: &'a StructType, name: &str) -> Option<&'a StructField> {
@@ -104,10 +105,17 @@ pub fn check_types(schema: &StructType) -> Result<(), SparkError> {
 }
 
 /// Adds the columns and nested fields that only the rows have to the table's schema. Existing ones keep the table's
-/// type, to which the rows' type must be assignable.
-pub fn merged(existing: &StructType, incoming: &StructType, assignment: Assignment) -> Result<StructType, SparkError> {
+/// type, to which the rows' type must be assignable, unless `widening` gives them that type.
+pub fn merged(
+    existing: &StructType,
+    incoming: &StructType,
+    assignment: Assignment,
+    widening: Widening,
+) -> Result<StructType, SparkError> {
     let leaf = |Leaves { held, incoming, held_field, incoming_field }: Leaves<'_>| {
-        if assignment.allows(&as_strings(incoming), &as_strings(held)) {
+        if widening.of_column(held_field).allows(held, incoming) {
+            Ok(incoming.clone())
+        } else if assignment.allows(&as_strings(incoming), &as_strings(held)) {
             Ok(held.clone())
         } else {
             Err(incompatible_types(&held_field.name, &held_field.data_type, &incoming_field.data_type))

@@ -16,7 +16,7 @@ use andiron_planner::Resolved;
 use andiron_store::{Location, local};
 use andiron_values::conf::Conf;
 use andiron_values::options::location;
-use andiron_values::{SparkError, units};
+use andiron_values::{Options, SparkError, units};
 use datafusion::catalog::TableProvider;
 
 use super::log::{DIRECTORY, open};
@@ -54,6 +54,17 @@ impl TableFormat for Delta {
         is_named: bool,
     ) -> Pending<'a, ()> {
         Box::pin(create_table(session, create, rows, request, is_named))
+    }
+
+    fn widen_for_insert<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        options: &'a Options,
+        rows: &'a Resolved,
+        table: &'a mut StructType,
+        names: &'a [String],
+    ) -> Pending<'a, ()> {
+        Box::pin(insert::widen(session, options, rows, table, names))
     }
 
     fn inserted_rows(

@@ -321,7 +321,7 @@ impl<'a> Transaction<'a> {
             tokio::time::sleep(backoff(attempt)).await;
 
             let taken = version;
-            let mut is_stale = has_in_commit_timestamps(&checker.plan);
+            let mut is_stale = has_in_commit_timestamps(&checker.plan) || checker.plan.changes_definition();
             while let Some(winner) = WinningCommit::read(&self.table.log, version).await? {
                 // NFS, or an object store after a retry, can report a file as existing that it has just created.
                 if winner.info["txnId"] == self.id.as_str() {
@@ -398,6 +398,7 @@ impl<'a> Transaction<'a> {
         referred: BTreeSet<PathBuf>,
     ) -> Result<Entry, SparkError> {
         let mut plan = checker.plan.clone();
+        plan.set_version(version);
         let mut info = operation.info(self.table.version(), now_ms());
         info["isolationLevel"] = checker.isolation.name().into();
         info["isBlindAppend"] = checker.is_blind_append().into();

@@ -172,6 +172,7 @@ constants! {
     REWIND_INTERRUPTS: bool = "spark.andiron.rewind.interrupts";
 
     DELTA_AUTO_MERGE: bool = "spark.databricks.delta.schema.autoMerge.enabled";
+    DELTA_AUTOMATIC_WIDENING: String = "spark.databricks.delta.typeWidening.allowAutomaticWidening";
     DELTA_ARBITRARY_PROPERTIES: bool = "spark.databricks.delta.allowArbitraryProperties.enabled";
     DELTA_USER_METADATA: Option<String> = "spark.databricks.delta.commitInfo.userMetadata";
     DELTA_COMMIT_ATTEMPTS_MAX: i64 = "spark.databricks.delta.maxCommitAttempts";

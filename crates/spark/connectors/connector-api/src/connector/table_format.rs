@@ -4,8 +4,8 @@
 use andiron_plan::spec::{CreateTable, Expr, MergeIntoTable, Relation, StructType, TableOperation, Transform};
 use andiron_planner::Resolved;
 use andiron_store::Location;
-use andiron_values::SparkError;
 use andiron_values::conf::Conf;
+use andiron_values::{Options, SparkError};
 use datafusion::catalog::TableProvider;
 use serde::{Deserialize, Serialize};
 
@@ -82,6 +82,18 @@ pub trait TableFormat: Send + Sync {
         _is_named: bool,
     ) -> Pending<'a, ()> {
         Box::pin(async { Err(lacking("CREATE TABLE")) })
+    }
+
+    /// Gives `table` the wider types that the table takes from an INSERT with these options, among which is its path.
+    fn widen_for_insert<'a>(
+        &'a self,
+        _session: &'a dyn ConnectorSession,
+        _options: &'a Options,
+        _rows: &'a Resolved,
+        _table: &'a mut StructType,
+        _names: &'a [String],
+    ) -> Pending<'a, ()> {
+        Box::pin(async { Ok(()) })
     }
 
     /// Renames the first columns of an INSERT to `names` and casts them to the table's types.

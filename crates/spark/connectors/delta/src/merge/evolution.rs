@@ -1,12 +1,15 @@
 //! The columns that the stars of a MERGE assign, and those that schema evolution adds.
 
+use andiron_connector_api::connector::ConnectorSession;
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_tables::assignments::Action;
 use andiron_tables::merge::{When, WhenClause};
 use andiron_values::SparkError;
 
 use crate::assign::Assignment;
+use crate::plan::WritePlan;
 use crate::schema::{self, same_name};
+use crate::widening::{self, Widening};
 use crate::{mapping, rules};
 
 /// Expands a star to the table's columns. With schema evolution it expands to the source's columns, and in an UPDATE
@@ -26,7 +29,8 @@ pub(super) fn star(table: &StructType, source: &StructType, action: Action, evol
 
 /// The table's schema with the columns and fields of the source that a clause assigns to.
 pub(super) fn evolved_schema(
-    table: &StructType,
+    session: &dyn ConnectorSession,
+    plan: &WritePlan,
     source: &StructType,
     clauses: &[WhenClause],
 ) -> Result<StructType, SparkError> {
@@ -36,12 +40,13 @@ pub(super) fn evolved_schema(
     mapping::strip_metadata(&mut assigned, false);
     schema::check_names(&assigned)?;
 
-    let evolved = schema::merged(table, &assigned, Assignment::Implicit)?;
+    let evolved =
+        schema::merged(&plan.schema, &assigned, Assignment::Implicit, Widening::automatic(session, &plan.after))?;
     if let Some(path) = void_field(&evolved) {
         let message = format!("Cannot add column `{path}` with type VOID. Please explicitly specify a non-void type.");
         return Err(SparkError::analysis("DELTA_MERGE_ADD_VOID_COLUMN", "42K09", message));
     }
-    Ok(evolved)
+    widening::evolved(&plan.after, &plan.schema, evolved)
 }
 
 /// The paths of all columns and fields that are not structs.

@@ -32,7 +32,7 @@ use url::Url;
 use crate::data_file::{DataFile, DeletionVector, object};
 use crate::log::Table;
 use crate::partition_values::is_utc;
-use crate::{features, mapping, schema};
+use crate::{features, mapping, schema, widening};
 
 /// How the files of a table are read.
 #[derive(Debug)]
@@ -42,6 +42,8 @@ pub(crate) struct Reader {
     /// The columns in the files by their logical names; empty without column mapping.
     physical: HashMap<String, FieldRef>,
     matching: Matching,
+    /// Whether the statistics of a DOUBLE may be those of a FLOAT.
+    pub(super) had_floats: bool,
     /// Of partition values that have none.
     zone: Zone,
     pub(super) ignored: IgnoredFiles,
@@ -60,13 +62,15 @@ impl Reader {
         features::check_readable(url.as_str(), &state.protocol)?;
 
         let columns = state.schema()?;
+        widening::check_recorded(&state.protocol, &columns)?;
+        let had_floats = widening::had_floats(&columns);
         let matching = mapping::matching(&columns, &state.configuration());
         let mut physical = HashMap::new();
         if mapping::is_mapped(&state.configuration())? {
             let stored = mapping::file_schema(&columns)?;
             physical.extend(columns.fields.into_iter().map(|field| field.name).zip(stored.fields().iter().cloned()));
         }
-        Ok(Arc::new(Self { root: table.log.root(), url, physical, matching, zone, ignored, rebase }))
+        Ok(Arc::new(Self { root: table.log.root(), url, physical, matching, had_floats, zone, ignored, rebase }))
     }
 
     pub(super) fn url_of(&self, file: &DataFile) -> String {

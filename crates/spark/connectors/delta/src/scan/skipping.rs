@@ -17,7 +17,7 @@ use datafusion::physical_expr::conjunction;
 use datafusion::physical_optimizer::pruning::{PruningPredicateBuilder, PruningStatistics};
 
 use super::files::{FileRows, FileScan};
-use super::statistics::Statistics;
+use super::statistics::{Statistics, covering_floats};
 
 /// The files of a scan, without those that surely have no row for the filters.
 pub(super) fn select<'a>(scan: &'a FileScan, state: &dyn Session, filters: &[Expr]) -> Vec<&'a FileRows> {
@@ -122,7 +122,10 @@ impl Files<'_> {
 
     fn bounds(&self, column: &Column, is_upper: bool) -> Option<ArrayRef> {
         let (operand, constants) = self.operand(column)?;
-        constants.cloned().or_else(|| self.statistics().bounds(&operand.path, operand.logical, is_upper))
+        constants.cloned().or_else(|| {
+            let bounds = self.statistics().bounds(&operand.path, operand.logical, is_upper)?;
+            Some(if self.scan.reader.had_floats { covering_floats(bounds, is_upper) } else { bounds })
+        })
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use andiron_functions::scalar::cast::{CastRules, cast_array};
 use andiron_values::datetime::Zone;
 use arrow::array::{ArrayRef, AsArray, StringViewArray, UInt64Array};
-use arrow::datatypes::{DataType, TimestampMicrosecondType};
+use arrow::datatypes::{DataType, Float64Type, TimestampMicrosecondType};
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::{Map, Value};
@@ -62,6 +62,13 @@ impl Statistics {
             None => bounds,
         })
     }
+}
+
+/// Moves the bounds of a DOUBLE outwards to the next FLOAT. The bound `0.1` of a FLOAT stands for 0.10000000149.
+pub(super) fn covering_floats(bounds: ArrayRef, is_upper: bool) -> ArrayRef {
+    let Some(doubles) = bounds.as_primitive_opt::<Float64Type>() else { return bounds };
+    let next = if is_upper { f32::next_up } else { f32::next_down };
+    Arc::new(doubles.unary::<_, Float64Type>(|bound| next(bound as f32).into()))
 }
 
 /// A bound in the form from which it is cast to its type.

@@ -1,5 +1,5 @@
-//! Widens the columns of a table for the sink's option `schemaEvolution`. All files are rewritten, because most readers
-//! of Delta take only files that have the table's types.
+//! Widens the columns of a table for the sink's option `schemaEvolution`. All files are rewritten, unless the table
+//! enables type widening and that covers the change.
 
 use andiron_connector_api::connector::{ConnectorSession, WriteInput};
 use andiron_plan::spec::StructType;
@@ -9,13 +9,14 @@ use andiron_tables::widening::{Growth, grown_fields};
 use andiron_values::{Options, SparkError};
 
 use crate::commit::Operation;
+use crate::evolution::has_widened_fields_of;
 use crate::files::write_files;
 use crate::log::Log;
 use crate::plan::WritePlan;
 use crate::reads::{Predicate, ReadFiles};
 use crate::scan::Scan;
 use crate::transaction::{FileChanges, Transaction};
-use crate::{features, mapping, replace};
+use crate::{features, mapping, replace, widening};
 
 /// Gives each column a type that also holds the numbers of `incoming`, in one commit that changes no row.
 pub(super) async fn widen(
@@ -32,6 +33,14 @@ pub(super) async fn widen(
     }
     features::check_writable(path, &plan.after.protocol, &plan.schema)?;
     let mut transaction = Transaction::begin_plain(session, &table).await?;
+    let operation = Operation::new("CHANGE COLUMN", [], []);
+    if widening::is_enabled(&plan.after)
+        && has_widened_fields_of(&wide, &plan.schema)
+        && let Ok(recorded) = widening::evolved(&plan.after, &plan.schema, wide.clone())
+    {
+        plan.set_schema(recorded)?;
+        return transaction.commit(&plan, &operation, &FileChanges::default()).await.map(drop);
+    }
     transaction.record_read(Predicate::All, ReadFiles::Removed);
 
     let files = table.files()?;
@@ -44,5 +53,5 @@ pub(super) async fn widen(
     let target = plan.unchecked_target(transaction.files(), &Options::default())?;
     let added = write_files(WriteInput::new(session, &rows).await?, target).await?.adds;
     let changes = FileChanges { removed: files.to_vec(), added, change_data: Vec::new(), keeps_rows: true };
-    transaction.commit(&plan, &Operation::new("CHANGE COLUMN", [], []), &changes).await.map(drop)
+    transaction.commit(&plan, &operation, &changes).await.map(drop)
 }

@@ -9,10 +9,10 @@ use serde_json::Value;
 
 use super::offset::check_table;
 use crate::commit::TableState;
-use crate::evolution::{has_fields_of, keeps_mapping};
+use crate::evolution::{has_fields_of, has_widened_fields_of, keeps_mapping};
 use crate::log::Table;
 use crate::options::reading;
-use crate::{features, mapping};
+use crate::{features, mapping, widening};
 
 const SKIPS_MAPPING_CHECK: &str = DELTA_STREAM_UNSAFE_MAPPING_CHANGES.key;
 
@@ -70,14 +70,16 @@ impl Expected {
         }
 
         let may_have_lost_columns = self.is_mapped && !self.checks_mapping && is_earlier;
+        let may_be_narrower = is_earlier && features::has(&self.state.protocol, widening::FEATURE);
+        let has_fields = if may_be_narrower { has_widened_fields_of } else { has_fields_of };
         if may_have_lost_columns
-            || (has_fields_of(&self.schema, &found) && self.state.partition_by() == state.partition_by())
+            || (has_fields(&self.schema, &found) && self.state.partition_by() == state.partition_by())
         {
             return Ok(());
         }
         let message = format!(
             "Detected a change of the schema or the partitioning in version {version}. The stream has the columns {}, and that \
-             version has {}. If columns were added, start the query again; otherwise use a new checkpoint.",
+             version has {}. If columns were added or widened, start the query again; otherwise use a new checkpoint.",
             to_ddl(&self.schema),
             to_ddl(&found)
         );

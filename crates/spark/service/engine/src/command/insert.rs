@@ -41,14 +41,29 @@ pub(crate) async fn insert_where(
 ) -> Result<CommandOutcome, SparkError> {
     let mut rows = session.resolve(&write.input).await?;
     if matching == ColumnMatching::ByPosition && !plugged::write::accepts_any_schema(session, entry).await? {
-        let schema = columns(session, entry).await?;
+        let mut schema = columns(session, entry).await?;
         let names: Vec<String> = schema.fields.iter().map(|field| field.name.clone()).collect();
         rows = match entry.format(session) {
-            Some(format) => format.inserted_rows(session, rows, &schema, &names)?,
+            Some(format) => {
+                format
+                    .widen_for_insert(session, &options_of(entry, &write.options), &rows, &mut schema, &names)
+                    .await?;
+                format.inserted_rows(session, rows, &schema, &names)?
+            }
             None => renamed(rows, &names, &entry.location)?,
         };
     }
     write_rows(session, write, entry, rows, replaced, &[]).await
+}
+
+/// The options of a write to a table.
+fn options_of(entry: &TableEntry, given: &[(String, String)]) -> Options {
+    let mut options = Options::new(entry.options.iter().chain(given).cloned());
+    // The temporary view of a database's table has no location.
+    if !entry.location.is_empty() {
+        options.set("path", &entry.location);
+    }
+    options
 }
 
 /// Renames all columns. Fails if the number of names differs.
@@ -72,11 +87,7 @@ async fn write_rows(
     replaced: Option<Replaced>,
     partition: &[(String, Option<String>)],
 ) -> Result<CommandOutcome, SparkError> {
-    let mut options = Options::new(entry.options.iter().chain(&write.options).cloned());
-    // The temporary view of a database's table has no location.
-    if !entry.location.is_empty() {
-        options.set("path", &entry.location);
-    }
+    let mut options = options_of(entry, &write.options);
     // Of the writes to a V2 table, only INSERT and `insertInto` follow the session's mode.
     let is_insert = matches!(write.target, WriteTarget::InsertInto(_));
     if entry.is_plugged(session) && (is_insert || options.get("partitionOverwriteMode").is_none()) {
@@ -210,7 +221,7 @@ pub(crate) async fn insert_statement(
     overwrite: bool,
 ) -> Result<CommandOutcome, SparkError> {
     let entry = target(session, table, "INSERT").await?;
-    let schema = columns(session, &entry).await?;
+    let mut schema = columns(session, &entry).await?;
     if entry.is_plugged(session) && !partition.is_empty() {
         plugged::write::check_partition_columns(session, &entry, &Vec::from_iter(partition.iter().map(|it| &it.0)))
             .await?;
@@ -238,6 +249,7 @@ pub(crate) async fn insert_statement(
     if let Some(format) = format
         && (is_listed || !plugged::write::accepts_any_schema(session, &entry).await?)
     {
+        format.widen_for_insert(session, &options_of(&entry, &[]), &rows, &mut schema, &names).await?;
         rows = format.inserted_rows(session, rows, &schema, &names)?;
     }
     if !static_partitions.is_empty() {

@@ -15,6 +15,7 @@ use super::{Altered, Described};
 use crate::properties::STATS_COLUMNS;
 use crate::rules::{self, CONSTRAINTS};
 use crate::schema::{self, same_name};
+use crate::widening::{self, Widening};
 use crate::{features, mapping};
 
 /// The fields of the struct at a path. It names the parts of arrays and maps `element`, `key` and `value`.
@@ -22,14 +23,20 @@ fn fields_at<'a>(columns: &'a mut StructType, path: &[String]) -> Option<&'a mut
     let Some((name, mut rest)) = path.split_first() else { return Some(&mut columns.fields) };
     let mut data_type = &mut columns.fields.iter_mut().find(|field| same_name(&field.name, name))?.data_type;
     loop {
-        data_type = match (data_type, rest.first().map(|part| part.to_ascii_lowercase()).as_deref()) {
-            (DataType::Struct(fields), _) => return fields_at(fields, rest),
-            (DataType::Array { element, .. }, Some("element")) => element,
-            (DataType::Map { key, .. }, Some("key")) => key,
-            (DataType::Map { value, .. }, Some("value")) => value,
-            _ => return None,
+        data_type = match data_type {
+            DataType::Struct(fields) => return fields_at(fields, rest),
+            other => part_of(other, rest.first()?)?,
         };
         rest = &rest[1..];
+    }
+}
+
+fn part_of<'a>(data_type: &'a mut DataType, name: &str) -> Option<&'a mut DataType> {
+    match (data_type, name.to_ascii_lowercase().as_str()) {
+        (DataType::Array { element, .. }, "element") => Some(element),
+        (DataType::Map { key, .. }, "key") => Some(key),
+        (DataType::Map { value, .. }, "value") => Some(value),
+        _ => None,
     }
 }
 
@@ -168,20 +175,13 @@ impl Altered<'_> {
 
     /// Returns the column as the history shows it.
     fn change_column(&mut self, name: &[String], change: &ColumnChange) -> Result<Value, SparkError> {
+        let name = match &change.data_type {
+            Some(new) => self.change_type(name, new)?,
+            None => name,
+        };
         let (fields, index) = find(&mut self.schema, name)?;
-        let (mut field, shown) = (fields[index].clone(), name.join("."));
-        let old_type = catalog_string(&schema::declared(&field).unwrap_or_else(|| field.data_type.clone()));
-        if let Some(new) = change.data_type.as_ref().filter(|new| catalog_string(new) != old_type) {
-            let message = format!(
-                "ALTER TABLE CHANGE COLUMN is not supported for changing column {shown} from {old_type} to {}",
-                catalog_string(new)
-            );
-            // Spark refuses all but upcasts before Delta sees them.
-            return Err(match is_up_cast(&types::to_arrow(&field.data_type)?, &types::to_arrow(new)?) {
-                true => SparkError::analysis("DELTA_UNSUPPORTED_ALTER_TABLE_CHANGE_COL_OP", "0AKDC", message),
-                false => SparkError::analysis("NOT_SUPPORTED_CHANGE_COLUMN", "0A000", message),
-            });
-        }
+        let mut field = fields[index].clone();
+        let shown = name.join(".");
         if field.nullable && change.nullable == Some(false) {
             return Err(SparkError::plain(
                 andiron_values::Exception::Analysis,
@@ -196,6 +196,39 @@ impl Altered<'_> {
         fields.remove(index);
         fields.insert(to - usize::from(to > index), field);
         Ok(column)
+    }
+
+    /// Returns the name of the field, which is shorter than `name` if that ends with parts of arrays and maps.
+    fn change_type<'n>(&mut self, name: &'n [String], new: &DataType) -> Result<&'n [String], SparkError> {
+        let state = self.table.state()?;
+        let before = self.schema.clone();
+        let length = (1..=name.len()).rev().find(|&length| find(&mut self.schema, &name[..length]).is_ok());
+        let (field_name, parts) = name.split_at(length.unwrap_or(name.len()));
+        let (fields, index) = find(&mut self.schema, field_name)?;
+        let field = &mut fields[index];
+        let declared = schema::declared(field).filter(|_| parts.is_empty());
+        let old = parts.iter().try_fold(&mut field.data_type, |parent, part| part_of(parent, part));
+        let old = old.ok_or_else(|| not_found(&before, name))?;
+        let old_text = catalog_string(declared.as_ref().unwrap_or(old));
+        if catalog_string(new) == old_text {
+            return Ok(field_name);
+        }
+
+        if !widening::is_enabled(state) || !Widening::Always.allows(old, new) {
+            let message = format!(
+                "ALTER TABLE CHANGE COLUMN is not supported for changing column {} from {old_text} to {}",
+                name.join("."),
+                catalog_string(new)
+            );
+            // Spark refuses all but upcasts before Delta sees them.
+            return Err(match is_up_cast(&types::to_arrow(old)?, &types::to_arrow(new)?) {
+                true => SparkError::analysis("DELTA_UNSUPPORTED_ALTER_TABLE_CHANGE_COL_OP", "0AKDC", message),
+                false => SparkError::analysis("NOT_SUPPORTED_CHANGE_COLUMN", "0A000", message),
+            });
+        }
+        old.clone_from(new);
+        widening::check_unreferenced(&widening::record(&before, &mut self.schema), state, "DEPENDENT_COLUMN_CHANGE")?;
+        Ok(field_name)
     }
 
     /// Without column mapping, the files know a column by its name.

@@ -56,15 +56,10 @@ async fn constraints_and_features_of_spark_tables_are_enforced() {
         ("lengths", "SELECT 7 id, 'abcd' v", "DELTA_EXCEED_CHAR_VARCHAR_LIMIT"),
         ("row_tracking", "SELECT 7 id", "DELTA_UNSUPPORTED_FEATURES_FOR_WRITE"),
         ("iceberg", "SELECT 7 id", "DELTA_UNSUPPORTED_FEATURES_FOR_WRITE"),
-        ("widened", "SELECT 7 id", "DELTA_UNSUPPORTED_FEATURES_FOR_WRITE"),
     ] {
         let refused = with_table(name).save(row, name, Append, &[]).await.unwrap_err();
         assert_eq!(refused.class(), Some(class), "{name}: {refused}");
     }
-
-    let program = with_table("widened");
-    let refused = program.sql(&format!("SELECT * FROM delta.`{}`", program.path("widened"))).await.unwrap_err();
-    assert!(refused.to_string().contains("typeWidening"), "{refused}");
 
     let program = with_table("append_only");
     let refused = program.save("SELECT 7 id", "append_only", Overwrite, &[]).await.unwrap_err();
