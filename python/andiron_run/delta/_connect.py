@@ -21,7 +21,7 @@ def message(fields: dict[int, Any]) -> bytes:
     for number, values in fields.items():
         for value in values if isinstance(values, list) else [] if values is None else [values]:
             if isinstance(value, int):
-                encoded += varint(number << 3) + varint(value)
+                encoded += varint(number << 3) + varint(value % 2**64)
                 continue
             content = message(value) if isinstance(value, dict) else value.encode() if isinstance(value, str) else value.SerializeToString()
             encoded += varint(number << 3 | 2) + varint(len(content)) + content

@@ -230,6 +230,15 @@ class IdentityGenerator:
     step: int = 1
 
 
+def identity_fields(generator: IdentityGenerator, by_default: bool) -> dict[int, int]:
+    for name, value in ("start", generator.start), ("step", generator.step):
+        if not -2**63 <= checked(value, int, name) < 2**63:
+            raise ValueError(f"The {name} of an identity column must be a BIGINT.")
+    if generator.step == 0:
+        raise ValueError("The step of an identity column cannot be 0.")
+    return {1: generator.start, 2: generator.step, 3: by_default}
+
+
 class DeltaTableBuilder:
     """Collects the fields of the message `CreateDeltaTable`."""
 
@@ -262,8 +271,12 @@ class DeltaTableBuilder:
     def addColumn(self, colName: str, dataType: Any, nullable: bool = True, generatedAlwaysAs: Any = None, comment: str | None = None,
                   generatedByDefaultAs: Any = None) -> DeltaTableBuilder:
         column = {1: checked(colName, str, "colName"), 3: checked(nullable, bool, "nullable"), 5: checked(comment, (str, type(None)), "comment")}
-        if isinstance(generatedAlwaysAs, IdentityGenerator) or generatedByDefaultAs is not None:
-            column[6] = {}
+        if generatedByDefaultAs is not None:
+            if generatedAlwaysAs is not None:
+                raise ValueError("A column cannot have both generatedAlwaysAs and generatedByDefaultAs.")
+            column[6] = identity_fields(checked(generatedByDefaultAs, IdentityGenerator, "generatedByDefaultAs"), by_default=True)
+        elif isinstance(generatedAlwaysAs, IdentityGenerator):
+            column[6] = identity_fields(generatedAlwaysAs, by_default=False)
         else:
             column[4] = checked(generatedAlwaysAs, (str, type(None)), "generatedAlwaysAs")
         if isinstance(checked(dataType, (str, DataType), "dataType"), str):

@@ -15,10 +15,10 @@ use datafusion::common::Result as DataFusionResult;
 use serde::{Deserialize, Serialize};
 
 use super::assign::cast_to_schema;
-use super::conversion;
 use super::dialect::DeltaDialect;
 use super::plan::WritePlan;
 use super::rules::{self, Rules, RulesSpec};
+use super::{conversion, identity};
 
 type Origin = assignments::Origin<Conversion>;
 
@@ -67,8 +67,14 @@ impl Clause {
             !matches!(origin, Origin::Unchanged) || (action != Action::Insert && rules::generated(field).is_none())
         });
         let provided: Vec<String> = provided.map(|(field, _)| field.name.clone()).collect();
-        let rules =
+        let mut rules =
             Rules::new(session, &plan.schema, &arrow, &plan.after.configuration(), &provided, Vec::new()).await?;
+        if action == Action::Insert {
+            rules.generate_identities(&provided, &plan.used_values)?;
+        } else {
+            let assigned = plan.schema.fields.iter().zip(&origins).filter(|it| !matches!(it.1, Origin::Unchanged));
+            assigned.map(|(column, _)| column).try_for_each(identity::check_updatable)?;
+        }
         Ok(Self { action, origins, values: items.len(), rules })
     }
 

@@ -35,6 +35,7 @@ impl TableState {
         let text = self.metadata["schemaString"].as_str().unwrap_or_default();
         let mut schema = andiron_plan::types::schema_from_json(text)?.without_collations();
         super::mapping::apply_mode(&mut schema, &self.configuration());
+        super::identity::apply_protocol(&mut schema, &self.protocol);
         Ok(schema)
     }
 

@@ -6,14 +6,12 @@ use serde_json::{Map, Value, json};
 
 use super::rules::generated;
 use super::schema::any_field;
-use super::{mapping, widening};
+use super::{identity, mapping, widening};
 
 /// Whether tables with a feature can be written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Support {
     Yes,
-    /// Supported unless a column has this metadata key.
-    Unless(&'static str),
     No,
 }
 
@@ -26,7 +24,7 @@ const FEATURES: &[(&str, Support)] = &[
     ("allowColumnDefaults", Support::Yes),
     ("changeDataFeed", Support::Yes),
     ("columnMapping", Support::Yes),
-    ("identityColumns", Support::Unless("delta.identity.start")),
+    ("identityColumns", Support::Yes),
     ("deletionVectors", Support::Yes),
     ("timestampNtz", Support::Yes),
     ("v2Checkpoint", Support::Yes),
@@ -100,22 +98,13 @@ fn unsupported(path: &str, access: &str, role: &str, names: &[&str]) -> SparkErr
 /// Refuses a table that requires unsupported writer features, and names them.
 pub fn check_writable(path: &str, protocol: &Value, schema: &StructType) -> Result<(), SparkError> {
     let version = protocol["minWriterVersion"].as_u64().unwrap_or(0);
-    let listed: Vec<&str> = match protocol["writerFeatures"].as_array() {
-        Some(names) => names.iter().filter_map(Value::as_str).collect(),
-        None if version == 6 => vec!["identityColumns"],
-        None => Vec::new(),
-    };
     if version > 7 {
         return Err(unsupported(path, "write", "writer", &[&format!("writer version {version}")]));
     }
 
     widening::check_recorded(protocol, schema)?;
-    let is_missing = |name: &&str| match FEATURES.iter().find(|(known, _)| known == name) {
-        Some((_, Support::Yes)) => false,
-        Some((_, Support::Unless(key))) => any_field(schema, &|field| field.metadata.contains_key(*key)),
-        Some((_, Support::No)) | None => true,
-    };
-    let missing: Vec<&str> = listed.into_iter().filter(is_missing).collect();
+    let mut missing = supported(protocol);
+    missing.retain(|name| !FEATURES.contains(&(*name, Support::Yes)));
     if missing.is_empty() { Ok(()) } else { Err(unsupported(path, "write", "writer", &missing)) }
 }
 
@@ -151,6 +140,9 @@ pub fn required_protocol(current: &Value, schema: &StructType, configuration: &M
     }
     if any_field(schema, &|field| has_type(&field.data_type, &SparkType::Variant)) {
         required.push(("variantType", None));
+    }
+    if schema.fields.iter().any(|column| column.is_identity()) {
+        required.push((identity::FEATURE, None));
     }
     if any_field(schema, &|field| !field.nullable) {
         required.push(("invariants", Some((1, 2))));
@@ -321,11 +313,5 @@ mod tests {
             let refused = check_writable("t", &of(&["appendOnly", feature]), &schema).unwrap_err().to_string();
             assert!(refused.contains(feature) && !refused.contains("appendOnly"), "{refused}");
         }
-
-        let mut identity = schema.clone();
-        identity.fields[0].metadata.insert("delta.identity.start".to_owned(), json!(1));
-        let old = json!({"minReaderVersion": 1, "minWriterVersion": 6});
-        assert!(check_writable("t", &old, &identity).unwrap_err().to_string().contains("identityColumns"));
-        check_writable("t", &old, &schema).unwrap();
     }
 }

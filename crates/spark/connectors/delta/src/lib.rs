@@ -22,6 +22,7 @@ mod features;
 mod feed_reader;
 mod files;
 mod history;
+mod identity;
 mod insert;
 mod limits;
 mod log;

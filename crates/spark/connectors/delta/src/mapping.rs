@@ -15,6 +15,7 @@ use arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef};
 use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
 use serde_json::{Map, Value};
 
+use super::identity::HIGH_WATER_MARK;
 use super::schema::for_each_field;
 use super::widening::TYPE_CHANGES;
 
@@ -78,7 +79,7 @@ pub fn strip_metadata(schema: &mut StructType, declared: bool) {
     for_each_field(schema, &mut |field| {
         field.metadata.retain(|key, _| {
             let is_rule = key.starts_with("delta.") || key == "CURRENT_DEFAULT" || key == "EXISTS_DEFAULT";
-            let is_of_files = key.starts_with(PREFIX) || key == TYPE_CHANGES;
+            let is_of_files = key.starts_with(PREFIX) || key == TYPE_CHANGES || key == HIGH_WATER_MARK;
             !is_of_files && (declared || !is_rule)
         });
     });

@@ -12,6 +12,7 @@ use arrow::datatypes::SchemaRef;
 use serde_json::{Map, Value, json};
 
 use super::commit::TableState;
+use super::identity::{self, UsedValues};
 use super::operations::manifest;
 use super::options::writing;
 use super::properties::{self, IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
@@ -31,6 +32,8 @@ pub(super) struct WritePlan {
     pub(super) partition_by: Vec<String>,
     /// The physical names of the clustering columns, if the write sets them.
     pub(super) clustering: Option<Vec<NameParts>>,
+    /// Of the identity columns.
+    pub(super) used_values: UsedValues,
 }
 
 impl WritePlan {
@@ -74,6 +77,7 @@ impl WritePlan {
             before: Some(state.clone()),
             after: state,
             clustering: None,
+            used_values: UsedValues::default(),
         })
     }
 
@@ -111,6 +115,7 @@ impl WritePlan {
             return Ok(());
         }
         manifest::check(&self.after, &[])?;
+        identity::check_columns(&self.schema, &self.partition_by)?;
         log::check_loadable(&self.after)
     }
 
@@ -126,7 +131,21 @@ impl WritePlan {
         configuration.retain(|key, _| !properties::is_protocol_property(key));
         let protocol = features::with_listed(&self.after.protocol, &features::supported(&earlier.protocol));
         self.after.protocol = features::required_protocol(&protocol, &self.schema, &configuration);
+        self.keep_high_water_marks()?;
         features::check_writable(path, &self.after.protocol, &self.schema)
+    }
+
+    /// Keeps a plan with an earlier schema from generating the identity values of later versions again.
+    pub(super) fn keep_high_water_marks(&mut self) -> Result<(), SparkError> {
+        let Some(before) = &self.before else { return Ok(()) };
+        self.mark(&UsedValues::of(&before.schema()?))
+    }
+
+    fn mark(&mut self, used: &UsedValues) -> Result<(), SparkError> {
+        if used.mark(&mut self.schema)? {
+            self.after.metadata["schemaString"] = schema_text(&self.schema);
+        }
+        Ok(())
     }
 
     /// The plan as it is committed, once the rows are written.
@@ -134,7 +153,8 @@ impl WritePlan {
         if !changes.added.is_empty() || !changes.removed.is_empty() {
             self.check_properties()?;
         }
-        let plan = self.clone();
+        let mut plan = self.clone();
+        plan.mark(&self.used_values)?;
         plan.check_definition()?;
         Ok(plan)
     }
@@ -277,7 +297,14 @@ fn plan_new_table(
         "configuration": properties::of_new_table(session, &options::table_properties(write))?,
     });
     let after = TableState { metadata, protocol: json!({}) };
-    let mut plan = WritePlan { before: None, after, schema: StructType::new([]), partition_by, clustering: None };
+    let mut plan = WritePlan {
+        before: None,
+        after,
+        schema: StructType::new([]),
+        partition_by,
+        clustering: None,
+        used_values: UsedValues::default(),
+    };
     plan.set_schema(schema)?;
     Ok(plan)
 }
@@ -334,8 +361,14 @@ fn plan_existing_table(
     };
 
     let is_unchanged = schema == existing && partition_by == before.partition_by() && !write.table.replaces;
-    let mut plan =
-        WritePlan { after: before.clone(), before: Some(before), schema: existing, partition_by, clustering: None };
+    let mut plan = WritePlan {
+        after: before.clone(),
+        before: Some(before),
+        schema: existing,
+        partition_by,
+        clustering: None,
+        used_values: UsedValues::default(),
+    };
     if is_unchanged {
         return Ok(plan);
     }

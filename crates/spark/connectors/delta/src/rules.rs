@@ -1,5 +1,5 @@
-//! Enforces a table's rules for rows: NOT NULL, CHAR and VARCHAR lengths, CHECK constraints, generated columns and
-//! defaults. The log only stores them.
+//! Enforces a table's rules for rows: NOT NULL, CHAR and VARCHAR lengths, CHECK constraints, generated columns,
+//! identity columns and defaults. The log only stores them.
 
 use std::sync::Arc;
 
@@ -16,13 +16,14 @@ use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::datatypes::{DataType, SchemaRef};
-use datafusion::common::Result as DataFusionResult;
+use datafusion::common::{Result as DataFusionResult, not_impl_err};
 use datafusion::datasource::MemTable;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_expr::PhysicalExpr;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::identity::{Generator, UsedValues};
 use super::schema::{declared, same_name};
 
 const INVARIANT: &str = "delta.invariants";
@@ -41,6 +42,8 @@ pub struct Rules {
     columns: Vec<StructField>,
     /// The columns that the rows omit, with the expressions that compute them.
     computed: Vec<(usize, Arc<dyn PhysicalExpr>)>,
+    /// The identity columns that the rows omit.
+    identities: Vec<(usize, Generator)>,
     /// The columns that contain CHAR or VARCHAR, with their declared lengths.
     lengths: Vec<(usize, Lengths)>,
     /// The columns that are NOT NULL or have a nested part that is.
@@ -67,6 +70,9 @@ pub struct RulesSpec {
 
 impl RulesSpec {
     pub fn of(rules: &Rules, encoder: &Encoder<'_>) -> DataFusionResult<Self> {
+        if !rules.identities.is_empty() {
+            return not_impl_err!("the values of identity columns are generated in the driver");
+        }
         let computed = rules.computed.iter().map(|(column, value)| Ok((*column, encoder.expr(value)?)));
         let check = |check: &Check| Ok((check.name.clone(), check.sql.clone(), encoder.expr(&check.condition)?));
         Ok(Self {
@@ -155,7 +161,7 @@ fn default(field: &StructField) -> Option<&str> {
 
 /// Whether writers compute the column when rows omit it.
 pub fn is_computed(field: &StructField) -> bool {
-    generated(field).is_some() || default(field).is_some()
+    generated(field).is_some() || default(field).is_some() || field.is_identity()
 }
 
 pub fn forbids_null(field: &StructField) -> bool {
@@ -223,12 +229,31 @@ impl Rules {
         Ok(Self { computed, checks, writes_millis, ..Self::of_types(schema.fields.clone(), scope, zone) })
     }
 
+    /// Generates the identity columns that new rows with the `provided` columns omit.
+    pub fn generate_identities(&mut self, provided: &[String], used: &UsedValues) -> Result<(), SparkError> {
+        for (i, column) in self.columns.iter().enumerate() {
+            let is_provided = provided.iter().any(|name| same_name(name, &column.name));
+            self.identities.extend(used.generator(column, is_provided)?.map(|generator| (i, generator)));
+        }
+        Ok(())
+    }
+
     /// The rules that follow from the types of the columns.
     fn of_types(columns: Vec<StructField>, scope: SchemaRef, zone: Zone) -> Self {
         let lengths =
             columns.iter().enumerate().filter_map(|(i, field)| Some((i, Lengths::of(&declared(field)?)))).collect();
         let not_null = (0..columns.len()).filter(|&i| forbids_null(&columns[i])).collect();
-        Self { columns, computed: Vec::new(), lengths, not_null, checks: Vec::new(), scope, zone, writes_millis: false }
+        Self {
+            columns,
+            computed: Vec::new(),
+            identities: Vec::new(),
+            lengths,
+            not_null,
+            checks: Vec::new(),
+            scope,
+            zone,
+            writes_millis: false,
+        }
     }
 
     /// No rules: for rows that are in the table already.
@@ -248,6 +273,11 @@ impl Rules {
         }
 
         let mut batch = batch;
+        for (i, generator) in &self.identities {
+            let mut columns = batch.columns().to_vec();
+            columns[*i] = generator.take(batch.num_rows())?;
+            batch = RecordBatch::try_new(batch.schema(), columns)?;
+        }
         if !self.computed.is_empty() || !self.lengths.is_empty() {
             let mut columns = batch.columns().to_vec();
             if !self.computed.is_empty() {

@@ -181,6 +181,8 @@ impl MicroBatchSink for DeltaSink {
         Box::pin(async move {
             let Some(state) = self.state().await? else { return Ok(StructType::default()) };
             let mut columns = state.schema()?;
+            // A mirror would fill them with nulls.
+            columns.fields.retain(|column| !column.is_identity());
             if state.has_feed() {
                 let reserved = change_feed::fields().into_iter();
                 columns.fields.extend(reserved.map(|field| StructField { data_type: DataType::Null, ..field }));

@@ -61,7 +61,7 @@ impl Widening {
 
     /// A column whose values writers generate keeps its type.
     pub fn of_column(self, column: &StructField) -> Self {
-        if rules::generated(column).is_some() { Self::Never } else { self }
+        if rules::generated(column).is_some() || column.is_identity() { Self::Never } else { self }
     }
 
     /// Widens a type for the values of an INSERT, which matches fields by position.

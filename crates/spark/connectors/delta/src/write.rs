@@ -81,7 +81,10 @@ pub(super) async fn prepare_at<'a>(
     let provided: Vec<String> = incoming.fields.iter().map(|field| field.name.clone()).collect();
     let arrow = plan.arrow_schema()?;
     let configuration = plan.after.configuration();
-    let rules = Rules::new(session, &plan.schema, &arrow, &configuration, &provided, conditions.collect()).await?;
+    let mut rules = Rules::new(session, &plan.schema, &arrow, &configuration, &provided, conditions.collect()).await?;
+    if write.table.declared.is_none() {
+        rules.generate_identities(&provided, &plan.used_values)?;
+    }
     let target = Arc::new(plan.target(transaction.files(), rules, &write.options)?);
 
     let is_optimized = options::optimizes_write(session, &write.options, &plan.after)?;

@@ -108,6 +108,21 @@ impl StructField {
     pub const DEFAULT: &str = "CURRENT_DEFAULT";
     /// Delta's key for the expression of a generated column.
     pub const GENERATED: &str = "delta.generationExpression";
+    /// Delta's keys for an identity column.
+    pub const IDENTITY_START: &str = "delta.identity.start";
+    pub const IDENTITY_STEP: &str = "delta.identity.step";
+    pub const IDENTITY_EXPLICIT: &str = "delta.identity.allowExplicitInsert";
+
+    #[must_use]
+    pub fn is_identity(&self) -> bool {
+        self.metadata.contains_key(Self::IDENTITY_START)
+    }
+
+    pub(crate) fn set_identity(&mut self, start: i64, step: i64, allows_explicit_insert: bool) {
+        self.metadata.insert(Self::IDENTITY_START.to_owned(), start.into());
+        self.metadata.insert(Self::IDENTITY_STEP.to_owned(), step.into());
+        self.metadata.insert(Self::IDENTITY_EXPLICIT.to_owned(), allows_explicit_insert.into());
+    }
 }
 
 impl DataType {

@@ -173,6 +173,8 @@ constants! {
 
     DELTA_AUTO_MERGE: bool = "spark.databricks.delta.schema.autoMerge.enabled";
     DELTA_AUTOMATIC_WIDENING: String = "spark.databricks.delta.typeWidening.allowAutomaticWidening";
+    DELTA_SYNC_LOWERS_IDENTITY: bool =
+        "spark.databricks.delta.identityColumn.allowSyncIdentityToLowerHighWaterMark.enabled";
     DELTA_ARBITRARY_PROPERTIES: bool = "spark.databricks.delta.allowArbitraryProperties.enabled";
     DELTA_USER_METADATA: Option<String> = "spark.databricks.delta.commitInfo.userMetadata";
     DELTA_COMMIT_ATTEMPTS_MAX: i64 = "spark.databricks.delta.maxCommitAttempts";

@@ -1,6 +1,7 @@
 //! ALTER TABLE: a version with other properties, columns or constraints. No data file changes.
 
 mod columns;
+mod sync_identity;
 
 use andiron_connector_api::connector::{ConnectorSession, TargetTable, count_rows};
 use andiron_plan::spec::{DataType, StructType, TableChange};
@@ -63,7 +64,15 @@ pub(super) async fn alter(
             None => return Ok(()),
         },
         TableChange::RenameColumn { name, to } => altered.rename_column(name, to).await?,
-        TableChange::ChangeColumns(changes) => altered.change_columns(changes, &plan.after.protocol)?,
+        TableChange::ChangeColumns(changes) => {
+            for (name, change) in changes {
+                if change.syncs_identity {
+                    transaction.record_read(Predicate::All, ReadFiles::Selected);
+                    altered.sync_identity(name).await?;
+                }
+            }
+            altered.change_columns(changes, &plan.after.protocol)?
+        }
         TableChange::AddConstraint { name, condition } => {
             transaction.record_read(Predicate::All, ReadFiles::Selected);
             altered.add_constraint(name, condition).await?

@@ -1,7 +1,7 @@
 //! A Delta table as the table of a mirror.
 
 use andiron_connector_api::connector::{Batch, ConnectorSession, MicroBatchSink as _, Pending, WriteInput};
-use andiron_plan::spec::{MergeIntoTable, StructType};
+use andiron_plan::spec::{Expr, MergeActionKind, MergeIntoTable, StructType};
 use andiron_planner::Resolved;
 use andiron_tables::mirror::{self, MirrorOptions, MirrorTable};
 use andiron_values::{Exception, SparkError};
@@ -11,7 +11,7 @@ use super::{DeltaSink, txn_of};
 use crate::log::Log;
 use crate::scan::Scan;
 use crate::write::prepare_at;
-use crate::{DeltaWrite, merge, replace, transaction};
+use crate::{DeltaWrite, merge, replace, schema, transaction};
 
 pub(super) struct DeltaMirror {
     sink: DeltaSink,
@@ -30,6 +30,24 @@ pub(super) struct DeltaMirror {
 struct Fitted {
     incoming: StructType,
     table: StructType,
+}
+
+impl Fitted {
+    /// The statement without its assignments to the identity columns that the batch lacks.
+    fn without_identities(&self, statement: &MergeIntoTable) -> MergeIntoTable {
+        let is_generated = |name: &String| {
+            self.table.field(name).is_some_and(|it| it.is_identity()) && schema::field(&self.incoming, name).is_none()
+        };
+        let mut statement = statement.clone();
+        for action in statement.matched.iter_mut().chain(&mut statement.not_matched) {
+            if let MergeActionKind::Update(items) | MergeActionKind::Insert(items) = &mut action.kind {
+                items.retain(
+                    |it| !matches!(&it.0, Expr::Attribute { name, .. } if name.last().is_some_and(is_generated)),
+                );
+            }
+        }
+        statement
+    }
 }
 
 impl DeltaMirror {
@@ -107,6 +125,8 @@ impl MirrorTable for DeltaMirror {
         source: Resolved,
     ) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
+            let reduced = self.fitted.as_ref().map(|fitted| fitted.without_identities(statement));
+            let statement = reduced.as_ref().unwrap_or(statement);
             let target = mirror::merge_target(&self.sink.path);
             // The scans with which captured changes were folded are no reads of this transaction.
             let own = mirror::is_captured(batch.rows).then(|| batch.session.with_own_reads());

@@ -144,6 +144,9 @@ impl Columns<'_> {
 
     pub(super) fn change(&mut self, name: &[String], change: &ColumnChange) -> Result<(), SparkError> {
         let field = self.get(name)?.clone();
+        if change.syncs_identity {
+            return Err(SparkError::unsupported("SYNC IDENTITY of a column of an Iceberg table"));
+        }
         if change.default.is_some() {
             return Err(SparkError::unsupported("DEFAULT of a column of an Iceberg table"));
         }

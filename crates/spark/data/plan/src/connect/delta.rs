@@ -196,13 +196,13 @@ fn created(create: messages::Create) -> Result<CreateTable, PlanError> {
 
 fn column(column: messages::Column) -> Result<StructField, PlanError> {
     let messages::Column { name, data_type, nullable, generated, comment, identity } = column;
-    if identity.is_some() {
-        return Err(PlanError::unsupported("identity columns"));
-    }
     let data_type = data_type_from_proto(required(data_type.as_ref(), "a column's type")?)?;
     let mut field = StructField::new(name, data_type, nullable);
     for (key, text) in [(StructField::GENERATED, generated), ("comment", comment)] {
         field.metadata.extend(text.map(|text| (key.to_owned(), text.into())));
+    }
+    if let Some(messages::Identity { start, step, allows_explicit_insert }) = identity {
+        field.set_identity(start, step, allows_explicit_insert);
     }
     Ok(field)
 }

@@ -101,6 +101,8 @@ pub struct ColumnChange {
     pub comment: Option<Option<String>>,
     /// The SQL text of SET DEFAULT, or `Some(None)` for DROP DEFAULT.
     pub default: Option<Option<String>>,
+    /// SYNC IDENTITY.
+    pub syncs_identity: bool,
     pub position: Option<ColumnPosition>,
 }
 

@@ -193,6 +193,7 @@ impl Parser<'_> {
         let mut field = self.before_default_collation(|parser| parser.column_definition(name))?;
         let position = self.position()?;
         self.column_options(&mut field)?;
+        self.refuse_identity(&field);
         Ok(NewColumn { parent, field, position })
     }
 
@@ -210,7 +211,7 @@ impl Parser<'_> {
         } else if self.eat("TYPE") {
             change = self.new_type(true)?;
         } else if self.eat("SYNC IDENTITY") {
-            self.refuse("identity columns");
+            change.syncs_identity = true;
         } else if self.is_at_end() || self.is(",") {
             let message = format!(
                 "Operation not allowed: ALTER TABLE table {verb} COLUMN requires a TYPE, a SET/DROP, a COMMENT, or a FIRST/AFTER."
@@ -249,6 +250,7 @@ impl Parser<'_> {
     /// A type, and the comment that may follow it.
     fn new_type(&mut self, is_alone: bool) -> Parsed<ColumnChange> {
         let field = self.column_definition(String::new())?;
+        self.refuse_identity(&field);
         if is_alone && !(field.metadata.is_empty() && field.nullable) {
             self.lenient(Leniency::ColumnDefinition);
         }

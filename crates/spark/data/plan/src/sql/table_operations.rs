@@ -81,6 +81,7 @@ impl Parser<'_> {
         let table = self.dotted_name()?;
         self.eat("NO STATISTICS");
         let columns = self.after("PARTITIONED BY", Self::column_definitions)?.unwrap_or_default();
+        columns.iter().for_each(|column| self.refuse_identity(column));
         Ok((table, TableOperation::Convert { partition_columns: StructType::new(columns) }))
     }
 

@@ -67,6 +67,7 @@ impl Parser<'_> {
 
     fn view_using(&mut self, mut name: NameParts, is_global: bool, replace: bool) -> Parsed<Statement> {
         let schema = self.is("(").then(|| self.column_definitions().map(StructType::new)).transpose()?;
+        schema.iter().flat_map(|schema| &schema.fields).for_each(|field| self.refuse_identity(field));
         self.expect("USING")?;
         let format = Some(self.dotted_name()?.join("."));
         let options = self.after("OPTIONS", Self::properties)?.unwrap_or_default();

@@ -234,6 +234,9 @@ fn change_column(
     if change.nullable == Some(false) {
         return Err(not_supported(table, "ALTER COLUMN ... SET NOT NULL"));
     }
+    if change.syncs_identity {
+        return Err(not_supported(table, "ALTER COLUMN ... SYNC IDENTITY"));
+    }
     if change.position.is_some() {
         return Err(not_supported(table, "ALTER COLUMN ... FIRST | AFTER"));
     }

@@ -224,6 +224,9 @@ fn check_columns(session: &ResolverSession, create: &CreateTable, schema: &Struc
     if create.schema.iter().flat_map(|it| &it.fields).any(|field| field.metadata.contains_key(StructField::GENERATED)) {
         return Err(not_supported(&table, "generated columns"));
     }
+    if create.schema.iter().flat_map(|it| &it.fields).any(StructField::is_identity) {
+        return Err(not_supported(&table, "identity columns"));
+    }
     check_distinct(session, schema)
 }
 

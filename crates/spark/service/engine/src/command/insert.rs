@@ -182,6 +182,9 @@ fn with_defaults(mut query: Relation, schema: &StructType, names: &[String]) -> 
         if matches!(value, Expr::Attribute { name, .. } if matches!(&name[..], [word] if word.eq_ignore_ascii_case("default")))
             && let Some(field) = schema.fields.iter().find(|field| field.name.eq_ignore_ascii_case(column))
         {
+            if field.is_identity() {
+                return Err(SparkError::unsupported(format!("DEFAULT as the value of the identity column {column}")));
+            }
             *value = default_value(field)?;
         }
     }

@@ -217,7 +217,7 @@ fn what_tables_lack_is_parsed_to_its_end_and_refused_by_name() {
     for (text, name) in [
         ("CREATE TABLE t (n INT) ROW FORMAT DELIMITED FIELDS TERMINATED BY ',' STORED AS textfile", "ROW FORMAT"),
         ("CREATE TABLE t (n INT) SKEWED BY (n) ON ((1), (2)) STORED AS DIRECTORIES", "SKEWED BY"),
-        ("CREATE TABLE t (n BIGINT GENERATED ALWAYS AS IDENTITY (START WITH -1 INCREMENT BY 2))", "identity"),
+        ("ALTER TABLE t ADD COLUMN n BIGINT GENERATED ALWAYS AS IDENTITY (START WITH -1 INCREMENT BY 2)", "identity"),
         ("CREATE TABLE t (n INT, CONSTRAINT c FOREIGN KEY (n) REFERENCES u (m) NOT ENFORCED)", "constraints"),
         ("CREATE TABLE t (d DATE) PARTITIONED BY (week(d))", "transform week"),
         ("CREATE TABLE t SHALLOW CLONE u VERSION AS OF 1 LOCATION 'x'", "CLONE"),

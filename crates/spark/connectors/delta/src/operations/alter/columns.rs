@@ -16,7 +16,7 @@ use crate::properties::STATS_COLUMNS;
 use crate::rules::{self, CONSTRAINTS};
 use crate::schema::{self, same_name};
 use crate::widening::{self, Widening};
-use crate::{features, mapping};
+use crate::{features, identity, mapping};
 
 /// The fields of the struct at a path. It names the parts of arrays and maps `element`, `key` and `value`.
 fn fields_at<'a>(columns: &'a mut StructType, path: &[String]) -> Option<&'a mut Vec<StructField>> {
@@ -41,7 +41,10 @@ fn part_of<'a>(data_type: &'a mut DataType, name: &str) -> Option<&'a mut DataTy
 }
 
 /// The fields among which a field is, and its index.
-fn find<'a>(columns: &'a mut StructType, name: &[String]) -> Result<(&'a mut Vec<StructField>, usize), SparkError> {
+pub(super) fn find<'a>(
+    columns: &'a mut StructType,
+    name: &[String],
+) -> Result<(&'a mut Vec<StructField>, usize), SparkError> {
     let missing = not_found(columns, name);
     let found = name.split_last().and_then(|(last, parent)| {
         let fields = fields_at(columns, parent)?;
@@ -175,6 +178,11 @@ impl Altered<'_> {
 
     /// Returns the column as the history shows it.
     fn change_column(&mut self, name: &[String], change: &ColumnChange) -> Result<Value, SparkError> {
+        let is_identity = find(&mut self.schema, name).is_ok_and(|(fields, index)| fields[index].is_identity());
+        if is_identity && (change.data_type.is_some() || change.nullable.is_some() || change.default.is_some()) {
+            let message = "Only the name, the comment and the position of an IDENTITY column can change.";
+            return Err(identity::error("ALTER_COLUMN_NOT_SUPPORTED", "429BQ", message));
+        }
         let name = match &change.data_type {
             Some(new) => self.change_type(name, new)?,
             None => name,

@@ -239,5 +239,15 @@ pub(super) struct Column {
     #[prost(string, optional, tag = "5")]
     pub(super) comment: Option<String>,
     #[prost(message, optional, tag = "6")]
-    pub(super) identity: Option<Empty>,
+    pub(super) identity: Option<Identity>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Identity {
+    #[prost(int64, tag = "1")]
+    pub(super) start: i64,
+    #[prost(int64, tag = "2")]
+    pub(super) step: i64,
+    #[prost(bool, tag = "3")]
+    pub(super) allows_explicit_insert: bool,
 }
