@@ -87,3 +87,21 @@ def test_both_compute_generated_columns(sessions, writers, tmp_path):
         session.range(number, number + 1).write.format("delta").mode("append").save(str(tmp_path))
     for session in writers:
         assert sorted(session.read.format("delta").load(str(tmp_path)).collect()) == [(1, 2), (2, 4)]
+
+
+def test_both_widen_columns_and_write_variants_and_identities(sessions, writers, tmp_path):
+    if sessions["spark"].version < "4":
+        pytest.skip("Delta 3.2 does not have the features")
+    table = f"delta.`{tmp_path}`"
+    first, second = writers
+    sessions["andiron"].sql(f"""
+        CREATE TABLE {table} (id BIGINT GENERATED ALWAYS AS IDENTITY (START WITH 5 INCREMENT BY 3), n INT, l ARRAY<FLOAT>, v VARIANT) USING delta
+        TBLPROPERTIES (delta.enableTypeWidening = true, delta.enableVariantShredding = true, delta.columnMapping.mode = 'id',
+                       delta.checkpointInterval = 2)""")
+    first.sql(f"""INSERT INTO {table} (n, l, v) SELECT 1, array(0.5F), parse_json('{{"a":1}}')""")
+    second.sql(f"ALTER TABLE {table} ALTER COLUMN n TYPE DECIMAL(12, 1)")
+    first.sql(f"ALTER TABLE {table} ALTER COLUMN l.element TYPE DOUBLE")
+    second.sql(f"INSERT INTO {table} (n, l, v) SELECT 2.5, array(0.1D), parse_json('[2]')")
+    for session in writers:
+        rows = session.sql(f"SELECT id, n, l, to_json(v) FROM {table} WHERE n >= 1").collect()
+        assert sorted(rows) == [(5, 1, [0.5], '{"a":1}'), (8, 2.5, [0.1], "[2]")]

@@ -122,3 +122,17 @@ def test_repartition_shapes_the_files(check):
         placed = spark.range(4).repartition(5, "id").select("id", F.spark_partition_id())
         assert sorted(placed.collect()) == spark.range(4).selectExpr("id", "pmod(hash(id), 5)").collect()
     """)
+
+
+@pytest.mark.wide
+def test_the_builder_defines_identity_columns(check):
+    check("""
+        from delta.tables import IdentityGenerator
+
+        builder = DeltaTable.create(spark).location("numbered").addColumn("id", "long")
+        builder = builder.addColumn("up", "long", generatedAlwaysAs=IdentityGenerator())
+        table = builder.addColumn("down", "long", generatedByDefaultAs=IdentityGenerator(-5, -2)).execute()
+        spark.range(0, 2, 1, 1).write.save("numbered", "delta", "append")
+        spark.sql("SELECT 2L id, 9L down").write.save("numbered", "delta", "append")
+        assert rows() == [(0, 1, -5), (1, 2, -7), (2, 3, 9)]
+    """)

@@ -349,3 +349,14 @@ def test_an_interrupted_attempt_adds_no_rows(start_workers, minio, tmp_path):
     assert cluster.retries() >= len(targets)
     for path, format in targets.items():
         assert sorted(row.id for row in spark.read.load(path, format).collect()) == list(range(60))
+
+
+@pytest.mark.wide
+def test_rows_of_workers_get_distinct_identities(sessions, three_workers, tmp_path):
+    spark, table = sessions["spread"], f"delta.`{tmp_path}`"
+    spark.sql(f"CREATE TABLE {table} (n BIGINT GENERATED ALWAYS AS IDENTITY, id BIGINT) USING delta TBLPROPERTIES (delta.columnMapping.mode = 'id')")
+    plans = three_workers.plans()
+    spark.range(0, 120, 1, 6).write.save(str(tmp_path), "delta", "append")
+    assert three_workers.plans() > plans
+    spark.sql(f"MERGE INTO {table} t USING range(100, 200, 1, 6) s ON t.id = s.id WHEN NOT MATCHED THEN INSERT *")
+    assert sorted(row.n for row in spark.table(table).collect()) == list(range(1, 201))

@@ -1,0 +1,158 @@
+"""Delta tables with a column mapping, a protocol or properties that other programs have given them."""
+import itertools
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+from delta_by_hand import Table, column, legacy, listing, struct
+from samples import sample
+
+pytestmark = pytest.mark.spark
+
+MANIFESTS = "delta.compatibility.symlinkFormatManifest.enabled"
+IDS = {"k": 1, "p": 2, "s": 3, "a": 4, "l": 5, "b": 6, "m": 7, "c": 8}
+MAPPINGS = ["-".join(case) for case in itertools.product(["none", "name", "id"], ["absent", "present"], ["logical", "physical"])]
+
+
+@pytest.fixture
+def table(spark, tmp_path):
+    return Table(spark, tmp_path / "t")
+
+
+def mapped(name, kind):
+    return column(name, kind, {"delta.columnMapping.id": IDS[name], "delta.columnMapping.physicalName": f"col-{name}"})
+
+
+def define_mapping(table, mode, metadata, names):
+    def field(name, kind):
+        return pa.field(name if names == "logical" else f"col-{name}", kind, metadata={"PARQUET:field_id": str(IDS[name])})
+
+    of = mapped if metadata == "present" else column
+    columns = [of("k", "long"), of("p", "long"), of("s", struct(of("a", "long"))),
+               of("l", {"type": "array", "elementType": struct(of("b", "long")), "containsNull": True}),
+               of("m", {"type": "map", "keyType": "long", "valueType": struct(of("c", "long")), "valueContainsNull": True})]
+    table.define(legacy(2, 5), columns, {"delta.columnMapping.mode": mode, "delta.enableChangeDataFeed": "true"}, ["p"])
+    a, b, c = (pa.struct([field(name, pa.int64())]) for name in "abc")
+    schema = pa.schema([field("k", pa.int64()), field("s", a), field("l", pa.list_(b)), field("m", pa.map_(pa.int64(), c))])
+    rows = [(k, (k,), [(k,)], [(0, (k,))]) for k in (1, 2)]
+    table.add(pa.table(list(map(list, zip(*rows))), schema=schema), {"p" if mode == "none" else "col-p": "0"})
+
+
+@pytest.mark.parametrize("case", sample(MAPPINGS, ["none-present-logical", "id-present-logical"]))
+def test_all_statements_find_columns_as_the_mode_says(spark, table, tmp_path, case):
+    mode, metadata, names = case.split("-")
+    define_mapping(table, mode, metadata, names)
+    if mode != "none" and metadata == "absent":
+        table.refuses("OPTIMIZE $t", "columnMapping")
+        return
+
+    def row(k, p=0):
+        return f"SELECT {k}L k, {p}L p, struct({k}L a) s, array(struct({k}L b)) l, map(0L, struct({k}L c)) m"
+
+    def check(keys, of=table, source="$t"):
+        assert of.sql(f"SELECT k, s.a, l[0].b, m[0].c FROM {source} WHERE k > 0 AND p < 9") == [(k,) * 4 for k in keys]
+
+    is_found = mode == "id" or (mode == "none") == (names == "logical")
+    old = [1, 2] if is_found else []
+    check(old)
+    check(old, source=f"table_changes_by_path('{table.path}', 0)")
+    copy = Table(spark, tmp_path / "copy")
+    table.stream_to(copy)
+    check(old, copy)
+    for statement, keys in [
+        (f"INSERT INTO $t {row(3)}", [*old, 3]),
+        ("OPTIMIZE $t", [*old, 3]),
+        ("RESTORE $t VERSION AS OF 1", old),
+        ("DELETE FROM $t WHERE k = 1", old[1:]),
+        ("RESTORE $t VERSION AS OF 2", [*old, 3]),
+        ("UPDATE $t SET p = 1 WHERE s.a = 2", [*old, 3]),
+        (f"MERGE INTO $t t USING ({row(3)} UNION ALL {row(4, 2)}) u ON t.k = u.k WHEN MATCHED THEN DELETE WHEN NOT MATCHED THEN INSERT *", [*old, 4]),
+        ("ALTER TABLE $t ADD COLUMN n INT", [*old, 4]),
+    ]:
+        table.sql(statement)
+        check(keys)
+    table.save(row(5, 2), "overwrite", partitionOverwriteMode="dynamic")
+    prefix = "" if mode == "none" else "col-"
+    added = table.actions("add")[-1]
+    assert added["partitionValues"] == {f"{prefix}p": "2"} and f'"{prefix}k":5' in added["stats"]
+    assert table.sql(f"SELECT s.a FROM table_changes_by_path('{table.path}', 0) WHERE _change_type = 'delete' AND k = 3") == [(3,), (3,)]
+    if mode == "none":
+        table.sql("ALTER TABLE $t SET TBLPROPERTIES (delta.columnMapping.mode = 'name')")
+    check([*old, 5])
+
+
+def test_in_mode_id_a_file_without_ids_needs_the_physical_names(table):
+    table.define(legacy(2, 5), [mapped("k", "long")], {"delta.columnMapping.mode": "id"})
+    table.add(pa.table({"col-k": [1]}))
+    assert table.sql("SELECT k FROM $t") == [(1,)]
+    table.add(pa.table({"k": [2]}))
+    table.refuses("OPTIMIZE $t", "field ids")
+
+
+@pytest.mark.parametrize("before, properties, readers, writers", [
+    (legacy(1, 2), "delta.minReaderVersion = 3", [], ["appendOnly", "invariants"]),
+    (listing(), "delta.appendOnly = true", [], ["appendOnly"]),
+    ({**legacy(2, 7), "writerFeatures": ["columnMapping"]}, "delta.feature.vacuumProtocolCheck = 'supported'",
+     ["columnMapping", "vacuumProtocolCheck"], ["columnMapping", "vacuumProtocolCheck"]),
+    (listing("typeWidening-preview"), "delta.enableTypeWidening = true", ["typeWidening-preview"], ["typeWidening-preview"]),
+])
+def test_properties_leave_a_valid_protocol(table, before, properties, readers, writers):
+    table.define(before, [column("k", "long")])
+    assert table.sql(f"ALTER TABLE $t SET TBLPROPERTIES ({properties})", "INSERT INTO $t VALUES (1)", "VACUUM $t", "SELECT * FROM $t") == [(1,)]
+    assert table.actions("protocol")[-1] == {**legacy(3, 7), "readerFeatures": readers, "writerFeatures": writers}
+
+
+def test_a_definition_that_cannot_be_loaded_is_not_committed(table):
+    table.sql("CREATE TABLE $t (k INT) USING delta")
+    table.refuses("ALTER TABLE $t ADD COLUMN l ARRAY<STRUCT<a: INT, a: INT>>", "cannot be read")
+
+
+def test_restore_brings_back_a_dropped_feature(table):
+    table.define(listing("typeWidening"), [column("k", "long")], {"delta.enableTypeWidening": "true"})
+    table.define(legacy(1, 2), [column("k", "long")])
+    table.sql("RESTORE $t VERSION AS OF 0")
+    assert table.actions("protocol")[-1]["readerFeatures"] == ["typeWidening"]
+
+
+def test_timestamp_ntz_without_its_feature_is_read_and_written(table):
+    table.define(legacy(1, 2), [column("at", "timestamp_ntz")], {"delta.checkpointInterval": "2"})
+    table.add(pa.table({"at": pa.array([0], pa.timestamp("us"))}))
+    table.sql(*(f"INSERT INTO $t VALUES (timestamp_ntz'{year}-01-01')" for year in (2000, 2001)))
+    assert table.actions("protocol") == [legacy(1, 2)]
+    table.commits()[0].unlink()
+    assert table.sql("SELECT year(at) FROM $t VERSION AS OF 2") == [(1970,), (2000,)]
+    assert table.sql("ALTER TABLE $t ADD COLUMN n INT", "SELECT year(at) FROM $t") == [(1970,), (2000,), (2001,)]
+    assert table.actions("protocol")[-1]["readerFeatures"] == ["timestampNtz"]
+
+
+def test_each_write_renews_the_manifests(table):
+    def listed():
+        files = [line for manifest in table.path.glob("_symlink_format_manifest/**/manifest") for line in manifest.read_text().splitlines()]
+        return sorted(k for file in files for k in pq.ParquetFile(file.removeprefix("file:")).read()["k"].to_pylist())
+
+    table.define(legacy(1, 2), [column("k", "long"), column("p", "string")], {MANIFESTS: "true"}, ["p"])
+    table.add(pa.table({"k": [1, 2]}), {"p": "a"})
+    for statement, keys in [
+        ("INSERT INTO $t VALUES (3, 'b:%'), (4, NULL)", [1, 2, 3, 4]),
+        ("DELETE FROM $t WHERE k IN (1, 3)", [2, 4]),
+        ("RESTORE $t VERSION AS OF 1", [1, 2]),
+        (f"CREATE OR REPLACE TABLE $t USING delta TBLPROPERTIES ('{MANIFESTS}' = true) AS SELECT 5 k", [5]),
+    ]:
+        table.sql(statement)
+        assert listed() == keys
+    checksum = table.path / "_symlink_format_manifest/.manifest.crc"
+    checksum.write_text("old")
+    table.sql("DELETE FROM $t")
+    assert listed() == [] and not checksum.exists()
+    table.refuses("ALTER TABLE $t SET TBLPROPERTIES (delta.enableDeletionVectors = true)", "PERSISTENT_DELETION_VECTORS")
+    table.refuses("ALTER TABLE $t SET TBLPROPERTIES (delta.columnMapping.mode = 'name')", "WITH_COLUMN_MAPPING")
+
+
+def test_stored_properties_are_heeded_or_refused(table):
+    uniform = "delta.universalFormat.enabledFormats"
+    table.define(legacy(1, 4), [column("k", "long")], {uniform: "hudi", "delta.enableChangeDataCapture": "true", "delta.unknown": "x"})
+    table.add(pa.table({"k": [1, 2]}))
+    table.refuses("INSERT INTO $t VALUES (3)", uniform)
+    table.refuses("DELETE FROM $t", uniform)
+    table.sql(f"ALTER TABLE $t UNSET TBLPROPERTIES ('{uniform}')", "DELETE FROM $t WHERE k = 1")
+    assert table.sql(f"SELECT k, _change_type FROM table_changes_by_path('{table.path}', 3)") == [(1, "delete")]
