@@ -5,6 +5,7 @@ import random
 import re
 import shutil
 import subprocess
+import time
 
 import pytest
 from checkpoints import last_batch_ms, last_entry
@@ -385,6 +386,35 @@ def test_replayed_dead_letters_are_named_also_if_the_query_no_longer_writes_any(
         jobs.finish("letters", "letters.sql", text, *ONCE)
     [warning] = jobs.plan("letters", "start")["letters"]["warnings"]
     assert "replayed from the topic rejected" in warning
+
+
+def test_a_replayed_dead_letter_counts_once_after_rewinds(jobs):
+    def run(options):
+        text = f"CREATE STREAMING TABLE copies AS SELECT string(n) AS v FROM STREAM kafka.copies WITH ({options}, maxOffsetsPerTrigger = 4);"
+        return jobs.finish("copies", "copies.sql", text, *ONCE)
+
+    def send(*numbers):
+        jobs.send_keyed("copies", [(0, "key", {"n": n}, time_ms) for n in numbers])
+
+    time_ms = int(time.time() * 1000)
+    strict = "valueSchema = 'n INT', deadLetterTopic = 'copies.rejected'"
+    # Equal records are no copies of each other. The first two are replayed twice, and the last two never.
+    send(1, "x", "x")
+    times = []
+    for _ in range(2):
+        times.append(run(strict))
+        subprocess.run([jobs.binary, "dead-letters", "replay", "copies.rejected", "--bootstrap-server", jobs.bootstrap], check=True, timeout=180)
+    send("y", "y")
+    run(strict)
+
+    for target, options in [
+        (("--to", times[0]), strict.replace("INT", "STRING")),
+        (("--to", "start"), "valueSchema = 'n STRING'"),
+        (("--full-refresh",), "valueSchema = 'n STRING'"),
+    ]:
+        jobs.ok("jobs", "rewind", "copies", *target, "--execute")
+        run(options)
+        assert jobs.values("copies") == ["1", "x", "x", "y", "y"], target
 
 
 def test_tables_that_cannot_go_back_are_refused_with_the_earliest_time(jobs):

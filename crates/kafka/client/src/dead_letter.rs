@@ -21,6 +21,11 @@ pub const HEADERS: [&str; 9] = [
 /// larger than its record, which may also have been compressed.
 pub const BYTES_MAX: usize = 16 << 20;
 
+/// How many of a dead letter's first headers are those of its record.
+pub fn own_header_count(letter: &ConsumerRecord) -> usize {
+    letter.headers.iter().rposition(|(key, _)| key == HEADERS[0]).unwrap_or_default()
+}
+
 /// What the headers of a dead letter say.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeadLetter {

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use andiron_connector_api::checkpoint::concurrent;
 use andiron_connector_api::connector::Pending;
-use andiron_connector_api::connector::rewind::{forget_skipped, skip_versions, write_restart_offset};
+use andiron_connector_api::connector::rewind::{
+    forget_skipped, skip_versions, write_dead_letter_topics, write_restart_offset,
+};
 use andiron_stateful::rewind as state;
 use andiron_store::Location;
 use andiron_streaming::checkpoint::{CommitMetadata, OffsetSeq, OffsetSeqMetadata};
@@ -105,6 +107,10 @@ impl<'a> Steps<'a> {
                 forget_skipped(&folder.checkpoint, *source, closing_batch).await?;
             }
             write_restart_offset(&folder.checkpoint, *source, closing_batch, offset).await?;
+        }
+        for (source, topics) in &query.dead_letter_topics {
+            self.step(format!("the dead-letter topics of source {source} in {}", folder.root())).await?;
+            write_dead_letter_topics(&folder.checkpoint, *source, closing_batch, topics).await?;
         }
 
         let target = query.target.as_ref();

@@ -156,10 +156,16 @@ impl<'a> Candidate<'a> {
             },
             positions: Vec::new(),
             restart_offsets: BTreeMap::new(),
+            dead_letter_topics: BTreeMap::new(),
             is_full_refresh: self.scope.mode.is_full_refresh(),
         };
         for index in 0..decision.sources {
-            let moved = self.source(query, index).plan().await?;
+            let source = self.source(query, index);
+            let moved = source.plan().await?;
+            // A second copy adds no row to a table of keys, and the first has its place among the changes of its key.
+            if !source.dead_letter_topics.is_empty() && !history.description.upserts {
+                decision.dead_letter_topics.insert(index, source.dead_letter_topics);
+            }
             shown.changes.extend(moved.changes);
             shown.warnings.extend(moved.warnings);
             decision.positions.extend(moved.positions);

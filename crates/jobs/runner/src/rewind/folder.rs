@@ -95,6 +95,9 @@ pub(super) struct QueryDecision {
     /// Where sources begin from now on, by their indexes.
     #[serde(default)]
     pub restart_offsets: BTreeMap<usize, String>,
+    /// The topics whose replayed letters each source must not read twice.
+    #[serde(default)]
+    pub dead_letter_topics: BTreeMap<usize, Vec<String>>,
     #[serde(default)]
     pub is_full_refresh: bool,
 }

@@ -86,7 +86,7 @@ pub(super) struct SourceMove<'a> {
     index: usize,
     target: &'a Target,
     endpoint: Endpoint,
-    dead_letter_topics: Vec<String>,
+    pub dead_letter_topics: Vec<String>,
     /// These are passed on as the fields of [`SourceRewind`].
     pub undone: &'a [u64],
     pub undone_by_others: &'a [u64],

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use andiron_client::dead_letter::{BYTES_MAX, DeadLetter, HEADERS};
+use andiron_client::dead_letter::{BYTES_MAX, DeadLetter, own_header_count};
 use andiron_client::{
     Admin, Client, ClientConfig, Compression, ConsumerRecord, GroupMetadata, Header, ProduceError, Producer,
     ProducerRecord,
@@ -65,7 +65,7 @@ impl Letter {
     }
 
     fn original_headers(&self) -> Vec<Header<'_>> {
-        self.headers(self.record.headers.iter().rposition(|(key, _)| key == HEADERS[0]).unwrap_or_default())
+        self.headers(own_header_count(&self.record))
     }
 
     fn with_headers<'a>(&'a self, topic: &'a str, headers: &'a [Header<'a>]) -> ProducerRecord<'a> {

@@ -3,6 +3,7 @@
 //! where the query's plan runs.
 
 mod checks;
+mod replayed;
 mod topic;
 
 use std::any::Any;
@@ -11,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use andiron_client::dead_letter::{BYTES_MAX, DeadLetter, HEADERS};
-use andiron_client::{Client, Header, Producer, ProducerRecord};
+use andiron_client::{Client, ConsumerRecord, Header, Producer, ProducerRecord};
 use andiron_connector_api::connector::{BoundedRows, ConnectorSession, RunStart, StreamingSource};
 use andiron_connector_api::kafka_access::config_error;
 pub use andiron_functions::scalar::dead_letters::OPTION;
@@ -23,6 +24,7 @@ use datafusion::datasource::ViewTable;
 use futures::TryStreamExt as _;
 
 pub(crate) use self::checks::Check;
+pub(crate) use self::replayed::Replayed;
 use self::topic::failed;
 use crate::scan::{KafkaTable, Skipped};
 
@@ -92,7 +94,7 @@ impl DeadLetters {
         let Some(since_ms) = start.read_since_ms else { return Ok(()) };
         let mut written = Skipped::new();
         for name in self.topics() {
-            let add = |letter: DeadLetter| {
+            let add = |letter: DeadLetter, _: &ConsumerRecord| {
                 if letter.query_id == self.query_id && letter.source == self.source && letter.batch_id >= start.batch {
                     written
                         .entry(TopicPartition::new(letter.topic, letter.partition))
@@ -117,15 +119,15 @@ impl DeadLetters {
         session: &dyn ConnectorSession,
         rows: BoundedRows,
     ) -> Result<BoundedRows, SparkError> {
-        let table = (&*rows.table as &dyn Any).downcast_ref::<KafkaTable>();
-        let table = table.ok_or_else(|| SparkError::internal("dead letters of another source than Kafka"))?;
+        let table = table_of(&rows)?;
         // These letters may be of the deleted topic.
         self.written.retain(|at, _| !table.recreated.contains(&at.topic));
         if rows.rows_max == Some(0) {
             return Ok(rows);
         }
 
-        let mut skipped = Skipped::new();
+        let count = |skipped: &Skipped| skipped.values().map(BTreeSet::len).sum::<usize>();
+        let mut skipped = table.skipped().clone();
         for range in table.ranges() {
             if let Some(offsets) = self.written.get_mut(&range.at) {
                 skipped
@@ -143,7 +145,7 @@ impl DeadLetters {
             }
             self.producer.flush().await.map_err(|error| failed("write to", &check.topic, &error))?;
         }
-        self.count += skipped.values().map(BTreeSet::len).sum::<usize>();
+        self.count += count(&skipped) - count(table.skipped());
         Ok(BoundedRows { table: Arc::new(table.skipping(skipped)), ..rows })
     }
 
@@ -192,4 +194,9 @@ impl DeadLetters {
     pub async fn close(&self) {
         let _ = self.producer.close(CLOSE_TIMEOUT).await;
     }
+}
+
+fn table_of(rows: &BoundedRows) -> Result<&KafkaTable, SparkError> {
+    let table = (&*rows.table as &dyn Any).downcast_ref::<KafkaTable>();
+    table.ok_or_else(|| SparkError::internal("dead letters of another source than Kafka"))
 }

@@ -14,7 +14,7 @@ use andiron_values::{Options, SparkError};
 use async_trait::async_trait;
 use indexmap::IndexMap;
 
-use crate::dead_letters::{self, DeadLetters};
+use crate::dead_letters::{self, DeadLetters, Replayed};
 use crate::table::{TARGET_SCHEMA, debezium};
 
 pub(crate) struct DecodedSource {
@@ -24,6 +24,7 @@ pub(crate) struct DecodedSource {
     /// The options of its leaf in the current plan.
     options: Options,
     letters: Option<DeadLetters>,
+    replayed: Option<Replayed>,
     /// The columns of Debezium's records, once a batch has had new ones.
     seen_columns: Option<String>,
     /// The rows of the current batch, if they were read for their columns.
@@ -37,6 +38,7 @@ impl DecodedSource {
             index: 0,
             options: leaf.read.options.clone(),
             letters: Box::pin(DeadLetters::open(session, leaf)).await?,
+            replayed: None,
             seen_columns: None,
             read_ahead: None,
         })
@@ -98,6 +100,7 @@ impl MicroBatchSource for DecodedSource {
 
     async fn initialize(&mut self, checkpoint: &CheckpointStore, index: usize) -> Result<(), SparkError> {
         self.index = index;
+        self.replayed = Replayed::open(checkpoint, index).await?;
         self.records.initialize(checkpoint, index).await
     }
 
@@ -121,10 +124,13 @@ impl MicroBatchSource for DecodedSource {
         start: Option<&str>,
         end: &str,
     ) -> Result<BoundedRows, SparkError> {
-        let rows = match self.read_ahead.take() {
+        let mut rows = match self.read_ahead.take() {
             Some(rows) => rows,
             None => self.records.rows(session, start, end).await?,
         };
+        if let Some(replayed) = &mut self.replayed {
+            rows = Box::pin(replayed.skip(rows)).await?;
+        }
         let Some(letters) = &mut self.letters else { return Ok(rows) };
         let started = Instant::now();
         let accepted = Box::pin(letters.divert(session, rows)).await?;

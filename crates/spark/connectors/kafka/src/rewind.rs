@@ -172,11 +172,11 @@ async fn plan(client: &Client, rewind: &SourceRewind<'_>) -> Result<SourceChange
             .push(format!("The query no longer reads the topic {topic}, so its rows are not computed again"));
     }
     for topic in rewind.dead_letter_topics {
-        // The groups that remember replays expire, so any letter may have been replayed.
+        // A corrected query accepts the record, and its letter stays listed.
         if has_had_records(client, topic).await.unwrap_or(true) {
             planned.warnings.push(format!(
-                "A dead letter that was replayed from the topic {topic} is in its own topic twice, and the query may \
-                 accept both copies"
+                "A dead letter that is replayed from the topic {topic} after the job's next start may be accepted \
+                 twice"
             ));
         }
     }
@@ -195,7 +195,7 @@ fn deleted(topic: &str) -> SparkError {
     obstacle(format!("the topic {topic} was deleted"))
 }
 
-async fn find(client: &Client, topic: &str) -> Result<Option<Arc<TopicInfo>>, SparkError> {
+pub(crate) async fn find(client: &Client, topic: &str) -> Result<Option<Arc<TopicInfo>>, SparkError> {
     match client.topics(&andiron_client::Topics::Names(vec![topic.to_owned()])).await {
         Err(MetadataError::UnknownTopic { .. }) => Ok(None),
         found => Ok(found.map_err(|error| topics_failed(client, &error))?.pop()),

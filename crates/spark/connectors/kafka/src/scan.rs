@@ -119,6 +119,14 @@ impl KafkaTable {
         Self { skipped: Arc::new(skipped), ..self.clone() }
     }
 
+    pub(crate) fn skipped(&self) -> &Skipped {
+        &self.skipped
+    }
+
+    pub(crate) fn settings(&self) -> &ReadSettings {
+        &self.settings
+    }
+
     pub(crate) fn with_headers(mut self) -> Self {
         self.settings.include_headers = true;
         self

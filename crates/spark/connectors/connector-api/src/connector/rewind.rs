@@ -211,6 +211,7 @@ pub fn counted(count: usize, noun: &str) -> String {
 /// job, `SKIPPED` is followed by `v` and the version of its commit.
 const SKIPPED: &str = "skipped.";
 const RESTART: &str = "restart.";
+const DEAD_LETTERS: &str = "dead-letters.";
 
 /// Makes a source pass over some versions of its table.
 pub fn skip_versions<'a>(
@@ -274,13 +275,43 @@ pub fn write_restart_offset<'a>(
 /// Where a source begins after a rewind to the start of its query, if a rewind has stored that.
 pub fn restart_offset(checkpoint: &CheckpointStore, source: usize) -> Pending<'_, Option<String>> {
     Box::pin(async move {
-        let (store, folder) = checkpoint.source_folder(source);
-        let names = store.list(&folder).await?;
-        let batches = names.iter().filter_map(|name| name.strip_prefix(RESTART)?.parse::<i64>().ok());
-        let Some(batch) = batches.max() else { return Ok(None) };
-        let content = store.get(&format!("{folder}/{RESTART}{batch}")).await?.filter(|content| !content.is_empty());
-        content.map(|content| String::from_utf8(content).map_err(|error| unreadable(&error))).transpose()
+        let newest = read_newest(checkpoint, source, RESTART).await?;
+        Ok(newest.map(|(_, offset)| offset).filter(|offset| !offset.is_empty()))
     })
+}
+
+/// Tells a source to which topics it has sent dead letters before the rewind that ends with `batch`.
+pub async fn write_dead_letter_topics(
+    checkpoint: &CheckpointStore,
+    source: usize,
+    batch: i64,
+    topics: &[String],
+) -> Result<(), SparkError> {
+    let (store, folder) = checkpoint.source_folder(source);
+    store.put_if_absent(&format!("{folder}/{DEAD_LETTERS}{batch}"), topics.join("\n").into_bytes(), &[]).await.map(drop)
+}
+
+/// The batch and the topics of the last [`write_dead_letter_topics`].
+pub async fn dead_letter_topics(
+    checkpoint: &CheckpointStore,
+    source: usize,
+) -> Result<Option<(i64, Vec<String>)>, SparkError> {
+    let newest = read_newest(checkpoint, source, DEAD_LETTERS).await?;
+    Ok(newest.map(|(batch, text)| (batch, text.lines().map(str::to_owned).collect())))
+}
+
+/// The batch and the text of a source's last file with this prefix.
+async fn read_newest(
+    checkpoint: &CheckpointStore,
+    source: usize,
+    prefix: &str,
+) -> Result<Option<(i64, String)>, SparkError> {
+    let (store, folder) = checkpoint.source_folder(source);
+    let names = store.list(&folder).await?;
+    let batches = names.iter().filter_map(|name| name.strip_prefix(prefix)?.parse::<i64>().ok());
+    let Some(batch) = batches.max() else { return Ok(None) };
+    let content = store.get(&format!("{folder}/{prefix}{batch}")).await?.unwrap_or_default();
+    Ok(Some((batch, String::from_utf8(content).map_err(|error| unreadable(&error))?)))
 }
 
 /// The versions that rewinds have made a source pass over.

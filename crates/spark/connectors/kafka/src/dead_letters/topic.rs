@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use andiron_client::dead_letter::{BYTES_MAX, DeadLetter};
-use andiron_client::{Client, Isolation, MetadataError, OffsetSpec, ReadRange, TopicPartition};
+use andiron_client::{Client, ConsumerRecord, Isolation, MetadataError, OffsetSpec, ReadRange, TopicPartition};
 use andiron_streaming::kafka::Subscription;
 use andiron_values::{Exception, SparkError};
 
@@ -49,7 +49,7 @@ pub(super) async fn read_since(
     client: &Client,
     name: &str,
     since_ms: i64,
-    mut visit: impl FnMut(DeadLetter),
+    mut visit: impl FnMut(DeadLetter, &ConsumerRecord),
 ) -> Result<(), SparkError> {
     let read = async {
         let topic = match client.topic(name).await {
@@ -67,7 +67,9 @@ pub(super) async fn read_since(
         let ranges = ranges.map(|((partition, (start, _)), (end, _))| ReadRange { partition, start, end }).collect();
         let mut records = client.read_records(ranges, isolation);
         while let Some(record) = records.next().await? {
-            DeadLetter::of(&record).into_iter().for_each(&mut visit);
+            if let Some(letter) = DeadLetter::of(&record) {
+                visit(letter, &record);
+            }
         }
         Ok::<_, Box<dyn std::error::Error + Send + Sync>>(())
     };
