@@ -20,6 +20,7 @@ use andiron_values::limits::{EMPTY_TOPIC_POLL_MS_MAX, EMPTY_TOPIC_POLL_MS_MIN};
 
 use self::analysis::{Analyser, Prepared};
 use self::graph::Graph;
+use crate::limits::STARTING_CHECK;
 
 /// Checks what the text alone shows. `file` names it in errors.
 pub fn check(file: &str, text: &str, conf: &Conf) -> Result<(), SparkError> {
@@ -46,7 +47,7 @@ pub struct Pipeline {
     graph: Graph,
     analyser: Analyser,
     ready: VecDeque<Prepared>,
-    /// The query that was started last.
+    /// The query for which the next flow waits.
     last: Option<Arc<StreamingQuery>>,
 }
 
@@ -61,11 +62,8 @@ impl Pipeline {
     pub fn start_rest(mut self) -> Pending<'static, ()> {
         Box::pin(async move {
             loop {
-                if let Some(query) = self.last.take().filter(|_| self.graph.is_finite) {
-                    query.wait_ended().await;
-                    if query.exception().is_some() {
-                        return Ok(());
-                    }
+                if !self.wait_for_last().await {
+                    return Ok(());
                 }
                 if self.ready.is_empty() {
                     if !self.analyser.has_postponed && !self.wait_for_record().await? {
@@ -76,6 +74,28 @@ impl Pipeline {
                 self.start_ready().await?;
             }
         })
+    }
+
+    /// Starts the flows that wait only for other flows. Returns early if one of those has failed.
+    pub(crate) fn start_waiting(&mut self) -> Pending<'_, ()> {
+        Box::pin(async move {
+            while !self.ready.is_empty() && self.wait_for_last().await {
+                self.start_ready().await?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Waits for its end with `availableNow`, and otherwise for its first trigger. Returns false if it has failed.
+    async fn wait_for_last(&self) -> bool {
+        let Some(query) = &self.last else { return true };
+        if self.graph.is_finite {
+            query.wait_ended().await;
+        }
+        while query.is_active() && query.last_batch().is_none() {
+            tokio::time::sleep(STARTING_CHECK).await;
+        }
+        query.exception().is_none()
     }
 
     async fn prepare(&mut self) -> Result<(), SparkError> {
@@ -91,11 +111,14 @@ impl Pipeline {
     }
 
     async fn start_ready(&mut self) -> Result<(), SparkError> {
-        while let Some(Prepared { context, start }) = self.ready.pop_front() {
+        let static_inputs = self.graph.static_inputs();
+        while let Some(Prepared { context, target, start }) = self.ready.pop_front() {
             self.analyser.enter(&self.session, &context);
             let started = andiron_engine::query::start(&self.session, &start).await;
-            self.last = Some(started.map_err(|error| context.locate(error))?.query);
-            if self.graph.is_finite {
+            let query = started.map_err(|error| context.locate(error))?.query;
+            // A join with a table that is still empty would lose its rows for good.
+            if self.graph.is_finite || static_inputs.contains(&target) {
+                self.last = Some(query);
                 break;
             }
         }

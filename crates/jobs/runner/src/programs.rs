@@ -74,9 +74,13 @@ async fn execute(run: &Arc<Run>, process: &mut Option<ScriptProcess>) -> anyhow:
     match &run.definition.program {
         Program::Python(script) => execute_script(run, process.insert(ScriptProcess::start(run, script).await?)).await,
         Program::Sql { file, text } => {
-            let pipeline = pipeline::start(&run.session()?, &run.id.job, file, text).await?;
+            let mut pipeline = pipeline::start(&run.session()?, &run.id.job, file, text).await?;
             let is_complete = !pipeline.is_finite();
             let mut watch = QueryWatch::new(run);
+            tokio::select! {
+                started = pipeline.start_waiting() => started?,
+                error = watch.first_failure(false) => return Err(error),
+            }
             tokio::select! {
                 started = pipeline.start_rest() => started?,
                 error = watch.first_failure(is_complete) => return Err(error),

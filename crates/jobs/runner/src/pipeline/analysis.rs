@@ -21,6 +21,7 @@ use super::topic;
 /// A flow that is ready to start.
 pub(super) struct Prepared {
     pub context: Context,
+    pub target: Name,
     pub start: WriteStreamStart,
 }
 
@@ -284,7 +285,7 @@ impl Analyser {
             foreach_batch: None,
             clustering_columns: Vec::new(),
         };
-        Ok((admitted, Prepared { context: flow.context.clone(), start }))
+        Ok((admitted, Prepared { context: flow.context.clone(), target: flow.target.clone(), start }))
     }
 }
 

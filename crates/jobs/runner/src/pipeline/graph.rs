@@ -64,6 +64,23 @@ impl Graph {
         Ok(Self { is_finite: is_finite(&nodes)?, nodes })
     }
 
+    /// The datasets that a flow reads without STREAM, and all that feed them.
+    pub fn static_inputs(&self) -> BTreeSet<&Name> {
+        let mut names = BTreeSet::new();
+        for node in self.nodes.iter().rev() {
+            let is_static = names.contains(&node.dataset.name);
+            let inputs = || node.edges.iter().flat_map(|edge| &edge.inputs);
+            // A view without a stream counts only if a flow reads it.
+            let is_flow = inputs().any(|(_, read)| read.is_streaming);
+            for (name, read) in inputs() {
+                if is_static || is_flow && !read.is_streaming {
+                    names.insert(name);
+                }
+            }
+        }
+        names
+    }
+
     pub fn defines(&self, name: &Name) -> bool {
         self.nodes.iter().any(|node| node.dataset.name == *name)
     }

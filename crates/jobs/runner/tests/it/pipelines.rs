@@ -126,3 +126,22 @@ fn a_cycle_is_refused_by_the_text_alone() {
     let error = pipeline::check("shop.sql", text, &Conf::default()).unwrap_err();
     assert_eq!(error.class(), Some("PIPELINE_GRAPH_NOT_TOPOLOGICALLY_SORTED"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_flow_joins_a_table_of_its_pipeline_only_after_that_is_filled() {
+    let job = job_with_orders().await;
+    let text = "CREATE STREAMING TABLE joined AS SELECT id FROM STREAM(orders) JOIN known USING (id);
+                CREATE TEMPORARY VIEW known AS SELECT id FROM silver;
+                CREATE STREAMING TABLE silver AS SELECT * FROM STREAM bronze;
+                CREATE STREAMING TABLE bronze AS SELECT * FROM STREAM orders";
+    for id in ["first", "second"] {
+        let session = job.session();
+        pipeline::start(&session, "shop", "shop.sql", text).await.unwrap().start_rest().await.unwrap();
+        for query in session.queries().all() {
+            query.process_all_available().await.unwrap();
+            query.stop().await;
+        }
+        assert_eq!(job.sql("SELECT * FROM joined").await, ["1", "2"]);
+        job.rewind(id, 0).await.unwrap();
+    }
+}
