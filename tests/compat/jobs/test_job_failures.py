@@ -136,6 +136,22 @@ def test_a_script_that_has_lost_its_checkpoint_starts_over_only_when_told(jobs, 
 
 
 @pytest.mark.wide
+def test_a_lost_table_is_logged_and_a_lost_checkpoint_fails_a_script_that_catches_all(jobs, andiron, tmp_path):
+    produce(andiron.bootstrap, "caught", [{"id": 1}])
+    script = copy("caught", tmp_path / "table", tmp_path / "checkpoint")
+    jobs.submit("caught", "a.py", script.replace("writer.start", "try: writer.start") + "\nexcept Exception: pass")
+    jobs.wait("caught", state="done")
+    shutil.rmtree(tmp_path / "table")
+    produce(andiron.bootstrap, "caught", [{"id": 2}])
+    jobs.ok("jobs", "start", "caught")
+    jobs.wait("caught", state="done")
+    assert any(line.startswith("WARNING: the query continues after batches that are not in") for line in jobs.log("caught"))
+
+    shutil.rmtree(tmp_path / "checkpoint")
+    assert "JOB_CHECKPOINT_LOST" in jobs.error("jobs", "start", "caught")
+
+
+@pytest.mark.wide
 def test_a_script_starts_over_without_its_table_or_if_it_deletes_its_own_checkpoint(jobs, andiron, tmp_path):
     table = tmp_path / "table"
     produce(andiron.bootstrap, "over", [{"id": 1}])

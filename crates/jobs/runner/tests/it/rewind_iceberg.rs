@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use crate::job::{Job, RECORDS, full_refresh, rewind_all, time_between_batches};
 
 /// A job with the catalog `lake` and three empty tables.
-async fn new_job(format_version: u64) -> (Job, TempDir) {
+pub async fn new_job(format_version: u64) -> (Job, TempDir) {
     let folder = tempfile::tempdir().unwrap();
     let settings = [
         ("", "org.apache.iceberg.spark.SparkCatalog"),

@@ -139,3 +139,26 @@ async fn the_full_refresh_of_a_table_takes_its_readers_along_and_leaves_its_inpu
     job.run_pipeline(&pipeline(3)).await.unwrap();
     assert_eq!(job.sql("SELECT * FROM c").await, ["1 2 3"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_checkpoint_that_is_older_than_its_output_is_refused() {
+    let mirror = &["schemaEvolution", "mergeSchema"][..];
+    for (format, flags) in
+        [("delta", &[][..]), ("delta", mirror), ("iceberg", &[]), ("iceberg", &mirror[..1]), ("parquet", &[])]
+    {
+        let (job, _folder) = crate::rewind_iceberg::new_job(2).await;
+        let table = if format == "iceberg" { "lake.db.bronze".to_owned() } else { job.path("output") };
+        let run = || job.stream("SELECT * FROM STREAM(input)", format, &table, flags);
+        job.sql("CREATE TABLE input USING delta AS SELECT 1 AS id").await;
+        run().await.unwrap();
+        job.sql("INSERT INTO input VALUES (2)").await;
+        run().await.unwrap();
+
+        let remove = |entry: &str| std::fs::remove_file(format!("{}/{entry}", job.queries()[0].checkpoint)).unwrap();
+        remove("commits/1");
+        run().await.unwrap();
+        remove("commits/1");
+        remove("offsets/1");
+        assert_eq!(run().await.unwrap_err().class(), Some("JOB_CHECKPOINT_OUTDATED"), "{format} {flags:?}");
+    }
+}

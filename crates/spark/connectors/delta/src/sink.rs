@@ -170,11 +170,15 @@ impl MicroBatchSink for DeltaSink {
         Endpoint::table_at(crate::NAME, &self.path)
     }
 
-    fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {
+    fn has_batch<'a>(&'a self, query_id: &'a str, batch: i64) -> Pending<'a, bool> {
         Box::pin(async move {
-            let first = Txn { app_id: query_id.to_owned(), version: 0 };
-            transaction::has_txn(&self.log, &first).await
+            let txn = Txn { app_id: query_id.to_owned(), version: batch };
+            transaction::has_txn(&self.log, &txn).await
         })
+    }
+
+    fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {
+        self.has_batch(query_id, 0)
     }
 
     fn stored_schema(&self) -> Pending<'_, StructType> {

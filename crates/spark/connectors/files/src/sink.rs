@@ -168,6 +168,13 @@ impl MicroBatchSink for FileSink {
         Endpoint::Folder { location: self.store.root().plain() }
     }
 
+    fn has_batch<'a>(&'a self, _query_id: &'a str, batch: i64) -> Pending<'a, bool> {
+        Box::pin(async move {
+            let written = compact_log::batches(self.store.list(METADATA_FOLDER).await?);
+            Ok(written.last().is_some_and(|(last, _)| *last >= batch))
+        })
+    }
+
     fn has_output<'a>(&'a self, _query_id: &'a str) -> Pending<'a, bool> {
         Box::pin(async move { Ok(!self.store.list(METADATA_FOLDER).await?.is_empty()) })
     }

@@ -64,6 +64,10 @@ impl MicroBatchSink for IcebergSink {
         reference::endpoint_of(&self.table)
     }
 
+    fn has_batch<'a>(&'a self, query_id: &'a str, batch: i64) -> Pending<'a, bool> {
+        Box::pin(async move { Ok(last_epoch(&self.table.metadata, query_id) >= Some(batch)) })
+    }
+
     fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {
         Box::pin(async move { Ok(has_written(&self.table.metadata, query_id)) })
     }

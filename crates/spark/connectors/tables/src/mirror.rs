@@ -130,6 +130,10 @@ impl MicroBatchSink for MirrorSink {
         self.endpoint.clone()
     }
 
+    fn has_batch<'a>(&'a self, query_id: &'a str, batch: i64) -> Pending<'a, bool> {
+        self.table.has_batch(query_id, batch)
+    }
+
     fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {
         self.table.has_output(query_id)
     }

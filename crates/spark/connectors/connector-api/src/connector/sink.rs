@@ -142,6 +142,11 @@ pub trait MicroBatchSink: Send {
         Box::pin(async { Ok(true) })
     }
 
+    /// Whether it would take a batch of this number for one that it has written, and skip it.
+    fn has_batch<'a>(&'a self, _query_id: &'a str, _batch: i64) -> Pending<'a, bool> {
+        Box::pin(async { Ok(false) })
+    }
+
     /// The columns that the sink's table has by now. One of the type NULL stands for a name that it cannot have.
     fn stored_schema(&self) -> Pending<'_, StructType> {
         Box::pin(async { Ok(StructType::default()) })

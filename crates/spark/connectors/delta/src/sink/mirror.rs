@@ -157,6 +157,10 @@ impl MirrorTable for DeltaMirror {
         })
     }
 
+    fn has_batch<'a>(&'a self, query_id: &'a str, batch: i64) -> Pending<'a, bool> {
+        self.sink.has_batch(query_id, batch)
+    }
+
     fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {
         Box::pin(async move { Ok(self.options.latest_per_key || self.sink.has_output(query_id).await?) })
     }

@@ -209,6 +209,11 @@ impl MirrorTable for IcebergMirror {
         Box::pin(async move { self.deleted.as_mut().ok_or_else(not_begun)?.append(session, keys).await })
     }
 
+    fn has_batch<'a>(&'a self, query_id: &'a str, batch: i64) -> Pending<'a, bool> {
+        let last = self.table.as_ref().and_then(|table| last_epoch(&table.metadata, query_id));
+        Box::pin(std::future::ready(Ok(last >= Some(batch))))
+    }
+
     fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {
         let has_output = |table: &Table| self.upserts || has_written(&table.metadata, query_id);
         Box::pin(std::future::ready(Ok(self.table.as_ref().is_some_and(has_output))))

@@ -61,6 +61,11 @@ pub trait MirrorTable: Send {
         Box::pin(async { Ok(true) })
     }
 
+    /// Whether it would skip a batch of this number.
+    fn has_batch<'a>(&'a self, _query_id: &'a str, _batch: i64) -> Pending<'a, bool> {
+        Box::pin(async { Ok(false) })
+    }
+
     /// Prepares the next attempt if another writer has caused this error, and otherwise returns the error. It must limit the
     /// attempts of a batch.
     fn recover(&mut self, error: SparkError) -> Pending<'_, ()> {

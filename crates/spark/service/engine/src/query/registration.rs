@@ -70,12 +70,15 @@ impl JobQuery<'_> {
             if !has_batches && let Some(lost) = path.as_ref().and_then(|path| job.lost_query(&stored, path)) {
                 let is_repeated = self.keeps_rows() && sink.has_output(&lost.id).await?;
                 if is_repeated {
-                    return Err(self.lost_checkpoint(session, &lost));
+                    return Err(self.refuse(&**job, conf, self.lost_checkpoint(session, &lost)));
                 }
                 job.print(&format!(
                     "WARNING: the checkpoint {} and its output are gone; the query starts over",
                     lost.checkpoint
                 ));
+            }
+            if let Some(batch) = self.skipped_batch(sink).await? {
+                return Err(self.refuse(&**job, conf, self.outdated_checkpoint(batch)));
             }
             job.register(stored);
             job.check().await?;
@@ -96,6 +99,35 @@ impl JobQuery<'_> {
             is_real_time: self.batch_duration.is_some(),
             started_ms: self.query.started_ms(),
         })))
+    }
+
+    /// Lets the query count as failed, so that its job fails although the script may catch the error.
+    fn refuse(&self, job: &dyn JobRun, conf: &Conf, error: SparkError) -> SparkError {
+        self.query.end(Some(error.clone()));
+        let checkpoint = Some(self.store.root().plain());
+        job.watch(StartedQuery { query: self.query, checkpoint, batch_ms: 0, conf }).err().unwrap_or(error)
+    }
+
+    /// The first batch that the checkpoint has not planned, if the sink has it already.
+    async fn skipped_batch(&self, sink: &mut dyn MicroBatchSink) -> Result<Option<i64>, SparkError> {
+        let (next, is_planned) = self.store.next_batch().await?;
+        let batch = next.saturating_add(is_planned.into());
+        // An output that cannot be read fails the first batch.
+        if sink.has_batch(self.query.id(), batch).await != Ok(true) {
+            return Ok(None);
+        }
+        // Another run may have written the batch meanwhile.
+        Ok((self.store.next_batch().await? == (next, is_planned)).then_some(batch))
+    }
+
+    fn outdated_checkpoint(&self, batch: i64) -> SparkError {
+        let message = format!(
+            "The checkpoint {} lacks batch {batch}, which {} already has, so new rows would be skipped. Restore the latest \
+             checkpoint, or delete both the checkpoint and its output to start over.",
+            self.store.root().plain(),
+            self.target()
+        );
+        SparkError::analysis("JOB_CHECKPOINT_OUTDATED", "55000", message)
     }
 
     /// The checkpoint as the program names it. None if each start gets another.

@@ -21,8 +21,13 @@ pub(super) struct StaleCheckpoint(pub CheckpointStore);
 impl QueryObserver for StaleCheckpoint {
     fn started<'a>(&'a mut self, query: Recovered<'a>) -> Pending<'a, ()> {
         Box::pin(async move {
+            let session = query.session;
             if let Some(reason) = why_stale(query).await {
-                tracing::warn!("the query continues after batches that {reason}. {}", self.0.start_over_hint());
+                let warning = format!("the query continues after batches that {reason}. {}", self.0.start_over_hint());
+                tracing::warn!("{warning}");
+                if let Some(job) = session.conf().job() {
+                    job.print(&format!("WARNING: {warning}"));
+                }
             }
             Ok(())
         })
