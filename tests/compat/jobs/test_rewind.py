@@ -417,6 +417,19 @@ def test_a_replayed_dead_letter_counts_once_after_rewinds(jobs):
         assert jobs.values("copies") == ["1", "x", "x", "y", "y"], target
 
 
+def test_the_dry_run_of_a_full_refresh_names_the_rows_that_may_not_return(jobs):
+    jobs.create("backlog", 2)
+    jobs.send_keyed("backlog", [(0, "key", {"n": n}, int(time.time() * 1000)) for n in range(2)])
+    kept = """CREATE STREAMING TABLE backlog AS SELECT n FROM STREAM kafka.backlog
+              WITH (maxOffsetsPerTrigger = 9, startingOffsets = '{"backlog": {"0": 1, "1": 0}}') WATERMARK timestamp DELAY OF INTERVAL 1 SECOND;"""
+    removed = "CREATE FLOW removed AS INSERT INTO backlog BY NAME SELECT n FROM STREAM kafka.backlog"
+    for text in kept + removed, kept:
+        jobs.finish("backlog", "backlog.sql", text, *ONCE)
+    plan = jobs.ok("jobs", "rewind", "backlog", "--full-refresh")
+    for words in "began after 1 offset that", "the watermark may drop rows", "The unused query removed loses its rows":
+        assert words in plan
+
+
 def test_tables_that_cannot_go_back_are_refused_with_the_earliest_time(jobs):
     times, table = three_runs(jobs, "tables"), f"delta.`{jobs.folder}/tables`"
     jobs.ok("sql", f"OPTIMIZE {table}")

@@ -120,7 +120,12 @@ async fn plan_rewinds(
         let mut jobs = Vec::new();
         for (job, run) in &runs {
             run.open();
-            jobs.push(NamedJob { name: job.name.clone(), session: run.session()?, queries: job.queries.clone() });
+            jobs.push(NamedJob {
+                name: job.name.clone(),
+                session: run.session()?,
+                queries: job.queries.clone(),
+                unused: job.unused.clone(),
+            });
         }
         rewind::plan(&jobs, &others, to_ms, mode).await
     });

@@ -171,7 +171,8 @@ impl<'a> Candidate<'a> {
             decision.positions.extend(moved.positions);
             decision.restart_offsets.extend(moved.restart_offset.map(|offset| (index, offset)));
         }
-        if history.is_beyond(target) && !decision.is_full_refresh {
+        if history.is_beyond(target) {
+            shown.warnings.extend(late_rows(history, &decision)?);
             let since_ms = history.undone_since_ms(target);
             for table in &history.description.static_tables {
                 shown.warnings.extend(table.check(self.session, since_ms, self.scope.mode, undone).await?);
@@ -257,4 +258,19 @@ fn outline(history: &History<'_>, target: &Target) -> Result<QueryRewind, SparkE
     let letters = history.description.sources.iter().flat_map(|source| &source.dead_letter_topics);
     shown.warnings.extend(letters.map(|topic| format!("The dead letters in the topic {topic} stay, {again}")));
     Ok(shown)
+}
+
+/// Limited batches take a backlog in another order than it has arrived, unless it is that of one partition.
+fn late_rows(history: &History<'_>, decision: &QueryDecision) -> Result<Option<String>, SparkError> {
+    let Some(last) = history.points.last() else { return Ok(None) };
+    let partitions: usize = decision.positions.iter().map(|position| position.offsets.len()).sum();
+    let is_ordered = decision.sources == 1 && partitions == 1;
+    let is_limited = history.description.sources.iter().any(|source| source.is_limited);
+    if is_ordered || !is_limited || last.commit()?.next_batch_watermark_ms == 0 {
+        return Ok(None);
+    }
+    Ok(Some(
+        "With the limit on its batches, the watermark may drop rows that were on time before; catch up without it"
+            .to_owned(),
+    ))
 }

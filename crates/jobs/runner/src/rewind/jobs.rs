@@ -20,6 +20,8 @@ pub struct NamedJob {
     pub name: String,
     pub session: Arc<Session>,
     pub queries: Vec<Query>,
+    /// Those of earlier versions, which stay where they are.
+    pub unused: Vec<Query>,
 }
 
 /// A job that stays where it is.
@@ -74,6 +76,9 @@ pub fn plan<'a>(
             for other in others {
                 check_other(&job.session, &mut decided, other).await?;
             }
+            for query in jobs.iter().flat_map(|job| &job.unused) {
+                warn_of_unused(&job.session, &mut decided, query).await;
+            }
             undone = decided.undone;
             plans.push(RewindPlan { name: job.name.clone(), queries: decided.shown });
         }
@@ -116,4 +121,20 @@ async fn check_other(session: &Session, decided: &mut Decided, other: &OtherJob)
         }
     }
     Ok(())
+}
+
+/// An unused query keeps its offsets although a full refresh removes its rows.
+async fn warn_of_unused(session: &Session, decided: &mut Decided, query: &Query) {
+    for (table, change) in decided.tables.all.iter().zip(&decided.changes) {
+        if change.is_emptied
+            && table.is_at(session, &query.endpoints().sink).await
+            && let Some(writer) = table.writers.first()
+        {
+            decided.shown[writer.query].warnings.push(format!(
+                "The unused query {} loses its rows in the table {}, and will not write them again if it returns",
+                query.name.as_ref().unwrap_or(&query.id),
+                table.path
+            ));
+        }
+    }
 }

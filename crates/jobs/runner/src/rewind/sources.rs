@@ -13,6 +13,14 @@ use super::history::{History, Target};
 use andiron_engine::Session;
 use andiron_engine::hooks::PlannedSource;
 
+const BATCH_LIMITS: [&str; 5] = [
+    "maxOffsetsPerTrigger",
+    "maxFilesPerTrigger",
+    "maxBytesPerTrigger",
+    "streaming-max-files-per-micro-batch",
+    "streaming-max-rows-per-micro-batch",
+];
+
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Source {
@@ -25,6 +33,9 @@ pub(super) struct Source {
     /// Those of earlier runs. A corrected query may have none, and still read what was replayed from them.
     #[serde(default)]
     earlier_dead_letter_topics: BTreeSet<String>,
+    /// Whether an option such as `maxOffsetsPerTrigger` limits its batches.
+    #[serde(default)]
+    pub is_limited: bool,
     /// What its connector has described, under the connector's name. Other names may be there with a null.
     #[serde(flatten)]
     by_connector: BTreeMap<String, Value>,
@@ -46,6 +57,7 @@ impl Source {
             endpoint: Some(endpoint),
             dead_letter_topics: source.written_topics(),
             earlier_dead_letter_topics: BTreeSet::new(),
+            is_limited: BATCH_LIMITS.iter().any(|option| leaf.read.options.get(option).is_some()),
             by_connector,
         }
     }

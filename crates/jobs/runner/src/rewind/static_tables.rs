@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use andiron_catalog::bindings::{StaticRead, static_reads};
-use andiron_connector_api::connector::rewind::{Drift, obstacle};
+use andiron_connector_api::connector::rewind::{Drift, RewindableFormat, obstacle};
 use andiron_engine::Session;
 use andiron_jobs::job::RewindMode;
 use andiron_planner::Resolved;
@@ -40,27 +40,37 @@ impl StaticTable {
         undone: &Undone,
     ) -> Result<Option<String>, SparkError> {
         let name = self.path.clone().unwrap_or_else(|| format!("of the format {}", self.format));
-        match self.drift(session, since_ms, undone).await? {
-            Drift::Unchanged => Ok(None),
+        let found = self.find(session, undone).await;
+        let drift = match found {
+            _ if mode.is_full_refresh() => Drift::Unchanged,
+            Some((format, path, versions)) => format.drift(session.for_connectors(), path, since_ms, versions).await?,
+            None => Drift::Possible,
+        };
+        match drift {
             Drift::Deleted(version) if *mode == RewindMode::Lossless => Err(obstacle(format!(
                 "the static table {name} has lost rows in version {version}, so what was joined with them cannot be \
                  computed again; --allow-deleted-rows reads the table as it is now"
             ))),
+            _ if found.is_some_and(|(_, _, versions)| !versions.is_empty()) => Ok(Some(format!(
+                "The static table {name} goes back too, and a join misses the rows that it has not regained yet"
+            ))),
+            Drift::Unchanged => Ok(None),
             Drift::Deleted(_) | Drift::Possible => {
                 Ok(Some(format!("The static table {name} may have changed, and will be read as it is now")))
             }
         }
     }
 
-    async fn drift(&self, session: &Session, since_ms: i64, undone: &Undone) -> Result<Drift, SparkError> {
+    /// Its format, its path, and its versions that are undone.
+    async fn find<'a>(
+        &'a self,
+        session: &Session,
+        undone: &'a Undone,
+    ) -> Option<(&'static dyn RewindableFormat, &'a str, &'a [u64])> {
+        let path = self.path.as_deref()?;
+        let format = rewindable_format(session, &self.format)?;
         // The script may have opened the table with credentials that the job's settings lack.
-        if let Some(path) = &self.path
-            && let Some(format) = rewindable_format(session, &self.format)
-            && let Ok(Some(found)) = format.find(session.for_connectors(), path).await
-        {
-            let undone = undone.get(&found.url).map_or(&[][..], Vec::as_slice);
-            return format.drift(session.for_connectors(), path, since_ms, undone).await;
-        }
-        Ok(Drift::Possible)
+        let found = format.find(session.for_connectors(), path).await.ok()??;
+        Some((format, path, undone.get(&found.url).map_or(&[][..], Vec::as_slice)))
     }
 }

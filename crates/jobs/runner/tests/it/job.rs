@@ -198,7 +198,7 @@ impl Job {
     }
 
     pub fn named(&self) -> NamedJob {
-        NamedJob { name: self.name.clone(), session: self.session(), queries: self.queries() }
+        NamedJob { name: self.name.clone(), session: self.session(), queries: self.queries(), unused: Vec::new() }
     }
 
     /// The sentences of a dry run.

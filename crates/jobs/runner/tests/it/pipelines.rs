@@ -1,9 +1,10 @@
 //! Pipelines between Delta tables.
 
 use andiron_engine::conf::Conf;
-use andiron_job_runner::pipeline;
+use andiron_job_runner::{pipeline, rewind};
+use andiron_jobs::job::RewindMode;
 
-use crate::job::{Job, command};
+use crate::job::{Job, command, full_refresh};
 
 async fn job_with_orders() -> Job {
     let job = Job::new();
@@ -142,6 +143,10 @@ async fn a_running_flow_joins_a_table_of_its_pipeline_only_after_that_is_filled(
             query.stop().await;
         }
         assert_eq!(job.sql("SELECT * FROM joined").await, ["1", "2"]);
+        for mode in [RewindMode::Lossless, full_refresh(&[])] {
+            let plans = rewind::plan(&[job.named()], &[], 0, &mode).await.unwrap();
+            assert!(format!("{plans:?}").contains("silver goes back too"), "{plans:?}");
+        }
         job.rewind(id, 0).await.unwrap();
     }
 }

@@ -224,6 +224,7 @@ async fn refresh(
     let is_assigned = matches!(endpoint, Endpoint::Topics { is_assigned: true, .. });
     let mut start = Position::default();
     let mut changes = Vec::new();
+    let mut warnings = Vec::new();
     for topic in topics(until) {
         let found = match find(client, &topic).await? {
             Some(found) => found,
@@ -235,6 +236,7 @@ async fn refresh(
         }
         let is_recreated = [initial, until].iter().any(|it| it.recreated(&start.topic_ids).contains(&topic));
         let mut gone = 0;
+        let mut earlier = 0;
         for (partition, stored) in (0..).zip(stored_offsets(client, &found).await?) {
             let at = andiron_streaming::kafka::TopicPartition::new(Arc::clone(&topic), partition);
             if is_assigned && !until.offsets.contains_key(&at) {
@@ -242,7 +244,14 @@ async fn refresh(
             }
             let first = if is_recreated { 0 } else { initial.offsets.get(&at).copied().unwrap_or(0) };
             gone += usize::try_from(stored.start - first).unwrap_or(0);
+            earlier += usize::try_from(first - stored.start).unwrap_or(0);
             start.offsets.insert(at, first.max(stored.start));
+        }
+        if earlier > 0 {
+            warnings.push(format!(
+                "The query began after {} that the topic {topic} still has, and does so again whatever startingOffsets says",
+                counted(earlier, "offset")
+            ));
         }
         let loss = if is_recreated {
             "it was deleted and created again".to_owned()
@@ -251,7 +260,7 @@ async fn refresh(
         };
         changes.push(format!("The topic {topic} is read with the records that it has now; {loss}"));
     }
-    Ok(SourceChange { changes, restart_offset: Some(start.to_text()), ..change(endpoint, &start, &start) })
+    Ok(SourceChange { changes, warnings, restart_offset: Some(start.to_text()), ..change(endpoint, &start, &start) })
 }
 
 /// Fails unless the records between two positions exist.
