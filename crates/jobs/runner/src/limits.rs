@@ -38,6 +38,10 @@ pub(crate) const SECRET_BYTES_MIN: usize = 4;
 /// The same for the beginning of a secret that was cut short, and for a secret in Base64.
 pub(crate) const SECRET_PART_BYTES_MIN: usize = 8;
 
+/// Any part of this size is hidden of a random key, if that has at most the second size.
+pub(crate) const FRAGMENT_BYTES: usize = 12;
+pub(crate) const FRAGMENTED_BYTES_MAX: usize = 256;
+
 /// A secret up to this size is also found where it is wrapped at a space.
 pub(crate) const PASSPHRASE_BYTES_MAX: usize = 128;
 

@@ -5,7 +5,7 @@ use andiron_jobs::api::Response;
 use andiron_jobs::definition::Program;
 use andiron_secret::{HIDDEN, is_secret};
 
-use crate::limits::SECRET_BYTES_MIN;
+use crate::limits::{FRAGMENT_BYTES, FRAGMENTED_BYTES_MAX, SECRET_BYTES_MIN};
 
 /// The secrets of object stores and of Iceberg's catalogs that [`is_secret`] does not know.
 const STORE_SECRETS: [&str; 5] = ["account.key", "azure.sas.", "private.key", "encryption.key", "encryption-key"];
@@ -170,4 +170,39 @@ fn named_secret<'a>(before: &str, after: &'a str) -> Option<&'a str> {
         _ => after.split(|c: char| c.is_whitespace() || "&;\"".contains(c)).next()?,
     };
     (!is_flag(value)).then_some(value)
+}
+
+/// Whether the parts of a secret are unlikely to be in other text. Those of addresses, paths and names are likely.
+pub(super) fn is_random(secret: &str) -> bool {
+    let has = |test: fn(char) -> bool| secret.contains(test);
+    let is_address = secret.starts_with('/') || secret.contains("://");
+    let has_both_cases = has(char::is_lowercase) && has(char::is_uppercase);
+    let is_code = has(char::is_numeric) && !secret.contains(['.', '/']);
+    (FRAGMENT_BYTES..=FRAGMENTED_BYTES_MAX).contains(&secret.len())
+        && !has(char::is_whitespace)
+        && !is_address
+        && (has_both_cases || is_code)
+}
+
+/// The values with a secret's name in a file of YAML, INI, TOML, JSON or XML. This accepts more than [`embedded`], because it only
+/// decides what is hidden.
+pub(super) fn entries(text: &str) -> Vec<&str> {
+    let mut found = Vec::new();
+    for line in text.lines() {
+        for (at, sign) in line.match_indices([':', '=', '>']) {
+            let name = line[..at].trim_end_matches([' ', '\t', '"', '\'']);
+            let mut value = line[at + 1..].trim();
+            if sign == ">" {
+                value = value.split('<').next().unwrap_or(value);
+            }
+            if let Some(secret) = named_secret(name, value) {
+                found.push(secret);
+                // A value without quotes may go on after a space.
+                if value.starts_with(secret) && value != secret {
+                    found.push(value);
+                }
+            }
+        }
+    }
+    found
 }

@@ -1,5 +1,6 @@
 //! Replaces known secrets in a text, however they are escaped there.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use andiron_secret::{HIDDEN, Secret};
@@ -9,7 +10,8 @@ use uuid::Uuid;
 use uuid::fmt::Simple;
 
 use super::escapes::readings;
-use crate::limits::{HELD_BYTES, PASSPHRASE_BYTES_MAX, SECRET_BYTES_MIN, SECRET_PART_BYTES_MIN};
+use super::recognition::{entries, is_random};
+use crate::limits::{FRAGMENT_BYTES, HELD_BYTES, PASSPHRASE_BYTES_MAX, SECRET_BYTES_MIN, SECRET_PART_BYTES_MIN};
 
 /// Stands before the random part of a run's token, so that every redactor recognises the tokens of all runs.
 const TOKEN_PREFIX: &str = "andironrun0";
@@ -24,6 +26,8 @@ pub fn new_token(user: &str) -> Secret {
 pub struct Redactor {
     /// The forms of all secrets, by the hash of their first bytes.
     forms: Vec<Vec<Vec<u8>>>,
+    /// The parts of random keys, by the same hash. A text has them where a key is sliced, or wrapped over several lines.
+    fragments: Vec<BTreeSet<[u8; FRAGMENT_BYTES]>>,
 }
 
 fn bucket(text: &[u8]) -> usize {
@@ -35,13 +39,18 @@ fn bucket(text: &[u8]) -> usize {
 
 impl Redactor {
     pub fn new(secrets: &[String]) -> Redactor {
-        let mut redactor = Redactor { forms: vec![Vec::new(); BUCKETS] };
+        let mut redactor = Redactor { forms: vec![Vec::new(); BUCKETS], fragments: vec![BTreeSet::new(); BUCKETS] };
         redactor.add_form(TOKEN_PREFIX.as_bytes());
         secrets.iter().for_each(|secret| redactor.add(secret));
         redactor
     }
 
     pub fn add(&mut self, secret: &str) {
+        self.add_value(secret);
+        entries(secret).into_iter().for_each(|entry| self.add_value(entry));
+    }
+
+    fn add_value(&mut self, secret: &str) {
         let secret = secret.trim();
         if secret.len() < SECRET_BYTES_MIN {
             return;
@@ -58,13 +67,23 @@ impl Redactor {
                 self.add_form(format!("'{}", &secret[at + 1..]).as_bytes());
             }
         }
-        self.add_encodings(secret.as_bytes());
+        let is_random = is_random(secret);
+        if is_random {
+            self.add_fragments(secret.as_bytes());
+            // Messages have the names of hosts and options in one case.
+            self.add_form(secret.to_lowercase().as_bytes());
+            self.add_form(secret.to_uppercase().as_bytes());
+        }
+        self.add_encodings(secret.as_bytes(), is_random);
     }
 
-    fn add_encodings(&mut self, secret: &[u8]) {
-        let hex: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
-        self.add_form(hex.as_bytes());
-        self.add_form(hex.to_ascii_uppercase().as_bytes());
+    fn add_encodings(&mut self, secret: &[u8], is_random: bool) {
+        let digits = Vec::from_iter(secret.iter().map(|byte| format!("{byte:02x}")));
+        // `show()` has spaces between the bytes of a BINARY.
+        for hex in [digits.concat(), digits.join(" ")] {
+            self.add_form(hex.as_bytes());
+            self.add_form(hex.to_ascii_uppercase().as_bytes());
+        }
 
         // Base64 depends on the position within a longer text, and its first and last letters also on the neighbours.
         for shift in 0..3 {
@@ -72,9 +91,20 @@ impl Redactor {
             let own = (shift * 8).div_ceil(6)..shifted.len() * 8 / 6;
             if own.len() >= SECRET_PART_BYTES_MIN {
                 for alphabet in [STANDARD_NO_PAD, URL_SAFE_NO_PAD] {
-                    self.add_form(&alphabet.encode(&shifted).as_bytes()[own.clone()]);
+                    let encoded = alphabet.encode(&shifted);
+                    let form = &encoded.as_bytes()[own.clone()];
+                    self.add_form(form);
+                    if is_random {
+                        self.add_fragments(form);
+                    }
                 }
             }
+        }
+    }
+
+    fn add_fragments(&mut self, form: &[u8]) {
+        for fragment in form.windows(FRAGMENT_BYTES) {
+            self.fragments[bucket(fragment)].extend(fragment.first_chunk::<FRAGMENT_BYTES>());
         }
     }
 
@@ -109,6 +139,21 @@ impl Redactor {
         ready
     }
 
+    /// The length of the longest form or fragment with which a text begins.
+    fn secret_length(&self, text: &[u8]) -> Option<usize> {
+        let bucket = bucket(text);
+        let mut longest = None;
+        if let Some(first) = text.first_chunk::<FRAGMENT_BYTES>()
+            && self.fragments[bucket].contains(first)
+        {
+            longest = Some(FRAGMENT_BYTES);
+        }
+        for form in &self.forms[bucket] {
+            longest = longest.max(matching_length(form, text));
+        }
+        longest
+    }
+
     /// The ranges are in order and do not overlap.
     fn find(&self, text: &[u8]) -> Vec<Range<usize>> {
         let mut found = Vec::new();
@@ -117,11 +162,9 @@ impl Redactor {
             for reading in readings(&text[start..end]) {
                 let mut rest = &reading.bytes[..];
                 while let [_, after @ ..] = rest {
-                    for form in &self.forms[bucket(rest)] {
-                        if let Some(length) = matching_length(form, rest) {
-                            let at = reading.bytes.len() - rest.len();
-                            found.push(start + reading.origin(at)..start + reading.origin(at + length));
-                        }
+                    if let Some(length) = self.secret_length(rest) {
+                        let at = reading.bytes.len() - rest.len();
+                        found.push(start + reading.origin(at)..start + reading.origin(at + length));
                     }
                     rest = after;
                 }

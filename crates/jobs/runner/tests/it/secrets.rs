@@ -79,6 +79,34 @@ fn only_the_secret_is_replaced() {
     }
 }
 
+#[test]
+fn parts_of_a_key_are_hidden_and_parts_of_an_address_are_not() {
+    let redactor = Redactor::new(&["Zq8vKx3LmW9pTr5YbN2cHd7F", "db1.shop.example.com", "pw12"].map(str::to_owned));
+    for (text, expected) in [
+        ("key Zq8vKx3LmW9pTr5Y", "key [hidden]"),
+        ("b'Zq8vKx3LmW9p'\nb'Tr5YbN2cHd7F'", "b'[hidden]'\nb'[hidden]'"),
+        ("WnE4dkt4M0xtVzlw\nVHI1WWJOMmNIZDdG", "[hidden]\n[hidden]"),
+        ("host zq8vkx3lmw9ptr5ybn2chd7f", "host [hidden]"),
+        ("|[70 77 31 32]|", "|[[hidden]]|"),
+        ("www.shop.example.com", "www.shop.example.com"),
+    ] {
+        assert_eq!(redactor.hide(text.to_owned()), expected);
+    }
+}
+
+#[test]
+fn a_password_within_a_file_is_hidden_on_its_own() {
+    for file in [
+        "user: loader\npassword: hunter two\n",
+        "[loader]\naws_secret_access_key = hunter two\n",
+        "user = 'loader'\napi_key = 'hunter two' # new",
+        r#"{"user" : "loader", "password" : "hunter two"}"#,
+        "<user>loader</user><password>hunter two</password>",
+    ] {
+        assert_eq!(Redactor::new(&[file.to_owned()]).hide("loader hunter two".to_owned()), "loader [hidden]", "{file}");
+    }
+}
+
 #[tokio::test]
 async fn no_division_of_a_long_line_shows_a_secret() {
     let redactor = Redactor::new(&["hunter\"2".to_owned()]);
