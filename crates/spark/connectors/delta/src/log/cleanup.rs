@@ -108,8 +108,15 @@ mod tests {
     }
 
     #[test]
+    fn a_file_that_only_resembles_a_checkpoint_neither_replaces_commits_nor_expires() {
+        assert_eq!(expired_of("0.json 1.checkpoint.copy.parquet 1.checkpoint.json 1.json", 1), "");
+        assert_eq!(expired_of("0.checkpoint.copy.parquet 0.json 1.checkpoint.parquet 1.json", 1), "0.json");
+    }
+
+    #[test]
     fn checksums_and_all_forms_of_checkpoints_expire_and_unknown_files_stay() {
-        let old = "0.crc 1.checkpoint.1.2.parquet 1.checkpoint.2.2.parquet 2.checkpoint.uuid.json";
+        let id = uuid::Uuid::new_v4();
+        let old = format!("0.crc 1.checkpoint.1.2.parquet 1.checkpoint.2.2.parquet 2.checkpoint.{id}.json");
         assert_eq!(expired_of(&format!("{old} 2.json.bak 3.checkpoint.parquet 3.crc"), 3), old);
     }
 }

@@ -37,8 +37,15 @@ impl LogFile {
         self.suffix() == ".crc"
     }
 
+    /// Only the protocol's names count: no reader would find a copy under another one.
     pub fn is_checkpoint(&self) -> bool {
-        self.suffix().starts_with(".checkpoint.") && (self.name.ends_with(".parquet") || self.name.ends_with(".json"))
+        let Some(rest) = self.suffix().strip_prefix(".checkpoint.") else { return false };
+        match Vec::from_iter(rest.split('.'))[..] {
+            ["parquet"] => true,
+            [part, parts, "parquet"] => part.parse::<u32>().is_ok() && parts.parse::<u32>().is_ok(),
+            [id, "parquet" | "json"] => uuid::Uuid::try_parse(id).is_ok(),
+            _ => false,
+        }
     }
 
     /// The number of files of a checkpoint: `N.checkpoint.PART.PARTS.parquet`.
