@@ -44,7 +44,8 @@ pub(super) async fn vacuum(
     let (table, plan) = dml::open(session, target).await?;
     let needed = Needed::read(&table, cutoff_ms).await?;
 
-    files.retain(|file| !is_hidden(&file.key, &plan));
+    let nested = nested_tables(&files);
+    files.retain(|file| !is_hidden(&file.key, &plan) && !nested.iter().any(|table| file.key.starts_with(table)));
     let directories =
         files.iter().flat_map(|file| Path::new(&file.key).ancestors().skip(1)).collect::<HashSet<_>>().len();
     files.retain(|file| file.modified_ms() < cutoff_ms && !is_uncommitted(&file.key) && !needed.contains(&file.key));
@@ -85,6 +86,12 @@ fn retention_ms(hours: f64, safe_ms: i64) -> Result<i64, SparkError> {
         return Ok(period_ms);
     };
     Err(SparkError::illegal_argument(format!("requirement failed: {problem}")))
+}
+
+/// The folders that have a log of their own, each with a final slash.
+fn nested_tables(files: &[StoredFile]) -> HashSet<String> {
+    let log = format!("/{}/", crate::log::DIRECTORY);
+    files.iter().filter_map(|file| Some(format!("{}/", file.key.split_once(&log)?.0))).collect()
 }
 
 /// Whether a file is or lies in one whose name begins with `_` or `.`, apart from those that hold data.
