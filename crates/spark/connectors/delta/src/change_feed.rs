@@ -69,6 +69,7 @@ pub(super) fn target(data: &Target) -> Result<Target, SparkError> {
         compression: data.compression.clone(),
         folder: "_change_data/".to_owned(),
         files: Arc::clone(&data.files),
+        materialized: None,
     })
 }
 

@@ -110,17 +110,44 @@ fn overflow(error: SparkError, column: &str) -> SparkError {
         .with("columnName", format!("`{column}`"))
 }
 
+/// What becomes of a row of a statement's query.
+#[derive(Clone, Copy)]
+pub(super) enum Outcome {
+    Skipped,
+    Copied,
+    Changed(Action),
+}
+
 /// All clauses of a statement.
 pub(super) struct Clauses {
     schema: SchemaRef,
     clauses: Vec<Clause>,
     /// The first clause may see a row several times, so its changes are left to the caller.
     pub(super) repeats_first: bool,
+    /// Changed rows go into deletion vectors, so that no row is copied.
+    pub(super) marks_rows: bool,
 }
 
 impl Clauses {
     pub(super) fn new(plan: &WritePlan, clauses: Vec<Clause>) -> Result<Self, SparkError> {
-        Ok(Self { schema: plan.arrow_schema()?, clauses, repeats_first: false })
+        Ok(Self { schema: plan.arrow_schema()?, clauses, repeats_first: false, marks_rows: false })
+    }
+
+    /// For each row of an input of [`Self::apply`].
+    pub(super) fn outcomes(&self, batch: &RecordBatch) -> impl Iterator<Item = Outcome> {
+        batch.column(0).as_primitive::<Int32Type>().iter().map(|number| {
+            match number.and_then(|number| usize::try_from(number).ok()) {
+                None => Outcome::Skipped,
+                Some(0) => Outcome::Copied,
+                Some(number) => Outcome::Changed(self.clauses[number - 1].action),
+            }
+        })
+    }
+
+    /// The rows of such an input to which a clause applies.
+    pub(super) fn changed(&self, batch: &RecordBatch) -> Result<RecordBatch, SparkError> {
+        let is_changed = Vec::from_iter(self.outcomes(batch).map(|outcome| matches!(outcome, Outcome::Changed(_))));
+        Ok(arrow::compute::filter_record_batch(batch, &is_changed.into())?)
     }
 
     /// Builds the rows to write and counts them. The input has the number of each row's clause, then the values of all
@@ -209,6 +236,7 @@ pub(super) struct ClausesSpec {
     schema: Blob,
     clauses: Vec<(Action, Vec<Origin>, usize, RulesSpec)>,
     repeats_first: bool,
+    marks_rows: bool,
 }
 
 impl ClausesSpec {
@@ -217,7 +245,12 @@ impl ClausesSpec {
             Ok((*action, origins.clone(), *values, RulesSpec::of(rules, encoder)?))
         };
         let clauses = all.clauses.iter().map(clause).collect::<DataFusionResult<_>>()?;
-        Ok(Self { schema: encoder.schema(&all.schema)?, clauses, repeats_first: all.repeats_first })
+        Ok(Self {
+            schema: encoder.schema(&all.schema)?,
+            clauses,
+            repeats_first: all.repeats_first,
+            marks_rows: all.marks_rows,
+        })
     }
 
     pub(super) fn decode(self, decoder: &Decoder<'_>) -> Result<Clauses, SparkError> {
@@ -225,6 +258,11 @@ impl ClausesSpec {
         for (action, origins, values, rules) in self.clauses {
             clauses.push(Clause { action, origins, values, rules: rules.decode(decoder)? });
         }
-        Ok(Clauses { schema: decoder.schema(self.schema)?, clauses, repeats_first: self.repeats_first })
+        Ok(Clauses {
+            schema: decoder.schema(self.schema)?,
+            clauses,
+            repeats_first: self.repeats_first,
+            marks_rows: self.marks_rows,
+        })
     }
 }

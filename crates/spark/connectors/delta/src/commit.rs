@@ -5,6 +5,7 @@ use andiron_values::SparkError;
 use serde_json::{Map, Value, json};
 
 use super::data_file::DataFile;
+use super::row_tracking;
 
 /// Identifies the writer in `commitInfo`.
 const ENGINE_INFO: &str = concat!("Andiron/", env!("CARGO_PKG_VERSION"));
@@ -60,7 +61,10 @@ impl TableState {
 
 /// Whether a commit leaves the protocol, the metadata and the clustering columns as they are.
 pub fn keeps_definition(actions: &[Value]) -> bool {
-    actions.iter().all(|action| ["protocol", "metaData", "domainMetadata"].iter().all(|kind| action[kind].is_null()))
+    let keeps_domains = |domain: &Value| domain.is_null() || domain["domain"] == row_tracking::DOMAIN;
+    actions
+        .iter()
+        .all(|it| it["protocol"].is_null() && it["metaData"].is_null() && keeps_domains(&it["domainMetadata"]))
 }
 
 pub fn without_nulls(mut value: Value) -> Value {
@@ -103,7 +107,7 @@ impl Operation {
 
     /// Whether it changes neither rows nor metadata, so that new rows cannot invalidate it.
     pub fn is_maintenance(&self) -> bool {
-        self.name == "OPTIMIZE" || self.name.starts_with("VACUUM")
+        ["OPTIMIZE", "REORG", row_tracking::backfill::OPERATION].contains(&self.name) || self.name.starts_with("VACUUM")
     }
 
     /// The action `commitInfo`, without the fields that the transaction adds.
@@ -152,6 +156,7 @@ pub fn remove(file: &DataFile, is_data_change: bool, time_ms: i64) -> Value {
     let fields = json!({
         "path": file.path, "dataChange": is_data_change, "deletionTimestamp": time_ms, "extendedFileMetadata": true,
         "partitionValues": file.partition_values, "size": file.size, "deletionVector": file.deletion_vector,
+        "baseRowId": file.base_row_id, "defaultRowCommitVersion": file.default_row_commit_version,
     });
     action("remove", fields)
 }
@@ -187,7 +192,7 @@ mod tests {
         let removal = r#""dataChange":false,"deletionTimestamp":9,"extendedFileMetadata":true"#;
         assert_eq!(
             remove(&file, false, 9).to_string(),
-            format!(r#"{{"remove":{{{path},{removal},{values},{vector}}}}}"#)
+            format!(r#"{{"remove":{{{path},{removal},{values},{vector},"baseRowId":8}}}}"#)
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Rewrites groups of files with the same rows, for OPTIMIZE and auto compaction.
+//! Rewrites groups of files with the same rows, for OPTIMIZE, REORG and auto compaction.
 
 mod auto;
 
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use andiron_connector_api::connector::{ConnectorSession, WriteInput};
 use andiron_plan::spec::NameParts;
 use andiron_tables::rewrite::{in_one_task, in_z_order, packed};
-use andiron_values::{Options, SparkError};
+use andiron_values::{Options, SparkError, settings};
 use futures::{StreamExt, TryStreamExt};
 use serde_json::json;
 
@@ -18,13 +18,10 @@ use crate::files::{Written, write_files};
 use crate::log::Table;
 use crate::plan::WritePlan;
 use crate::reads::{Predicate, ReadFiles};
-use crate::replace;
 use crate::scan::Scan;
 use crate::target::Target;
 use crate::transaction::{FileChanges, Transaction};
-
-/// The share of deleted rows from which a file is rewritten; Delta's `optimize.maxDeletedRowsRatio`.
-const DELETED_ROWS_PERCENT_MAX: u64 = 5;
+use crate::{dml, replace};
 
 /// In bytes.
 pub(super) struct FileSizes {
@@ -39,27 +36,45 @@ impl FileSizes {
         file.size.cast_signed() < self.small
     }
 
-    /// Groups the small files of a partition so that each group makes one file.
-    pub(super) fn bins(&self, mut files: Vec<Arc<DataFile>>) -> Vec<Vec<Arc<DataFile>>> {
+    /// Groups the files of a partition that are small or have many deleted rows.
+    pub(super) fn bins(
+        &self,
+        session: &dyn ConnectorSession,
+        mut files: Vec<Arc<DataFile>>,
+    ) -> Vec<Vec<Arc<DataFile>>> {
+        let ratio_max = session.conf().value(settings::DELTA_DELETED_ROWS_RATIO_MAX);
         let has_many_deleted =
-            |file: &DataFile| file.deleted_records() * 100 > file.num_records().unwrap_or(0) * DELETED_ROWS_PERCENT_MAX;
+            |file: &DataFile| file.deleted_records() as f64 / file.num_records().unwrap_or(0) as f64 > ratio_max;
         files.retain(|file| self.is_small(file) || has_many_deleted(file));
-        files.sort_by_key(|file| (file.size, file.modification_time));
 
-        let mut bins = packed(files, |file| file.size.cast_signed(), self.merged, usize::MAX);
-        bins.retain(|bin| bin.len() > 1);
+        let mut bins = self.packed(files);
+        bins.retain(|bin| bin.len() > 1 || bin.iter().any(|file| has_many_deleted(file)));
         bins
+    }
+
+    /// Groups files so that each group makes one file.
+    pub(super) fn packed(&self, mut files: Vec<Arc<DataFile>>) -> Vec<Vec<Arc<DataFile>>> {
+        files.sort_by_key(|file| (file.size, file.modification_time));
+        packed(files, |file| file.size.cast_signed(), self.merged, usize::MAX)
     }
 }
 
-/// One commit of the operation OPTIMIZE.
+/// What asks for a compaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    Optimize,
+    Auto,
+    Reorg,
+}
+
+/// One commit of the operation OPTIMIZE or REORG.
 pub(super) struct Compaction<'a> {
     pub(super) bins: &'a [Vec<Arc<DataFile>>],
     /// For the table's history.
     pub(super) predicates: Vec<String>,
     pub(super) z_order: &'a [NameParts],
     pub(super) cluster_by: &'a [NameParts],
-    pub(super) is_auto: bool,
+    pub(super) cause: Cause,
 }
 
 impl Compaction<'_> {
@@ -86,20 +101,28 @@ impl Compaction<'_> {
         let added: Vec<_> = written.into_iter().flat_map(|written| written.adds).collect();
 
         let names = |names: &[NameParts]| json!(Vec::from_iter(names.iter().map(|name| name.join(".")))).to_string();
-        let parameters = [
-            ("predicate", json!(self.predicates).to_string()),
-            ("zOrderBy", names(self.z_order)),
-            ("clusterBy", names(self.cluster_by)),
-            ("auto", self.is_auto.to_string()),
-        ];
+        let mut parameters = vec![("predicate", json!(self.predicates).to_string())];
+        let name = if self.cause == Cause::Reorg {
+            parameters.push(("applyPurge", true.to_string()));
+            "REORG"
+        } else {
+            let auto = (self.cause == Cause::Auto).to_string();
+            parameters.extend([
+                ("zOrderBy", names(self.z_order)),
+                ("clusterBy", names(self.cluster_by)),
+                ("auto", auto),
+            ]);
+            "OPTIMIZE"
+        };
         let metrics = [
             ("numRemovedFiles", removed.len() as u64),
             ("numAddedFiles", added.len() as u64),
             ("numRemovedBytes", removed.iter().map(|file| file.size).sum()),
             ("numAddedBytes", added.iter().map(|file| file.size).sum()),
+            ("numDeletionVectorsRemoved", dml::vector_count(&removed)),
         ];
         let changes = FileChanges { removed, added, change_data: Vec::new(), keeps_rows: true };
-        transaction.commit(plan, &Operation::new("OPTIMIZE", parameters, metrics), &changes).await?;
+        transaction.commit(plan, &Operation::new(name, parameters, metrics), &changes).await?;
         Ok(changes.added)
     }
 }
@@ -112,7 +135,7 @@ async fn rewrite(
     z_order: &[NameParts],
     target: Arc<Target>,
 ) -> Result<Written, SparkError> {
-    let mut rows = replace::rows(session, table, None, Scan::of(files)).await?;
+    let mut rows = replace::rows(session, table, None, Scan::rewritten(files)).await?;
     if !z_order.is_empty() {
         rows = in_z_order(session, rows, z_order, replace::count(session, table, files).await?).await?;
     }

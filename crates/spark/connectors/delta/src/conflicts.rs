@@ -12,6 +12,7 @@ use super::log::Log;
 use super::plan::WritePlan;
 use super::properties::IsolationLevel;
 use super::reads::{LoggedFile, PartitionMatcher, Read, ReadFiles};
+use super::row_tracking::{RowIds, high_water_mark};
 use super::{features, mapping, schema};
 
 pub(super) const PROTOCOL_CHANGED: &str = "DELTA_PROTOCOL_CHANGED";
@@ -25,6 +26,8 @@ pub(super) struct WinningCommit {
     version: u64,
     /// The action `commitInfo`, or null.
     pub(super) info: Value,
+    /// The highest row id, if the commit has assigned some.
+    pub(super) high_water_mark: Option<i64>,
     protocol: Option<Value>,
     metadata: Option<Value>,
     app_ids: Vec<String>,
@@ -41,7 +44,7 @@ impl WinningCommit {
             partition_values: serde_json::from_value(action["partitionValues"].clone()).ok(),
         };
 
-        let mut commit = Self { version, ..Self::default() };
+        let mut commit = Self { version, high_water_mark: high_water_mark(&actions)?, ..Self::default() };
         for (kind, action) in actions.iter().filter_map(Value::as_object).flatten().filter(|(_, a)| a.is_object()) {
             match kind.as_str() {
                 "commitInfo" => commit.info = action.clone(),
@@ -120,6 +123,7 @@ pub(super) struct ConflictChecker<'a> {
     pub(super) app_id: Option<&'a str>,
     /// The table must not exist.
     pub(super) must_create: bool,
+    pub(super) row_ids: RowIds,
 }
 
 impl ConflictChecker<'_> {
@@ -131,6 +135,7 @@ impl ConflictChecker<'_> {
     /// Checks a commit that came after the transaction's version.
     pub(super) async fn check(&mut self, winner: &WinningCommit) -> Result<(), SparkError> {
         self.check_protocol_and_metadata(winner)?;
+        self.row_ids.follow(winner)?;
 
         if winner.app_ids.iter().any(|app_id| Some(app_id.as_str()) == self.app_id) {
             let message = "ConcurrentTransactionException: This error occurs when multiple streaming queries are using \

@@ -8,15 +8,18 @@ use std::sync::Arc;
 use andiron_connector_api::folders::unescaped;
 use andiron_store::{Location, remote_error};
 use andiron_values::{Exception, SparkError};
-use object_store::ObjectStore;
+use datafusion::datasource::physical_plan::parquet::metadata::DFParquetMetadata;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as Key;
+use object_store::{ObjectStore, ObjectStoreExt};
+use parquet::file::metadata::ParquetMetaData;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use url::Url;
 
-pub use self::vector::DeletionVector;
+pub use self::vector::{DeletionVector, VectorWriter};
+use crate::log::Table;
 
 /// The ASCII characters that are escaped in a path of the log.
 #[rustfmt::skip]
@@ -80,6 +83,31 @@ impl DataFile {
         first().or_else(|| Some(serde_json::from_str::<RecordCount>(stats).ok()?.num_records))
     }
 
+    /// [`DataFile::num_records`], which is first taken from the footer if the statistics lack it.
+    pub async fn count_records(&mut self, table: &Table) -> Result<u64, SparkError> {
+        if let Some(count) = self.num_records() {
+            return Ok(count);
+        }
+        let count = self.footer(table).await?.row_groups().iter().map(|group| group.num_rows().unsigned_abs()).sum();
+        self.stats = Some(format!(r#"{{"numRecords":{count}}}"#));
+        Ok(count)
+    }
+
+    pub async fn footer(&self, table: &Table) -> Result<Arc<ParquetMetaData>, SparkError> {
+        let (store, key) = object(&self.resolved_location(&table.log.root(), table.table_url())?)?;
+        let found = store.head(&key).await.map_err(remote_error)?;
+        Ok(DFParquetMetadata::new(&*store, &found).fetch_metadata().await?)
+    }
+
+    pub fn has_row_ids(&self) -> bool {
+        self.base_row_id.is_some() && self.default_row_commit_version.is_some()
+    }
+
+    /// What identifies its rows. A file with another deletion vector is another file.
+    pub fn key(&self) -> (String, Option<(&str, Option<usize>)>) {
+        (self.unescaped_path(), self.deletion_vector.as_ref().map(DeletionVector::id))
+    }
+
     /// The number of rows that the deletion vector deletes.
     pub fn deleted_records(&self) -> u64 {
         self.deletion_vector.as_ref().map_or(0, |vector| vector.cardinality)
@@ -89,6 +117,18 @@ impl DataFile {
     pub fn needed_paths(&self, table: &Url) -> Result<Vec<String>, SparkError> {
         let vector = self.deletion_vector.as_ref().map_or(Ok(None), |vector| vector.url(table))?;
         Ok([self.unescaped_path()].into_iter().chain(vector).collect())
+    }
+
+    pub fn url(&self, table: &Url) -> String {
+        table.join(&self.path).map_or_else(|_| self.path.clone(), String::from)
+    }
+
+    /// A path that leaves the table's directory is resolved as a URL.
+    pub fn resolved_location(&self, root: &Location, table: &Url) -> Result<Location, SparkError> {
+        if self.path.starts_with('/') || self.path.split('/').any(|part| matches!(part, "." | "..")) {
+            return locate(root, &self.url(table));
+        }
+        self.location(root)
     }
 
     pub fn location(&self, root: &Location) -> Result<Location, SparkError> {

@@ -1,13 +1,16 @@
-//! DELETE, and the parts that it shares with UPDATE and MERGE. Files with affected rows are removed and rewritten.
+//! DELETE, and the parts that it shares with UPDATE and MERGE. A file with affected rows is rewritten, or gets a
+//! deletion vector.
 
 use std::sync::Arc;
 
 use andiron_connector_api::connector::{ConnectorSession, RowCounts, TargetTable, WriteInput};
 use andiron_plan::spec::{Expr, Literal};
 use andiron_planner::Resolved;
-use andiron_tables::relations::{extended, filtered};
+use andiron_tables::relations::{extended, filtered, projected};
 use andiron_tables::rewrite::in_one_task;
+use andiron_values::settings::{self, Setting};
 use andiron_values::{Options, SparkError};
+use futures::TryStreamExt;
 use serde_json::json;
 
 use super::commit::Operation;
@@ -18,7 +21,8 @@ use super::log::{self, Table};
 use super::plan::WritePlan;
 use super::properties::Properties;
 use super::reads::{Predicate, ReadFiles};
-use super::scan::Scan;
+use super::scan::{RowColumn, Scan};
+use super::schema::same_name;
 use super::target::Target;
 use super::transaction::{FileChanges, Transaction};
 use super::{change_feed, features, not_a_table, options, replace};
@@ -57,6 +61,11 @@ pub(super) fn bytes(files: &[Arc<DataFile>]) -> u64 {
     files.iter().map(|file| file.size).sum()
 }
 
+/// The number of these files that have a deletion vector.
+pub(super) fn vector_count(files: &[Arc<DataFile>]) -> u64 {
+    files.iter().filter(|file| file.deletion_vector.is_some()).count() as u64
+}
+
 /// Writes the rows as deleted ones to change data files.
 pub(super) async fn write_deletions(
     session: &dyn ConnectorSession,
@@ -90,6 +99,21 @@ impl<'a> DmlTransaction<'a> {
         replace::rows(self.session, &self.table, Some(self.target), scan).await
     }
 
+    /// Whether the statement with this setting writes deletion vectors.
+    pub(super) fn marks_rows(&self, setting: Setting<bool>) -> bool {
+        let state = &self.plan.after;
+        features::is_on(&state.configuration(), "delta.enableDeletionVectors")
+            && features::supported(&state.protocol).contains(&"deletionVectors")
+            && self.session.conf().value(setting)
+    }
+
+    /// Whether a condition needs only the partition columns among the columns of `rows`.
+    pub(super) async fn selects_partitions(&self, mut rows: Resolved, condition: &Expr) -> bool {
+        let is_partition = |column: &str| self.plan.partition_by.iter().any(|name| same_name(name, column));
+        rows.columns.iter_mut().filter(|column| !is_partition(&column.name)).for_each(|column| column.name.clear());
+        self.session.resolved_over(rows, |rows| projected(rows, vec![condition.clone()])).await.is_ok()
+    }
+
     pub(super) fn unchecked_target(&self) -> Result<Arc<Target>, SparkError> {
         self.plan.unchecked_target(self.transaction.files(), &Options::default())
     }
@@ -114,36 +138,42 @@ impl<'a> DmlTransaction<'a> {
         self,
         name: &'static str,
         condition: Option<&Expr>,
-        Rewritten { removed, written }: Rewritten,
+        Rewritten { mut removed, mut written }: Rewritten,
         mut metrics: Vec<(&'static str, u64)>,
     ) -> Result<RowCounts, SparkError> {
         let counts @ RowCounts { updated, deleted, inserted } = written.counts;
         let copied = written.rows - updated - inserted;
-        let values = [removed.len() as u64, written.adds.len() as u64, bytes(&removed), written.bytes(), copied];
-        let names = match name {
-            "MERGE" => [
-                "numTargetFilesRemoved",
-                "numTargetFilesAdded",
-                "numTargetBytesRemoved",
-                "numTargetBytesAdded",
-                "numTargetRowsCopied",
-            ],
-            _ => ["numRemovedFiles", "numAddedFiles", "numRemovedBytes", "numAddedBytes", "numCopiedRows"],
-        };
-        metrics.extend(names.into_iter().zip(values));
+        let marked = std::mem::take(&mut written.deleted).write(&self.table, self.transaction.files()).await?;
+        removed.extend(marked.emptied);
+        let replaced_vectors = vector_count(&marked.before);
+        let of_files = [
+            ("numRemovedFiles", "numTargetFilesRemoved", removed.len() as u64),
+            ("numAddedFiles", "numTargetFilesAdded", written.adds.len() as u64),
+            ("numRemovedBytes", "numTargetBytesRemoved", bytes(&removed)),
+            ("numAddedBytes", "numTargetBytesAdded", written.bytes()),
+            ("numCopiedRows", "numTargetRowsCopied", copied),
+            ("numDeletionVectorsAdded", "numTargetDeletionVectorsAdded", marked.after.len() as u64),
+            ("numDeletionVectorsRemoved", "numTargetDeletionVectorsRemoved", vector_count(&removed) + replaced_vectors),
+            ("numDeletionVectorsUpdated", "numTargetDeletionVectorsUpdated", replaced_vectors),
+        ];
+        metrics
+            .extend(of_files.map(|(plain, of_merge, value)| (if name == "MERGE" { of_merge } else { plain }, value)));
         metrics.push(("numOutputRows", written.rows));
 
         let predicate = json!(Vec::from_iter(condition.map(|condition| self.session.expression_text(condition))));
         let operation = Operation::new(name, [("predicate", predicate.to_string())], metrics);
         // Without change data, readers of the feed would report every copied row as deleted and inserted.
         let keeps_rows = self.plan.after.has_feed() && updated + deleted + inserted == 0;
+        let new_files = written.adds.len();
+        removed.extend(marked.before);
+        written.adds.extend(marked.after);
         let changes = FileChanges { removed, added: written.adds, change_data: written.change_data, keeps_rows };
 
         let compaction = AutoCompaction::new(self.session, &self.plan.after)?;
         self.transaction.commit(&self.plan, &Operation { is_always_committed: false, ..operation }, &changes).await?;
         options::reset_txn_version(self.session, &Options::default());
         if let Some(compaction) = compaction {
-            compaction.after_commit(self.session, &self.table.log, &self.plan, &changes.added, None).await;
+            compaction.after_commit(self.session, &self.table.log, &self.plan, &changes.added[..new_files], None).await;
         }
         Ok(counts)
     }
@@ -166,14 +196,51 @@ pub(super) async fn delete(
     Properties::of(&dml.plan.after).check_removable()?;
     dml.record_read(condition, ReadFiles::Removed);
 
-    let (table, target) = (&dml.table, Some(target));
+    let rewritten = match condition {
+        Some(condition) if deletes_by_vectors(&dml, condition).await? => mark_deleted(&dml, condition).await?,
+        _ => rewrite_remaining(&dml, condition).await?,
+    };
+    let deleted = rewritten.written.counts.deleted;
+    // Unlike UPDATE and MERGE, Delta's DELETE records no `txnVersion` if it changes nothing.
+    if deleted == 0 && rewritten.removed.is_empty() {
+        return Ok(Some(RowCounts::default()));
+    }
+    dml.commit("DELETE", condition, rewritten, vec![("numDeletedRows", deleted)]).await.map(Some)
+}
+
+/// Whole partitions are removed without the positions of their rows.
+async fn deletes_by_vectors(dml: &DmlTransaction<'_>, condition: &Expr) -> Result<bool, SparkError> {
+    if !dml.marks_rows(settings::DELTA_DELETE_VECTORS) {
+        return Ok(false);
+    }
+    Ok(dml.plan.partition_by.is_empty() || !dml.selects_partitions(dml.rows(Scan::of(&[])).await?, condition).await)
+}
+
+/// Writes no change data: readers of the feed compare the vectors.
+async fn mark_deleted(dml: &DmlTransaction<'_>, condition: &Expr) -> Result<Rewritten, SparkError> {
+    let rows = dml.rows(Scan::default().with(RowColumn::POSITION)).await?;
+    let columns = RowColumn::POSITION.map(|column| Expr::attribute([column.name()])).into();
+    let positions =
+        dml.session.resolved_over(rows, |rows| projected(filtered(rows, condition.clone()), columns)).await?;
+    let mut batches = dml.session.run(&positions).await?;
+    let mut written = Written::default();
+    while let Some(batch) = batches.try_next().await? {
+        written.deleted.add(&batch)?;
+    }
+    written.counts.deleted = written.deleted.count();
+    Ok(Rewritten { removed: Vec::new(), written })
+}
+
+async fn rewrite_remaining(dml: &DmlTransaction<'_>, condition: Option<&Expr>) -> Result<Rewritten, SparkError> {
+    let session = dml.session;
+    let table = &dml.table;
+    let target = Some(dml.target);
     let removed = match condition {
         None => table.files()?.to_vec(),
         Some(condition) => replace::files_with(session, table, target, condition).await?,
     };
-    // Unlike UPDATE and MERGE, Delta's DELETE records no `txnVersion` if it changes nothing.
     if removed.is_empty() {
-        return Ok(Some(RowCounts::default()));
+        return Ok(Rewritten::default());
     }
 
     let mut written = Written::default();
@@ -187,6 +254,5 @@ pub(super) async fn delete(
         }
     }
     written.counts.deleted = replace::count(session, table, &removed).await?.saturating_sub(written.rows);
-    let metrics = vec![("numDeletedRows", written.counts.deleted)];
-    dml.commit("DELETE", condition, Rewritten { removed, written }, metrics).await.map(Some)
+    Ok(Rewritten { removed, written })
 }

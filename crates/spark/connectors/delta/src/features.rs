@@ -33,7 +33,7 @@ const FEATURES: &[(&str, Support)] = &[
     ("inCommitTimestamp", Support::Yes),
     ("checkpointProtection", Support::Yes),
     ("vacuumProtocolCheck", Support::Yes),
-    ("rowTracking", Support::No),
+    ("rowTracking", Support::Yes),
     ("typeWidening", Support::Yes),
     ("typeWidening-preview", Support::Yes),
     ("variantType", Support::Yes),
@@ -177,6 +177,9 @@ pub fn required_protocol(current: &Value, schema: &StructType, configuration: &M
             required.push((name, None));
         }
     }
+    if required.contains(&("rowTracking", None)) {
+        required.push(("domainMetadata", None));
+    }
     with_features(current, &required, configuration)
 }
 
@@ -309,7 +312,7 @@ mod tests {
         let schema = schema_from_ddl("a INT").unwrap();
         let of = |features: &[&str]| json!({"minReaderVersion": 3, "minWriterVersion": 7, "writerFeatures": features});
         check_writable("t", &of(&["appendOnly", "columnMapping", "identityColumns"]), &schema).unwrap();
-        for feature in ["rowTracking", "icebergCompatV2", "somethingNew"] {
+        for feature in ["icebergCompatV2", "somethingNew"] {
             let refused = check_writable("t", &of(&["appendOnly", feature]), &schema).unwrap_err().to_string();
             assert!(refused.contains(feature) && !refused.contains("appendOnly"), "{refused}");
         }

@@ -23,6 +23,7 @@ use super::assign::cast_to_schema;
 use super::change_feed;
 use super::clause::{Clauses, ClausesSpec};
 use super::data_file::DataFile;
+use super::deleted_rows::DeletedRows;
 use super::partition_values::{PartitionText, partition_texts};
 use super::stats::{self, FloatStats};
 use super::target::{Target, TargetSpec};
@@ -36,6 +37,8 @@ pub(super) struct Written {
     pub(super) change_data: Vec<DataFile>,
     /// The rows that an UPDATE or MERGE has changed.
     pub(super) counts: RowCounts,
+    /// The rows for deletion vectors.
+    pub(super) deleted: DeletedRows,
 }
 
 impl Written {
@@ -67,6 +70,7 @@ pub(super) async fn write_changed(
         all.rows += written.rows;
         all.change_data.extend(written.change_data);
         all.adds.extend(written.adds);
+        all.deleted.merge(written.deleted);
         all.counts.updated += written.counts.updated;
         all.counts.deleted += written.counts.deleted;
         all.counts.inserted += written.counts.inserted;
@@ -129,14 +133,22 @@ impl DeltaWriter {
         let mut data = file_writer(target, task)?;
 
         while let Some(batch) = rows.next().await {
+            let mut input = batch?;
+            if let Some(clauses) = self.clauses.as_ref().filter(|clauses| clauses.marks_rows) {
+                input = clauses.changed(&input)?;
+                written.deleted.add(&input)?;
+            }
             let mut changes = Vec::new();
             let batch = match &self.clauses {
-                Some(clauses) => clauses.apply(&batch?, &mut written.counts, feed.is_some().then_some(&mut changes))?,
-                None => batch?,
+                Some(clauses) => clauses.apply(&input, &mut written.counts, feed.is_some().then_some(&mut changes))?,
+                None => input.clone(),
             };
             let batch = target.rules.apply(cast_to_schema(&batch, &target.schema, target.rules.casts())?)?;
             written.rows += batch.num_rows() as u64;
-            data.write(&batch).await?;
+            match &target.materialized {
+                Some(columns) => data.write(&columns.preserved(&batch, &input, self.clauses.as_ref())?).await?,
+                None => data.write(&batch).await?,
+            }
 
             let Some(feed) = &mut feed else { continue };
             changes.extend(self.clauses.is_none().then_some((change_feed::INSERT, batch)));
@@ -160,13 +172,17 @@ struct DeltaLayout<'a> {
     target: &'a Target,
     data_columns: Vec<usize>,
     file_schema: SchemaRef,
+    /// The same without the columns of row tracking.
+    stats_schema: SchemaRef,
 }
 
 fn file_writer(target: &Target, task: WriteTask) -> Result<PartitionedWriter<DeltaLayout<'_>>, SparkError> {
-    let data_columns: Vec<usize> =
-        (0..target.schema.fields().len()).filter(|i| !target.partition_by.contains(i)).collect();
-    let file_schema = Arc::new(target.stored.project(&data_columns)?);
-    Ok(PartitionedWriter::new(DeltaLayout { target, data_columns, file_schema }, task))
+    let columns = target.schema.fields().len();
+    let mut data_columns: Vec<usize> = (0..columns).filter(|i| !target.partition_by.contains(i)).collect();
+    let stats_schema = Arc::new(target.stored.project(&data_columns)?);
+    let file_schema = target.with_materialized(&stats_schema);
+    data_columns.extend(columns..target.with_materialized(&target.schema).fields().len());
+    Ok(PartitionedWriter::new(DeltaLayout { target, data_columns, file_schema, stats_schema }, task))
 }
 
 impl Layout for DeltaLayout<'_> {
@@ -212,7 +228,7 @@ impl Layout for DeltaLayout<'_> {
         let kind = if target.folder.is_empty() { "part" } else { "cdc" };
         let (id, extension) = (target.files.next_id(), parquet_compression(target.compression.as_deref())?.1);
         let name = format!("{folder}{kind}-00000-{id}-c000{extension}.parquet");
-        let stats = Some(stats::of(file.footer, &self.file_schema, &file.stats)?);
+        let stats = Some(stats::of(file.footer, &self.stats_schema, &file.stats)?);
         let add = DataFile { stats, ..DataFile::new(&name, values, file.size, andiron_values::datetime::now_ms()) };
         Ok((name, add))
     }

@@ -15,6 +15,7 @@ mod compaction;
 mod conflicts;
 mod conversion;
 mod data_file;
+mod deleted_rows;
 mod dialect;
 mod dml;
 mod evolution;
@@ -36,6 +37,7 @@ mod properties;
 mod reads;
 mod replace;
 mod rewind;
+mod row_tracking;
 mod rules;
 mod scan;
 mod schema;
@@ -224,9 +226,9 @@ impl Connector for Delta {
         &'a self,
         table: &'a dyn TableProvider,
         property: FileProperty,
-        _name: &'a str,
+        name: &'a str,
     ) -> Pending<'a, Option<Arc<dyn TableProvider>>> {
-        Box::pin(scan::with_file_property(table, property))
+        Box::pin(scan::with_file_property(table, property, name))
     }
 
     fn stored_schema(&self, table: &dyn TableProvider) -> Option<StructType> {

@@ -11,8 +11,8 @@ use andiron_tables::assignments::Action;
 use andiron_tables::merge::{
     Analyzer, Queries, When, WhenClause, check_clauses, first_clause, store_source, without_rows,
 };
-use andiron_tables::relations::{number, projected};
-use andiron_values::{Exception, Options, SparkError};
+use andiron_tables::relations::number;
+use andiron_values::{Exception, Options, SparkError, settings};
 
 use super::clause::{Clause, Clauses};
 use super::data_file::DataFile;
@@ -20,8 +20,7 @@ use super::dialect::DeltaDialect;
 use super::dml::{DmlTransaction, Rewritten, write_deletions};
 use super::files::{Written, write_changed};
 use super::reads::ReadFiles;
-use super::scan::Scan;
-use super::schema::same_name;
+use super::scan::{RowColumn, Scan};
 use super::{options, replace, schema};
 
 /// Merges a source into a table. None if the session's `txnVersion` is committed already.
@@ -81,6 +80,7 @@ pub(super) async fn merge_rows(
     let source = store_source(session, &source).await?;
     let queries = Queries { session, source: &source.rows, condition, now_ms };
     let touched = touched(&dml, &queries, &clauses).await?;
+    let marks_rows = !touched.files.is_empty() && dml.marks_rows(settings::DELTA_MERGE_VECTORS);
 
     let rows = if touched.files.is_empty() {
         let is_insert_only = clauses.iter().all(|clause| clause.when == When::NotMatched);
@@ -91,25 +91,16 @@ pub(super) async fn merge_rows(
             (_, true) => Some(queries.inserted(&clauses, Some(dml.rows(Scan::default()).await?)).await?),
             (_, false) => Some(queries.inserted(&clauses, None).await?),
         }
+    } else if marks_rows {
+        let scan = Scan::rewritten(&touched.files).with(RowColumn::POSITION);
+        Some(queries.changed(&clauses, dml.rows(scan).await?).await?)
     } else {
-        Some(queries.merged(&clauses, dml.rows(Scan::of(&touched.files)).await?).await?)
+        Some(queries.merged(&clauses, dml.rows(Scan::rewritten(&touched.files)).await?).await?)
     };
 
-    // Readers of the feed take the new files for inserts, unless there is change data.
-    let with_feed = dml.plan.after.has_feed() && !touched.files.is_empty();
-    let (mut writers, target) = (Clauses::new(&dml.plan, writers)?, dml.unchecked_target()?);
-    writers.repeats_first = touched.repeated_matches > 0;
-    let mut written = Written::default();
-    if let Some(rows) = rows {
-        let rows = dml.optimized(WriteInput::new(session, &rows).await?)?;
-        written = write_changed(rows, Some(writers), target.clone(), with_feed).await?;
-    }
-    if with_feed && touched.repeated_matches > 0 {
-        let matched = queries.matched(dml.rows(Scan::of(&touched.files)).await?).await?;
-        written.change_data.extend(write_deletions(session, matched, &target).await?);
-    }
-
-    written.counts.deleted = written.counts.deleted.saturating_sub(touched.repeated_matches);
+    let mut writers = Clauses::new(&dml.plan, writers)?;
+    writers.marks_rows = marks_rows;
+    let written = write(&dml, &queries, &touched, rows, writers).await?;
     let metrics = vec![
         ("numSourceRows", source.count),
         ("numTargetRowsUpdated", written.counts.updated),
@@ -117,10 +108,34 @@ pub(super) async fn merge_rows(
         ("numTargetRowsInserted", written.counts.inserted),
     ];
     dml.record_read(Some(&merge.condition).filter(|_| merge.not_matched_by_source.is_empty()), ReadFiles::Selected);
-    dml.commit("MERGE", Some(&merge.condition), Rewritten { removed: touched.files, written }, metrics).await.map(Some)
+    let removed = if marks_rows { Vec::new() } else { touched.files };
+    dml.commit("MERGE", Some(&merge.condition), Rewritten { removed, written }, metrics).await.map(Some)
 }
 
-/// The files that a MERGE rewrites.
+/// Writes the rows that the clauses make, and their change data.
+async fn write(
+    dml: &DmlTransaction<'_>,
+    queries: &Queries<'_>,
+    touched: &Touched,
+    rows: Option<Resolved>,
+    mut clauses: Clauses,
+) -> Result<Written, SparkError> {
+    let Some(rows) = rows else { return Ok(Written::default()) };
+    // Readers of the feed take the new files for inserts, unless there is change data.
+    let with_feed = dml.plan.after.has_feed() && !touched.files.is_empty();
+    let target = dml.unchecked_target()?;
+    clauses.repeats_first = touched.repeated_matches > 0;
+    let rows = dml.optimized(WriteInput::new(dml.session, &rows).await?)?;
+    let mut written = write_changed(rows, Some(clauses), target.clone(), with_feed).await?;
+    if with_feed && touched.repeated_matches > 0 {
+        let matched = queries.matched(dml.rows(Scan::of(&touched.files)).await?).await?;
+        written.change_data.extend(write_deletions(dml.session, matched, &target).await?);
+    }
+    written.counts.deleted = written.counts.deleted.saturating_sub(touched.repeated_matches);
+    Ok(written)
+}
+
+/// The files in which a MERGE may change rows.
 #[derive(Default)]
 struct Touched {
     files: Vec<Arc<DataFile>>,
@@ -143,7 +158,7 @@ async fn touched(
     // Without INSERT a file whose matched rows meet no condition can stay.
     let is_matched_only = !has(When::NotMatched) && !has(When::NotMatchedBySource);
     let changes = if is_matched_only { first_clause((1..).zip(clauses)) } else { number(1) };
-    let matches = queries.matches(dml.rows(Scan { only: None, with_file: true }).await?, changes).await?;
+    let matches = queries.matches(dml.rows(Scan { with_file: true, ..Scan::default() }).await?, changes).await?;
     let matched = dml.rows(Scan::of(&replace::files_at(&dml.table, &matches.files)?)).await?;
     let repeated_matches = queries.repeated_matches(matched, matches.pairs).await?;
     let deletes_all = clauses.first().is_some_and(|first| {
@@ -178,11 +193,6 @@ async fn join_condition(dml: &DmlTransaction<'_>, target: &Resolved, on: &Expr, 
         return on.clone();
     }
 
-    let mut partition = target.clone();
-    for column in partition.columns.iter_mut().filter(|c| !partition_by.iter().any(|name| same_name(name, &c.name))) {
-        column.name.clear();
-    }
-
     let mut selected = Expr::Literal(Literal::Boolean(false));
     for clause in clauses {
         let (mut pending, mut all) = (Vec::from_iter(&clause.condition), None);
@@ -193,8 +203,7 @@ async fn join_condition(dml: &DmlTransaction<'_>, target: &Resolved, on: &Expr, 
                 pending.extend(call.arguments.iter().rev());
                 continue;
             }
-            let alone = |rows| projected(rows, vec![conjunct.clone()]);
-            if dml.session.resolved_over(partition.clone(), alone).await.is_ok() {
+            if dml.selects_partitions(target.clone(), conjunct).await {
                 let and = |all| Expr::function("and", vec![all, conjunct.clone()]);
                 all = Some(all.map_or_else(|| conjunct.clone(), and));
             }

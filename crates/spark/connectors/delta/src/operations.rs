@@ -5,6 +5,7 @@ mod convert;
 mod describe;
 pub(crate) mod manifest;
 mod optimize;
+mod purge;
 pub(crate) mod restore;
 mod vacuum;
 
@@ -14,6 +15,9 @@ use andiron_store::Location;
 use andiron_tables::results::relation;
 use andiron_values::SparkError;
 use tokio::sync::RwLock;
+
+use crate::compaction::Cause;
+use crate::row_tracking::backfill;
 
 /// Keeps VACUUM, which holds it for reading, from deleting the files that a RESTORE of this process brings back.
 pub(crate) static REMOVED_FILES: RwLock<()> = RwLock::const_new(());
@@ -26,7 +30,10 @@ pub(super) async fn run(
     let (schema, rows) = match operation {
         TableOperation::History { limit } => describe::history(session, target, *limit).await?,
         TableOperation::Detail => describe::detail(session, target).await?,
-        TableOperation::Optimize { filters, z_order } => optimize::optimize(session, target, filters, z_order).await?,
+        TableOperation::Optimize { filters, z_order } => {
+            optimize::optimize(session, target, filters, z_order, Cause::Optimize).await?
+        }
+        TableOperation::Purge { filters } => optimize::optimize(session, target, filters, &[], Cause::Reorg).await?,
         TableOperation::Vacuum { retain_hours, is_dry_run } => {
             let _shared = REMOVED_FILES.read().await;
             vacuum::vacuum(session, target, *retain_hours, *is_dry_run).await?
@@ -40,7 +47,10 @@ pub(super) async fn run(
             return convert::convert(session, target, partition_columns).await.map(|()| None);
         }
         TableOperation::Generate { mode } => return manifest::generate(session, target, mode).await.map(|()| None),
-        TableOperation::Alter(change) => return alter::alter(session, target, change).await.map(|()| None),
+        TableOperation::Alter(change) => {
+            backfill::prepare(session, target, change).await?;
+            return alter::alter(session, target, change).await.map(|()| None);
+        }
     };
     relation(&schema, &rows).map(Some)
 }

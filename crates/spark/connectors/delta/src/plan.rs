@@ -16,6 +16,7 @@ use super::identity::{self, UsedValues};
 use super::operations::manifest;
 use super::options::writing;
 use super::properties::{self, IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
+use super::row_tracking::MaterializedColumns;
 use super::rules::{self, Rules};
 use super::target::Target;
 use super::transaction::FileChanges;
@@ -212,12 +213,15 @@ impl WritePlan {
             compression: compression.map(str::to_owned),
             folder: String::new(),
             files: Arc::clone(files),
+            materialized: None,
         })
     }
 
-    /// The target for rows that already satisfy the table's constraints.
+    /// The target for rows that already satisfy the table's constraints. They keep their row ids.
     pub(super) fn unchecked_target(&self, files: &Arc<NewFiles>, options: &Options) -> Result<Arc<Target>, SparkError> {
-        Ok(Arc::new(self.target(files, Rules::none(&self.arrow_schema()?), options)?))
+        let target = self.target(files, Rules::none(&self.arrow_schema()?), options)?;
+        let materialized = self.before.as_ref().map_or(Ok(None), MaterializedColumns::of)?;
+        Ok(Arc::new(Target { materialized, ..target }))
     }
 
     /// Whether files written for this plan are still valid after another writer's change of the metadata. That writer

@@ -95,6 +95,7 @@ const KNOWN: &[(&str, Kind)] = &[
     ("delta.randomizeFilePrefixes", Kind::Boolean),
     ("delta.randomPrefixLength", Kind::Integer(1, INT_MAX, "needs to be greater than 0.")),
     (CHECKPOINT_PROTECTION, LONG),
+    (super::row_tracking::SUSPENDED, Kind::Boolean),
     ("delta.sampleRetentionDuration", Kind::Interval),
     (TRANSACTION_RETENTION, Kind::Interval),
     (OTHER_FORMATS, Kind::OnlyEmpty),

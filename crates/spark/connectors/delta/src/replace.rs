@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use andiron_connector_api::connector::{ConnectorSession, TargetTable, WriteInput, count_rows};
-use andiron_connector_api::folders::unescaped;
 use andiron_plan::spec::Expr;
 use andiron_planner::Resolved;
 use andiron_tables::relations::{fails, filtered, holds};
@@ -25,7 +24,14 @@ pub(super) async fn rows(
     target: Option<&TargetTable>,
     scan: Scan,
 ) -> Result<Resolved, SparkError> {
-    target::rows(session, scan::table(session, table, scan).await?, target)
+    let internal = Vec::from_iter(scan.row_columns.iter().map(|column| column.name()).chain([target::FILE_COLUMN]));
+    let mut rows = target::rows(session, scan::table(session, table, scan).await?, target)?;
+    // A star after the table's name does not select these.
+    for column in rows.columns.iter_mut().filter(|column| internal.contains(&column.name.as_str())) {
+        column.qualifiers.clear();
+        column.plan_ids.clear();
+    }
+    Ok(rows)
 }
 
 /// The columns of a table without its rows, for resolving the expressions of a statement.
@@ -34,7 +40,7 @@ pub(super) async fn no_rows(
     table: &Table,
     target: &TargetTable,
 ) -> Result<Resolved, SparkError> {
-    rows(session, table, Some(target), Scan { only: Some(Vec::new()), with_file: false }).await
+    rows(session, table, Some(target), Scan::of(&[])).await
 }
 
 /// The files of a version that have a row for which the condition is true.
@@ -44,19 +50,16 @@ pub(super) async fn files_with(
     target: Option<&TargetTable>,
     condition: &Expr,
 ) -> Result<Vec<Arc<DataFile>>, SparkError> {
-    let all = rows(session, table, target, Scan { only: None, with_file: true }).await?;
+    let all = rows(session, table, target, Scan { with_file: true, ..Scan::default() }).await?;
     files_at(table, &target::files_with(session, all, condition).await?)
 }
 
 /// The files with these values of the file column.
 pub(super) fn files_at(table: &Table, urls: &HashSet<String>) -> Result<Vec<Arc<DataFile>>, SparkError> {
-    let urls: HashSet<String> = urls.iter().map(|url| unescaped(url)).collect();
-    let root = unescaped(table.table_url().as_str());
-    let root = root.trim_end_matches('/');
     let mut found = table.files()?.to_vec();
-    found.retain(|file| urls.contains(&format!("{root}/{}", file.unescaped_path())));
+    found.retain(|file| urls.contains(&file.url(table.table_url())));
     if found.len() != urls.len() {
-        return Err(SparkError::unsupported("changing rows of a table with files outside its folder"));
+        return Err(SparkError::unsupported("changing rows of a table that has a file under two paths"));
     }
     Ok(found)
 }
@@ -69,7 +72,7 @@ pub(super) async fn remaining_rows(
     files: &[Arc<DataFile>],
     condition: &Expr,
 ) -> Result<WriteInput, SparkError> {
-    let all = rows(session, table, target, Scan::of(files)).await?;
+    let all = rows(session, table, target, Scan::rewritten(files)).await?;
     WriteInput::new(session, &session.resolved_over(all, |all| filtered(all, fails(condition))).await?).await
 }
 

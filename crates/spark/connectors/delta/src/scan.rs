@@ -1,15 +1,16 @@
 //! Scans a version of a table, or some of its files.
 
 mod files;
+mod row_columns;
 mod skipping;
 mod statistics;
 
 use std::any::Any;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use andiron_connector_api::connector::{ConnectorSession, FileProperty};
-use andiron_files::parquet::listed::Planning;
+use andiron_files::parquet::listed::{self, Planning};
 use andiron_files::{IgnoredFiles, RebaseModes};
 use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_plan::spec::{StructField, StructType};
@@ -18,18 +19,21 @@ use andiron_tables::target::FILE_COLUMN;
 use andiron_values::datetime::Zone;
 use andiron_values::settings::IGNORE_MISSING_FILES;
 use andiron_values::{Options, SparkError, types};
-use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
 use datafusion::catalog::{Session as PlanSession, TableProvider};
-use datafusion::common::Result as DataFusionResult;
+use datafusion::common::{Result as DataFusionResult, project_schema};
 use datafusion::datasource::TableType;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown};
 use serde_json::Value;
 
 pub(super) use self::files::{FileRows, FileScan, Reader};
+pub(super) use self::row_columns::RowColumn;
+use self::row_columns::RowColumns;
 use super::data_file::DataFile;
 use super::log::Table;
 use super::partition_values::is_utc;
 use super::reads::version_of;
+use super::row_tracking::MaterializedColumns;
 
 #[derive(Debug, Default)]
 pub(super) struct Scan {
@@ -37,11 +41,23 @@ pub(super) struct Scan {
     pub(super) only: Option<Vec<Arc<DataFile>>>,
     /// Appends [`FILE_COLUMN`].
     pub(super) with_file: bool,
+    /// Appends those of these columns that the table has.
+    pub(super) row_columns: Vec<RowColumn>,
 }
 
 impl Scan {
     pub(super) fn of(files: &[Arc<DataFile>]) -> Self {
-        Self { only: Some(files.to_vec()), with_file: false }
+        Self { only: Some(files.to_vec()), ..Self::default() }
+    }
+
+    /// For rows that are written again.
+    pub(super) fn rewritten(files: &[Arc<DataFile>]) -> Self {
+        Self::of(files).with(RowColumn::TRACKED)
+    }
+
+    pub(super) fn with(mut self, columns: [RowColumn; 2]) -> Self {
+        self.row_columns.extend(columns);
+        self
     }
 }
 
@@ -76,6 +92,7 @@ pub(super) async fn for_query(
 struct VersionScan {
     table: Table,
     rows: FileScan,
+    row_columns: RowColumns,
     /// A transaction of the same statement depends on what is scanned.
     is_tracked: bool,
 }
@@ -99,7 +116,28 @@ impl VersionScan {
 
         let rows = FileScan { reader, files, schema: Arc::new(Schema::new(columns)), file_column: None };
         let rows = if scan.with_file { with_file_column(&rows) } else { rows };
-        Ok(Self { table: table.clone(), rows, is_tracked: false })
+        let mut version = Self { table: table.clone(), rows, row_columns: RowColumns::default(), is_tracked: false };
+        for column in &scan.row_columns {
+            version = version.with_row_column(*column, column.name())?.unwrap_or(version);
+        }
+        Ok(version)
+    }
+
+    /// None if the table does not have the column.
+    fn with_row_column(&self, column: RowColumn, name: &str) -> Result<Option<Self>, SparkError> {
+        let materialized = MaterializedColumns::of(self.table.state()?)?;
+        let mut scan = self.clone();
+        let Some(field) = scan.row_columns.add(column, name, materialized.as_ref())? else { return Ok(None) };
+        scan.rows.schema = appended(&self.rows.schema, field);
+        if self.row_columns.is_empty() {
+            let numbers: HashMap<_, i64> = self.table.files()?.iter().map(|file| &file.path).zip(0..).collect();
+            let with_constants = |rows: &FileRows| FileRows {
+                constants: row_columns::constants(&rows.file, numbers.get(&rows.file.path).copied()),
+                ..rows.clone()
+            };
+            scan.rows.files = self.rows.files.iter().map(with_constants).collect();
+        }
+        Ok(Some(scan))
     }
 
     fn of(table: &dyn TableProvider) -> Option<&Self> {
@@ -134,7 +172,16 @@ impl VersionScan {
 
         let mut planning = Planning::of_query(state, filters, limit);
         planning.trusts_counts &= self.rows.reader.ignored == IgnoredFiles::default();
-        self.rows.plan_files(skipping::select(&self.rows, state, filters), state, projection, filters, planning)
+        let files = skipping::select(&self.rows, state, filters);
+        if self.row_columns.is_empty() {
+            return self.rows.plan_files(files, state, projection, filters, planning);
+        }
+        Box::pin(async move {
+            let output = project_schema(&self.rows.schema, projection)?;
+            let inputs = self.row_columns.inputs(&output);
+            let scan = listed::plan(&self.rows, files, inputs, state, filters, planning).await?;
+            self.row_columns.computed(scan, &output, state)
+        })
     }
 }
 
@@ -161,9 +208,13 @@ fn arrow_column(column: &StructField) -> Result<Field, SparkError> {
     Ok(Field::new(&column.name, types::to_arrow(&column.data_type)?, column.nullable).with_metadata(metadata))
 }
 
+fn appended(schema: &Schema, field: FieldRef) -> SchemaRef {
+    Arc::new(Schema::new(Vec::from_iter(schema.fields().iter().cloned().chain([field]))))
+}
+
 fn with_file_column(rows: &FileScan) -> FileScan {
     let file = Arc::new(Field::new(FILE_COLUMN, DataType::Utf8View, false));
-    let schema = Arc::new(Schema::new(Vec::from_iter(rows.schema.fields().iter().cloned().chain([file]))));
+    let schema = appended(&rows.schema, file);
     FileScan { schema, file_column: Some(FILE_COLUMN.to_owned()), ..rows.clone() }
 }
 
@@ -186,11 +237,21 @@ pub(super) fn input_files(table: &dyn TableProvider) -> Option<Vec<String>> {
     Some(files.iter().map(|rows| reader.url_of(&rows.file)).collect())
 }
 
-/// The same rows with the URL of their file in the last column; none if the table is not a Delta table.
+/// The same rows with the property in the last column; none if the table is not a Delta table.
 pub(super) async fn with_file_property(
     table: &dyn TableProvider,
     property: FileProperty,
+    name: &str,
 ) -> Result<Option<Arc<dyn TableProvider>>, SparkError> {
+    let row_column = match property {
+        FileProperty::Column("_metadata.row_index") => Some(RowColumn::Index),
+        FileProperty::Column("_metadata.row_id") => Some(RowColumn::Id),
+        FileProperty::Column("_metadata.row_commit_version") => Some(RowColumn::CommitVersion),
+        _ => None,
+    };
+    if let Some((scan, column)) = VersionScan::of(table).zip(row_column) {
+        return Ok(scan.with_row_column(column, name)?.map(|scan| Arc::new(scan) as _));
+    }
     let with_file: Arc<dyn TableProvider> = match (VersionScan::of(table), (table as &dyn Any).downcast_ref()) {
         (Some(scan), _) => Arc::new(VersionScan { rows: with_file_column(&scan.rows), ..scan.clone() }),
         (_, Some(feed)) => Arc::new(with_file_column(feed)),

@@ -10,6 +10,7 @@ use arrow::datatypes::SchemaRef;
 use datafusion::common::Result as DataFusionResult;
 use serde::{Deserialize, Serialize};
 
+use super::row_tracking::MaterializedColumns;
 use super::rules::{Rules, RulesSpec};
 
 /// The location, schema and rules of the files to write.
@@ -26,6 +27,14 @@ pub(super) struct Target {
     /// A subdirectory of the table with a trailing slash; empty for data files.
     pub(super) folder: String,
     pub(super) files: Arc<NewFiles>,
+    /// The further columns of rewritten rows, if the table tracks its rows.
+    pub(super) materialized: Option<MaterializedColumns>,
+}
+
+impl Target {
+    pub(super) fn with_materialized(&self, columns: &SchemaRef) -> SchemaRef {
+        self.materialized.as_ref().map_or_else(|| Arc::clone(columns), |names| names.appended_to(columns))
+    }
 }
 
 /// A [`Target`] for a worker.
@@ -39,6 +48,7 @@ pub(super) struct TargetSpec {
     rules: RulesSpec,
     compression: Option<String>,
     folder: String,
+    materialized: Option<MaterializedColumns>,
 }
 
 impl TargetSpec {
@@ -53,13 +63,14 @@ impl TargetSpec {
             rules: RulesSpec::of(&target.rules, encoder)?,
             compression: target.compression.clone(),
             folder: target.folder.clone(),
+            materialized: target.materialized.clone(),
         })
     }
 
     pub(super) fn decode(self, decoder: &Decoder<'_>) -> Result<Target, SparkError> {
-        let Self { root, tag, schema, stored, partition_by, rules, compression, folder } = self;
+        let Self { root, tag, schema, stored, partition_by, rules, compression, folder, materialized } = self;
         let (schema, stored, rules) = (decoder.schema(schema)?, decoder.schema(stored)?, rules.decode(decoder)?);
         let files = Arc::new(NewFiles::with_tag(root, tag));
-        Ok(Target { schema, stored, partition_by, rules, compression, folder, files })
+        Ok(Target { schema, stored, partition_by, rules, compression, folder, files, materialized })
     }
 }

@@ -32,6 +32,7 @@ use super::properties::{
     IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION, IsolationLevel, Properties,
 };
 use super::reads::{self, Predicate, Read, ReadFiles};
+use super::row_tracking::{self, RowIds};
 use super::{NAME, Txn, checkpoint, clustering, features, options};
 
 /// The field of `commitInfo` with the query and the batch.
@@ -54,11 +55,25 @@ pub(super) struct FileChanges {
     pub(super) keeps_rows: bool,
 }
 
+impl FileChanges {
+    fn is_empty(&self) -> bool {
+        self.removed.is_empty() && self.added.is_empty() && self.change_data.is_empty()
+    }
+}
+
 /// A log entry that is ready to be committed.
 struct Entry {
     content: Vec<u8>,
+    /// All but `commitInfo`.
+    actions: Vec<Value>,
     /// For a local table: a synced file with a temporary name, and the log's directory.
     staged: Option<(StagedFile, PathBuf)>,
+}
+
+impl Entry {
+    fn committed(self, version: u64) -> Committed {
+        Committed { commit: CommitDigest::new(version, Some(&self.content)), actions: self.actions }
+    }
 }
 
 /// One change of a table.
@@ -232,9 +247,8 @@ impl<'a> Transaction<'a> {
         let runtime = self.session.context().runtime_env();
         changes.removed.iter().flat_map(|file| file.location(&root)).for_each(|file| forget_footer(&file, &runtime));
 
-        let mut actions = self.actions(changes);
         let may_skip = !operation.is_always_committed && options::skips_empty_commits(self.session);
-        if may_skip && actions.is_empty() && plan.actions().is_empty() {
+        if may_skip && self.txn.is_none() && changes.is_empty() && plan.actions().is_empty() {
             return Ok(None);
         }
 
@@ -253,29 +267,37 @@ impl<'a> Transaction<'a> {
             removed: changes.removed.iter().map(|file| file.unescaped_path()).collect(),
             app_id: self.txn.as_ref().map(|txn| txn.app_id.as_str()),
             must_create: operation.must_create,
+            row_ids: RowIds::read(&self.table, plan, changes).await?,
         };
         self.check_earlier_commits(&checker).await?;
-        let commit = self.write_commit(&mut checker, operation, &actions).await?;
+        let committed = self.write_commit(&mut checker, operation, changes).await?;
 
         self.table.log.sync().await?;
         // Fails only if no stream reads a Delta table.
         let _ = COMMITS.send(checker.plan.after.id().into());
-        checkpoint::after_commit(&self.table, &checker.plan.after, commit.version).await;
+        checkpoint::after_commit(&self.table, &checker.plan.after, committed.commit.version).await;
         manifest::after_commit(&self.table.log, plan, changes).await?;
-        actions.extend(checker.plan.actions());
-        Ok(Some(Committed { commit, actions }))
+        Ok(Some(committed))
     }
 
     /// The actions other than `commitInfo`, `protocol` and `metaData`.
-    fn actions(&self, changes: &FileChanges) -> Vec<Value> {
+    async fn actions(
+        &self,
+        checker: &ConflictChecker<'_>,
+        changes: &FileChanges,
+        version: u64,
+    ) -> Result<Vec<Value>, SparkError> {
+        let (added, high_water_mark) =
+            checker.row_ids.assign(&self.table, &checker.plan.after, changes, version).await?;
         let now_ms = now_ms();
         let is_data_change = !changes.keeps_rows;
         let txn = |txn: &Txn| json!({"txn": {"appId": txn.app_id, "version": txn.version, "lastUpdated": now_ms}});
         let mut actions: Vec<_> = self.txn.iter().map(txn).collect();
         actions.extend(changes.removed.iter().map(|file| commit::remove(file, is_data_change, now_ms)));
-        actions.extend(changes.added.iter().map(|file| commit::add(file, is_data_change)));
+        actions.extend(added.iter().map(|file| commit::add(file, is_data_change)));
         actions.extend(changes.change_data.iter().map(commit::change));
-        actions
+        actions.extend(high_water_mark);
+        Ok(actions)
     }
 
     /// Checks the commits between the resolution of the statement's queries and the start of the transaction.
@@ -293,8 +315,8 @@ impl<'a> Transaction<'a> {
         &self,
         checker: &mut ConflictChecker<'_>,
         operation: &Operation,
-        actions: &[Value],
-    ) -> Result<CommitDigest, SparkError> {
+        changes: &FileChanges,
+    ) -> Result<Committed, SparkError> {
         let first = self.table.version().map_or(0, |version| version + 1);
         let start_ms = now_ms();
         let retries_max = options::commit_retries_max(self.session);
@@ -306,14 +328,14 @@ impl<'a> Transaction<'a> {
         }
 
         let mut version = first;
-        let mut entry = self.stage(checker, operation, actions, version, self.files.unsynced()).await?;
+        let mut entry = self.stage(checker, operation, changes, version, self.files.unsynced()).await?;
 
         for attempt in 0..=retries_max {
             self.check_table_exists().await?;
             self.note_table(&checker.plan, version).await?;
             self.session.conf().check_lease().await?;
             if self.publish(&entry, version).await? {
-                return Ok(CommitDigest::new(version, Some(&entry.content)));
+                return Ok(entry.committed(version));
             }
             if attempt == retries_max {
                 break;
@@ -321,12 +343,14 @@ impl<'a> Transaction<'a> {
             tokio::time::sleep(backoff(attempt)).await;
 
             let taken = version;
-            let mut is_stale = has_in_commit_timestamps(&checker.plan) || checker.plan.changes_definition();
+            let mut is_stale = has_in_commit_timestamps(&checker.plan)
+                || checker.plan.changes_definition()
+                || row_tracking::assigns_ids(&checker.plan.after);
             while let Some(winner) = WinningCommit::read(&self.table.log, version).await? {
                 // NFS, or an object store after a retry, can report a file as existing that it has just created.
                 if winner.info["txnId"] == self.id.as_str() {
                     self.files.keep();
-                    return Ok(CommitDigest::new(version, Some(&entry.content)));
+                    return Ok(entry.committed(version));
                 }
                 self.files.set_in_doubt(false);
                 if self.excludes(&winner) {
@@ -340,10 +364,10 @@ impl<'a> Transaction<'a> {
                 return Err(concurrent_write());
             }
             if is_stale {
-                entry = self.stage(checker, operation, actions, version, BTreeSet::new()).await?;
+                entry = self.stage(checker, operation, changes, version, BTreeSet::new()).await?;
             }
         }
-        Err(retries_exceeded(retries_max + 1, [first, version], actions.len() + 1, now_ms() - start_ms))
+        Err(retries_exceeded(retries_max + 1, [first, version], entry.actions.len() + 1, now_ms() - start_ms))
     }
 
     /// Lets a later rewind find the table, if the statement is part of a job's query.
@@ -393,16 +417,20 @@ impl<'a> Transaction<'a> {
         &self,
         checker: &ConflictChecker<'_>,
         operation: &Operation,
-        actions: &[Value],
+        changes: &FileChanges,
         version: u64,
         referred: BTreeSet<PathBuf>,
     ) -> Result<Entry, SparkError> {
         let mut plan = checker.plan.clone();
         plan.set_version(version);
+        row_tracking::name_columns(&mut plan)?;
         let mut info = operation.info(self.table.version(), now_ms());
         info["isolationLevel"] = checker.isolation.name().into();
         info["isBlindAppend"] = checker.is_blind_append().into();
         info["txnId"] = self.id.as_str().into();
+        if row_tracking::is_enabled(&plan.after) {
+            info["tags"][row_tracking::PRESERVED] = "true".into();
+        }
         if let Some(writes) = self.session.statement().writes() {
             info[BATCH_TAG] = json!({"queryId": writes.query_id(), "batchId": writes.batch()});
         }
@@ -426,15 +454,17 @@ impl<'a> Transaction<'a> {
             }
         }
 
+        let mut actions = plan.actions();
+        actions.extend(self.actions(checker, changes, version).await?);
         // The protocol requires `commitInfo` to be first if it has an in-commit timestamp.
-        let head: Vec<Value> = [json!({ "commitInfo": info })].into_iter().chain(plan.actions()).collect();
-        let text: String = head.iter().chain(actions).map(|action| action.to_string() + "\n").collect();
+        let head = [json!({ "commitInfo": info })];
+        let text: String = head.iter().chain(&actions).map(|action| action.to_string() + "\n").collect();
         let content = text.into_bytes();
-        let Some(root) = self.table.log.local() else { return Ok(Entry { content, staged: None }) };
+        let Some(root) = self.table.log.local() else { return Ok(Entry { content, actions, staged: None }) };
 
         let directory = root.join(log::DIRECTORY);
         let staged = StagedFile::new(&directory.join(log::commit_name(version)), content.clone(), referred).await?;
-        Ok(Entry { content, staged: Some((staged, directory)) })
+        Ok(Entry { content, actions, staged: Some((staged, directory)) })
     }
 
     /// The in-commit timestamp of the version before this one, or else the time of its file.

@@ -4,7 +4,7 @@ use andiron_connector_api::connector::{ConnectorSession, RowCounts, TargetTable,
 use andiron_plan::spec::Expr;
 use andiron_tables::assignments::{Action, update_items, updated};
 use andiron_tables::relations::{always, filtered};
-use andiron_values::SparkError;
+use andiron_values::{SparkError, settings};
 
 use super::clause::{Clause, Clauses};
 use super::dialect::DeltaDialect;
@@ -13,7 +13,7 @@ use super::files::write_changed;
 use super::properties::Properties;
 use super::reads::ReadFiles;
 use super::replace;
-use super::scan::Scan;
+use super::scan::{RowColumn, Scan};
 
 /// Assigns new values to columns and fields in the rows that match the condition, or in all rows. Returns none if the
 /// session's `txnVersion` is already committed.
@@ -34,15 +34,22 @@ pub(super) async fn update(
     let Some(mut dml) = DmlTransaction::begin(session, target_table, table, plan, None).await? else { return Ok(None) };
     Properties::of(&dml.plan.after).check_removable()?;
     dml.record_read(condition, ReadFiles::Removed);
-    let removed = replace::files_with(session, &dml.table, Some(target_table), &chosen).await?;
-    let mut rewritten = Rewritten { removed, ..Rewritten::default() };
+    let files = replace::files_with(session, &dml.table, Some(target_table), &chosen).await?;
+    let mut rewritten = Rewritten::default();
 
-    if !rewritten.removed.is_empty() {
-        let rows = dml.rows(Scan::of(&rewritten.removed)).await?;
-        let rows =
-            WriteInput::new(session, &updated(session, rows, &target_table.alias, &chosen, &items).await?).await?;
-
-        let clauses = Clauses::new(&dml.plan, vec![clause])?;
+    if !files.is_empty() {
+        let mut clauses = Clauses::new(&dml.plan, vec![clause])?;
+        clauses.marks_rows = condition.is_some() && dml.marks_rows(settings::DELTA_UPDATE_VECTORS);
+        let scan = Scan::rewritten(&files);
+        let rows = if clauses.marks_rows {
+            let all = dml.rows(scan.with(RowColumn::POSITION)).await?;
+            let matching = session.resolved_over(all, |rows| filtered(rows, chosen)).await?;
+            updated(session, matching, &target_table.alias, &always(), &items).await?
+        } else {
+            rewritten.removed = files;
+            updated(session, dml.rows(scan).await?, &target_table.alias, &chosen, &items).await?
+        };
+        let rows = WriteInput::new(session, &rows).await?;
         rewritten.written =
             write_changed(dml.optimized(rows)?, Some(clauses), dml.unchecked_target()?, dml.plan.after.has_feed())
                 .await?;

@@ -106,7 +106,10 @@ pub async fn updated(
     let numbered = Expr::function("if", vec![holds(condition), number(1), number(COPY)]).alias(CLAUSE);
     let is_chosen = Expr::function("==", vec![Expr::attribute([CLAUSE]), number(1)]);
     let values = items.iter().map(|item| only_if(is_chosen.clone(), item.value.clone()));
-    let old = rows.columns.iter().map(|column| Expr::attribute([alias, &column.name]));
+    let old = rows.columns.iter().map(|column| match column.qualifiers.is_empty() {
+        true => Expr::attribute([&column.name]),
+        false => Expr::attribute([alias, &column.name]),
+    });
     let all = [Expr::attribute([CLAUSE])].into_iter().chain(values).chain(old).collect();
     session.resolved_over(rows, |rows| projected(extended(rows, [numbered]), all)).await
 }

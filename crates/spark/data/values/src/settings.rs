@@ -189,6 +189,10 @@ constants! {
     DELTA_AUTO_COMPACT_BYTES_MAX: i64 = "spark.databricks.delta.autoCompact.maxFileSize";
     DELTA_OPTIMIZE_BYTES_MIN: i64 = "spark.databricks.delta.optimize.minFileSize";
     DELTA_OPTIMIZE_BYTES_MAX: i64 = "spark.databricks.delta.optimize.maxFileSize";
+    DELTA_DELETED_ROWS_RATIO_MAX: f64 = "spark.databricks.delta.optimize.maxDeletedRowsRatio";
+    DELTA_DELETE_VECTORS: bool = "spark.databricks.delta.delete.deletionVectors.persistent";
+    DELTA_UPDATE_VECTORS: bool = "spark.databricks.delta.update.deletionVectors.persistent";
+    DELTA_MERGE_VECTORS: bool = "spark.databricks.delta.merge.deletionVectors.persistent";
     DELTA_RETENTION_CHECK: bool = "spark.databricks.delta.retentionDurationCheck.enabled";
     DELTA_VACUUM_LOGGING: Option<bool> = "spark.databricks.delta.vacuum.logging.enabled";
     DELTA_TIME_TRAVEL_IN_NAMES: bool = "spark.databricks.delta.timeTravel.resolveOnIdentifier.enabled";

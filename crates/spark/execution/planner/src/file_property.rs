@@ -14,7 +14,7 @@ pub enum FileProperty {
     BlockStart,
     /// The size of the file.
     BlockLength,
-    /// One of [`FileProperty::COLUMNS`], whose type the table decides.
+    /// One of [`FileProperty::COLUMNS`] or [`FileProperty::ROW_FIELDS`], whose type the table decides.
     Column(&'static str),
 }
 
@@ -24,6 +24,9 @@ impl FileProperty {
     /// The metadata columns of Iceberg's tables, which a query gets only by their names.
     pub const COLUMNS: [&str; 7] =
         ["_file", "_pos", "_spec_id", "_partition", "_deleted", "_row_id", "_last_updated_sequence_number"];
+
+    /// The fields of `_metadata` that differ between the rows of a file.
+    pub const ROW_FIELDS: [&str; 3] = ["_metadata.row_index", "_metadata.row_id", "_metadata.row_commit_version"];
 
     pub const fn function(self) -> &'static str {
         match self {

@@ -11,7 +11,7 @@ use andiron_values::datetime::Zone;
 use andiron_values::{SparkError, settings};
 use parking_lot::Mutex;
 
-use super::{Compaction, FileSizes};
+use super::{Cause, Compaction, FileSizes};
 use crate::cached::CachedSnapshot;
 use crate::commit::TableState;
 use crate::data_file::DataFile;
@@ -128,7 +128,7 @@ impl AutoCompaction {
             let Some(candidate) = candidates.remove(&key) else { continue };
             let mut small = files.iter().filter(|file| self.sizes.is_small(file)).count() as i64;
             if small >= candidate.files_min {
-                let own = self.sizes.bins(files);
+                let own = self.sizes.bins(session, files);
                 small -= own.iter().map(|bin| bin.len() as i64 - 1).sum::<i64>();
                 bins.extend(own);
                 predicates.extend(candidate.predicate);
@@ -138,7 +138,8 @@ impl AutoCompaction {
 
         let predicates = Vec::from_iter(predicates.into_iter().reduce(|all, next| format!("({all} OR {next})")));
         let cluster_by = clustering::columns(&table, &plan.after).await?;
-        let compaction = Compaction { bins: &bins, predicates, z_order: &[], cluster_by: &cluster_by, is_auto: true };
+        let compaction =
+            Compaction { bins: &bins, predicates, z_order: &[], cluster_by: &cluster_by, cause: Cause::Auto };
         compaction.run(session, &table, &plan, transaction).await?;
 
         let mut counts = SMALL_FILES.lock();

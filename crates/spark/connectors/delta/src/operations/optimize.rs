@@ -1,4 +1,5 @@
-//! OPTIMIZE: rewrites the small files of each partition as larger ones, or all its files in Z-order.
+//! OPTIMIZE: rewrites the small files of each partition as larger ones, or all its files in Z-order. REORG differs
+//! only in the files that it selects.
 
 use std::sync::Arc;
 
@@ -7,10 +8,10 @@ use andiron_plan::spec::walk::map_children;
 use andiron_plan::spec::{Expr, NameParts};
 use andiron_plan::sql;
 use andiron_values::datetime::now_ms;
-use andiron_values::{Exception, SparkError, settings};
+use andiron_values::{Exception, Options, SparkError, settings};
 use serde_json::{Value, json};
 
-use crate::compaction::{Compaction, FileSizes};
+use crate::compaction::{Cause, Compaction, FileSizes};
 use crate::conflicts::WinningCommit;
 use crate::data_file::DataFile;
 use crate::log::Table;
@@ -25,6 +26,7 @@ pub(super) async fn optimize(
     target: &TargetTable,
     filters: &[String],
     z_order: &[NameParts],
+    cause: Cause,
 ) -> Result<(String, Vec<Value>), SparkError> {
     let start_ms = now_ms();
     let (table, plan) = dml::open(session, target).await?;
@@ -34,20 +36,27 @@ pub(super) async fn optimize(
     z_order.iter().try_for_each(|name| check_z_order(&plan, name))?;
 
     let considered: usize = partitions.iter().map(Vec::len).sum();
-    if !cluster_by.is_empty() && is_just_optimized(&table).await? {
+    if cause != Cause::Reorg && !cluster_by.is_empty() && is_just_optimized(&table).await? {
         partitions.clear();
     }
+    let transaction = Transaction::begin_plain(session, &table).await?;
+    let data = plan.unchecked_target(transaction.files(), &Options::default())?;
     let (mut bins, mut partitions_optimized) = (Vec::new(), 0);
     for files in partitions {
-        let own =
-            if z_order.is_empty() && cluster_by.is_empty() { file_sizes(session).bins(files) } else { vec![files] };
+        let own = if cause == Cause::Reorg {
+            file_sizes(session).packed(super::purge::select(&table, &data, files).await?)
+        } else if z_order.is_empty() && cluster_by.is_empty() {
+            file_sizes(session).bins(session, files)
+        } else {
+            vec![files]
+        };
         partitions_optimized += usize::from(!own.is_empty());
         bins.extend(own);
     }
 
     let predicates = filters.iter().map(|filter| session.expression_text(&unresolved(filter))).collect();
-    let compaction = Compaction { bins: &bins, predicates, z_order, cluster_by: &cluster_by, is_auto: false };
-    let added = compaction.run(session, &table, &plan, Transaction::begin_plain(session, &table).await?).await?;
+    let compaction = Compaction { bins: &bins, predicates, z_order, cluster_by: &cluster_by, cause };
+    let added = compaction.run(session, &table, &plan, transaction).await?;
 
     let removed = bins.concat();
     let removed_sizes: Vec<i64> = removed.iter().map(|file| file.size.cast_signed()).collect();
@@ -67,6 +76,7 @@ pub(super) async fn optimize(
         "numFilesSkippedToReduceWriteAmplification": 0, "numBytesSkippedToReduceWriteAmplification": 0,
         "startTimeMs": start_ms, "endTimeMs": now_ms(),
         "totalClusterParallelism": session.partitions(), "totalScheduledTasks": bins.len(),
+        "deletionVectorStats": vector_stats(&removed),
         "numTableColumns": columns, "numTableColumnsWithStats": columns.min(crate::stats::COLUMNS_MAX),
     });
     Ok((result_schema(), vec![json!({"path": super::shown(&table.log.root()), "metrics": metrics})]))
@@ -154,6 +164,12 @@ fn check_z_order(plan: &WritePlan, name: &NameParts) -> Result<(), SparkError> {
 fn file_sizes(session: &dyn ConnectorSession) -> FileSizes {
     let size = |setting| options::file_bytes(session.conf().value(setting));
     FileSizes { small: size(settings::DELTA_OPTIMIZE_BYTES_MIN), merged: size(settings::DELTA_OPTIMIZE_BYTES_MAX) }
+}
+
+fn vector_stats(removed: &[Arc<DataFile>]) -> Option<Value> {
+    let vectors = dml::vector_count(removed);
+    let rows: u64 = removed.iter().map(|file| file.deleted_records()).sum();
+    (vectors > 0).then(|| json!({"numDeletionVectorsRemoved": vectors, "numDeletionVectorRowsRemoved": rows}))
 }
 
 fn size_stats(sizes: &[i64]) -> Value {

@@ -10,7 +10,7 @@ use andiron_values::{SparkError, settings};
 use serde_json::{Map, Value};
 
 use crate::commit::Operation;
-use crate::data_file::{DataFile, DeletionVector};
+use crate::data_file::DataFile;
 use crate::history::{History, parse_timestamp_ms};
 use crate::log::Table;
 use crate::properties::{IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
@@ -108,13 +108,10 @@ async fn version_of(
     })
 }
 
-/// The files that are not among the others. A file with another deletion vector is another file.
+/// The files that are not among the others.
 pub(crate) fn without(files: &[Arc<DataFile>], others: &[Arc<DataFile>]) -> Vec<Arc<DataFile>> {
-    fn key(file: &DataFile) -> (String, Option<(&str, Option<usize>)>) {
-        (file.unescaped_path(), file.deletion_vector.as_ref().map(DeletionVector::id))
-    }
-    let others: HashSet<_> = others.iter().map(|file| key(file)).collect();
-    files.iter().filter(|file| !others.contains(&key(file))).cloned().collect()
+    let others: HashSet<_> = others.iter().map(|file| file.key()).collect();
+    files.iter().filter(|file| !others.contains(&file.key())).cloned().collect()
 }
 
 async fn check_present(

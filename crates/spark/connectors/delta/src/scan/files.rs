@@ -74,15 +74,7 @@ impl Reader {
     }
 
     pub(super) fn url_of(&self, file: &DataFile) -> String {
-        self.url.join(&file.path).map_or_else(|_| file.path.clone(), String::from)
-    }
-
-    /// A path that leaves the table's directory is resolved as a URL.
-    fn locate(&self, file: &DataFile) -> Result<Location, SparkError> {
-        if file.path.starts_with('/') || file.path.split('/').any(|part| matches!(part, "." | "..")) {
-            return DataFile { path: self.url_of(file), ..DataFile::default() }.location(&self.root);
-        }
-        file.location(&self.root)
+        file.url(&self.url)
     }
 
     pub(super) fn physical<'a>(&'a self, column: &'a FieldRef) -> &'a FieldRef {
@@ -103,7 +95,8 @@ impl Reader {
     /// Finds the file and the rows to read in it. None if it cannot be read and that is ignored.
     async fn open(&self, rows: &FileRows) -> Result<Option<OpenedFile>, SparkError> {
         let FileRows { file, only, .. } = rows;
-        let (location, has_vector) = (self.locate(file)?, file.deletion_vector.is_some() || only.is_some());
+        let (location, has_vector) =
+            (file.resolved_location(&self.root, &self.url)?, file.deletion_vector.is_some() || only.is_some());
         let (mut size, mut count) = (file.size, file.num_records());
 
         // The deletion vector of a missing file may be gone too.
@@ -235,8 +228,10 @@ impl ListedFiles for FileScan {
         self.reader.physical(column)
     }
 
-    fn empty_scan(&self, stored: Vec<FieldRef>, constants: Vec<FieldRef>) -> Result<ParquetScan, SparkError> {
-        let table = TableSchema::builder(Arc::new(Schema::new(stored))).with_table_partition_cols(constants).build();
+    fn empty_scan(&self, mut stored: Vec<FieldRef>, constants: Vec<FieldRef>) -> Result<ParquetScan, SparkError> {
+        let positions = super::row_columns::take_virtual(&mut stored);
+        let table = TableSchema::builder(Arc::new(Schema::new(stored))).with_table_partition_cols(constants);
+        let table = table.with_virtual_columns(positions).build();
         let mut scan = ParquetScan::matching(table, self.reader.matching.clone());
         scan.ignored = self.reader.ignored;
         scan.rebase = Some(self.reader.rebase);

@@ -44,7 +44,7 @@ pub(super) async fn widen(
     transaction.record_read(Predicate::All, ReadFiles::Removed);
 
     let files = table.files()?;
-    let rows = replace::rows(session, &table, None, Scan::of(files)).await?;
+    let rows = replace::rows(session, &table, None, Scan::rewritten(files)).await?;
     let (rows, mut copies) = with_rescued(session, rows, &plan.schema, &wide).await?;
     mapping::strip_metadata(&mut copies, false);
     wide.fields.append(&mut copies.fields);

@@ -126,8 +126,27 @@ impl Queries<'_> {
 
     /// Like [`Self::inserted`], for all clauses and the rows of the files to rewrite.
     pub async fn merged(&self, clauses: &[WhenClause], target: Resolved) -> Result<Resolved, SparkError> {
+        self.outer_join(clauses, target, true).await
+    }
+
+    /// Like [`Self::merged`], but it may leave out rows that do not change.
+    pub async fn changed(&self, clauses: &[WhenClause], target: Resolved) -> Result<Resolved, SparkError> {
+        self.outer_join(clauses, target, clauses.iter().any(|clause| clause.when == When::NotMatchedBySource)).await
+    }
+
+    async fn outer_join(
+        &self,
+        clauses: &[WhenClause],
+        target: Resolved,
+        keeps_target: bool,
+    ) -> Result<Resolved, SparkError> {
         let inserts = clauses.iter().any(|clause| clause.when == When::NotMatched);
-        let kind = if inserts { JoinKind::FullOuter } else { JoinKind::LeftOuter };
+        let kind = match (keeps_target, inserts) {
+            (true, true) => JoinKind::FullOuter,
+            (true, false) => JoinKind::LeftOuter,
+            (false, true) => JoinKind::RightOuter,
+            (false, false) => JoinKind::Inner,
+        };
         let sides = [qualified(target, TARGET), self.source()];
         let rows = self.session.resolved_over_all(sides, |[target, source]| {
             self.join(

@@ -13,6 +13,10 @@ pub enum TableOperation {
         filters: Vec<String>,
         z_order: Vec<NameParts>,
     },
+    /// REORG with APPLY (PURGE).
+    Purge {
+        filters: Vec<String>,
+    },
     Vacuum {
         retain_hours: Option<f64>,
         is_dry_run: bool,
@@ -35,6 +39,7 @@ impl TableOperation {
             Self::History { .. } => "DESCRIBE HISTORY",
             Self::Detail => "DESCRIBE DETAIL",
             Self::Optimize { .. } => "OPTIMIZE",
+            Self::Purge { .. } => "REORG",
             Self::Vacuum { .. } => "VACUUM",
             Self::Restore(_) => "RESTORE",
             Self::Convert { .. } => "CONVERT TO DELTA",

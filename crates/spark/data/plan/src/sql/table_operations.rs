@@ -25,7 +25,7 @@ impl Parser<'_> {
             self.expect("FOR TABLE")?;
             (self.dotted_name()?, TableOperation::Generate { mode })
         } else if self.eat("REORG TABLE") {
-            return self.reorganization().map(Some);
+            self.reorganization()?
         } else {
             return Ok(None);
         };
@@ -85,16 +85,17 @@ impl Parser<'_> {
         Ok((table, TableOperation::Convert { partition_columns: StructType::new(columns) }))
     }
 
-    fn reorganization(&mut self) -> Parsed<Statement> {
-        self.dotted_name()?;
-        self.after("WHERE", Self::expression)?;
+    fn reorganization(&mut self) -> Operation {
+        let table = self.dotted_name()?;
+        let filters = Vec::from_iter(self.after("WHERE", Self::expression_text)?);
         self.expect("APPLY (")?;
         if !self.eat("PURGE") {
             self.expect("UPGRADE UNIFORM ( ICEBERG_COMPAT_VERSION =")?;
             self.number::<u32>()?;
             self.expect(")")?;
+            self.refuse("REORG with UPGRADE UNIFORM");
         }
         self.expect(")")?;
-        Ok(self.refused("REORG"))
+        Ok((table, TableOperation::Purge { filters }))
     }
 }

@@ -120,6 +120,12 @@ impl Value for i64 {
     }
 }
 
+impl Value for f64 {
+    fn read(text: &str, _: &Type) -> Option<Self> {
+        text.trim().parse().ok()
+    }
+}
+
 impl Value for String {
     fn read(text: &str, value_type: &Type) -> Option<Self> {
         Some(value_type.word(text).unwrap_or(text).to_owned())

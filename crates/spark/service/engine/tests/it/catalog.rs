@@ -226,7 +226,7 @@ fn what_tables_lack_is_parsed_to_its_end_and_refused_by_name() {
         ("ALTER TABLE t PARTITION (k = 1) SET SERDE 'x' WITH SERDEPROPERTIES (a = 1)", "SET SERDE"),
         ("ALTER TABLE t DROP FEATURE deletionVectors TRUNCATE HISTORY", "DROP FEATURE"),
         ("LOAD DATA LOCAL INPATH 'x' OVERWRITE INTO TABLE t PARTITION (k = 1)", "LOAD DATA"),
-        ("REORG TABLE t WHERE k = 1 APPLY (PURGE)", "REORG"),
+        ("REORG TABLE t APPLY (UPGRADE UNIFORM (ICEBERG_COMPAT_VERSION = 2))", "REORG with UPGRADE UNIFORM"),
     ] {
         let refusal = error(text);
         assert!(refusal.error_class() == "UNSUPPORTED_FEATURE" && refusal.to_string().contains(name), "{refusal}");

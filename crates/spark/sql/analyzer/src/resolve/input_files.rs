@@ -48,6 +48,12 @@ fn used_metadata(expressions: &[&spec::Expr]) -> Result<Option<spec::Expr>, Spar
         if let spec::Expr::Attribute { name, .. } = expr
             && name.first().is_some_and(|first| first == METADATA)
         {
+            if let [_, field] = &name[..]
+                && FileProperty::ROW_FIELDS.contains(&name.join(".").as_str())
+            {
+                fields.insert(format!("'{field}', `{METADATA}.{field}`"));
+                continue;
+            }
             let field = METADATA_FIELDS.iter().find(|(field, _)| name.get(1).is_some_and(|name| name == field));
             let (name, value) =
                 field.ok_or_else(|| SparkError::unsupported(format!("the column {}", name.join("."))))?;
@@ -84,10 +90,13 @@ impl Resolver<'_> {
             items.push(Item { qualifiers: vec![HIDDEN.to_owned()], ..Item::new(column_name(property), value) });
             input = self.projection(plan, items)?;
         }
+        if let Some(metadata) = &metadata {
+            input = self.with_metadata_columns(input, &[metadata], &FileProperty::ROW_FIELDS).boxed().await?;
+        }
         if let Some(metadata) = metadata.filter(|_| input.columns.len() > columns) {
             input = self.with_hidden_column(input, METADATA, &metadata)?.0;
         }
-        self.with_metadata_columns(input, expressions).boxed().await
+        self.with_metadata_columns(input, expressions, &FileProperty::COLUMNS).boxed().await
     }
 
     /// Adds as hidden columns the metadata columns that the expressions name, and that no column of the input hides.
@@ -95,12 +104,13 @@ impl Resolver<'_> {
         &self,
         mut input: Resolved,
         expressions: &[&spec::Expr],
+        columns: &[&'static str],
     ) -> Result<Resolved, SparkError> {
         let mut pending = expressions.to_vec();
         while let Some(expr) = pending.pop() {
             pending.extend(parts(expr));
             let spec::Expr::Attribute { name, .. } = expr else { continue };
-            let known = |part: &String| FileProperty::COLUMNS.into_iter().find(|known| self.same_name(known, part));
+            let known = |part: &String| columns.iter().copied().find(|known| self.same_name(known, part));
             let Some((at, known)) = name.iter().enumerate().find_map(|(at, part)| Some((at, known(part)?))) else {
                 continue;
             };
@@ -128,6 +138,8 @@ impl Resolver<'_> {
             {
                 input.columns.push(added);
                 input.plan = projected(plan, input.columns.iter().map(|kept| column(&kept.internal)))?;
+            } else if FileProperty::ROW_FIELDS.contains(&known) {
+                return Err(SparkError::unsupported(format!("the column {known} of this table")));
             }
         }
         Ok(input)

@@ -38,6 +38,7 @@ async fn tables_of_spark_are_read_and_appended_to() {
         ("mapped_by_name", "1 {2} q", "SELECT 7 number, named_struct('x', 3) `a b`, 'r' p", "1 {2} q, 7 {3} r"),
         ("mapped_by_id", "1 {2}", "SELECT 7 id, named_struct('x', 3) `a b`", "1 {2}, 7 {3}"),
         ("deletion_vectors", "0 0, 10 10, 15 15, 5 5", people, "0 0, 10 10, 15 15, 5 5, 7 x"),
+        ("row_tracking", "1 a", people, "1 a, 7 x"),
         ("ntz", "1 2024-05-01 10:00:00", "SELECT 7 id", "1 2024-05-01 10:00:00, 7 NULL"),
         ("v2_checkpoint", "1 a, 2 b, 3 c", people, "1 a, 2 b, 3 c, 7 x"),
     ] {
@@ -54,7 +55,6 @@ async fn constraints_and_features_of_spark_tables_are_enforced() {
         ("not_null", "SELECT int(null) id", "DELTA_NOT_NULL_CONSTRAINT_VIOLATED"),
         ("check", "SELECT 20 id, 'x' name", "DELTA_VIOLATE_CONSTRAINT_WITH_VALUES"),
         ("lengths", "SELECT 7 id, 'abcd' v", "DELTA_EXCEED_CHAR_VARCHAR_LIMIT"),
-        ("row_tracking", "SELECT 7 id", "DELTA_UNSUPPORTED_FEATURES_FOR_WRITE"),
         ("iceberg", "SELECT 7 id", "DELTA_UNSUPPORTED_FEATURES_FOR_WRITE"),
     ] {
         let refused = with_table(name).save(row, name, Append, &[]).await.unwrap_err();

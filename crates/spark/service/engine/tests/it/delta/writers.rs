@@ -47,7 +47,7 @@ async fn an_append_keeps_a_column_that_another_writer_added() {
 async fn unsupported_features_are_refused_before_anything_is_written() {
     let program = Program::new();
     program.save("SELECT 1 n", "t", Append, &[]).await.unwrap();
-    let features = ["appendOnly", "invariants", "rowTracking", "domainMetadata"];
+    let features = ["appendOnly", "invariants", "materializePartitionColumns", "domainMetadata"];
     let protocol = serde_json::json!({"minReaderVersion": 1, "minWriterVersion": 7, "writerFeatures": features});
     commit(&program, "t", 1, &[serde_json::json!({"protocol": protocol})]);
 
@@ -56,7 +56,7 @@ async fn unsupported_features_are_refused_before_anything_is_written() {
     for mode in [Append, Overwrite] {
         let refused = program.save("SELECT 2 n", "t", mode, &[]).await.unwrap_err();
         assert_eq!(refused.class(), Some("DELTA_UNSUPPORTED_FEATURES_FOR_WRITE"));
-        assert!(refused.to_string().contains("rowTracking"), "{refused}");
+        assert!(refused.to_string().contains("materializePartitionColumns"), "{refused}");
     }
     assert_eq!((program.at("t").await, files()), (vec!["1".to_owned()], before));
 }

@@ -1,0 +1,111 @@
+//! The rows that a statement deletes from files that stay, and the deletion vectors that it writes for them.
+
+mod wide_stats;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use andiron_files::table_files::NewFiles;
+use andiron_values::SparkError;
+use andiron_values::limits::TABLE_REQUESTS_CONCURRENT_MAX;
+use arrow::array::{AsArray, RecordBatch};
+use arrow::datatypes::Int64Type;
+use futures::{StreamExt, TryStreamExt};
+use roaring::RoaringTreemap;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::data_file::{DataFile, VectorWriter};
+use crate::log::Table;
+use crate::scan::RowColumn;
+
+/// The values of [`RowColumn::Index`] by those of [`RowColumn::File`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct DeletedRows(BTreeMap<i64, Indexes>);
+
+#[derive(Debug, Default)]
+struct Indexes(RoaringTreemap);
+
+impl Serialize for Indexes {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut bytes = Vec::new();
+        self.0.serialize_into(&mut bytes).map_err(serde::ser::Error::custom)?;
+        bytes.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Indexes {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let bytes = Vec::<u8>::deserialize(deserializer)?;
+        RoaringTreemap::deserialize_from(bytes.as_slice()).map(Self).map_err(serde::de::Error::custom)
+    }
+}
+
+/// The files that have lost rows.
+#[derive(Default)]
+pub(crate) struct MarkedFiles {
+    /// Those without a remaining row.
+    pub(crate) emptied: Vec<Arc<DataFile>>,
+    /// The others, as they were.
+    pub(crate) before: Vec<Arc<DataFile>>,
+    /// The same with their new vectors.
+    pub(crate) after: Vec<DataFile>,
+}
+
+impl DeletedRows {
+    /// Adds the rows of a batch with the columns [`RowColumn::POSITION`]. They are null in a row that a MERGE inserts.
+    pub(crate) fn add(&mut self, batch: &RecordBatch) -> Result<(), SparkError> {
+        let [files, indexes] = RowColumn::POSITION.map(|column| {
+            let found = batch.column_by_name(column.name()).and_then(|it| it.as_primitive_opt::<Int64Type>());
+            found.ok_or_else(|| SparkError::internal("the positions of changed rows are missing"))
+        });
+        for (file, index) in files?.iter().zip(indexes?).filter_map(|(file, index)| file.zip(index)) {
+            self.0.entry(file).or_default().0.insert(index.unsigned_abs());
+        }
+        Ok(())
+    }
+
+    pub(crate) fn merge(&mut self, other: Self) {
+        for (file, indexes) in other.0 {
+            self.0.entry(file).or_default().0 |= indexes.0;
+        }
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        self.0.values().map(|indexes| indexes.0.len()).sum()
+    }
+
+    /// Writes the vectors for the version that was scanned. Each also has the rows of the file's earlier vector.
+    pub(crate) async fn write(self, table: &Table, files: &Arc<NewFiles>) -> Result<MarkedFiles, SparkError> {
+        let reads = Vec::from_iter(self.0.into_iter().map(|(file, indexes)| with_earlier(table, file, indexes.0)));
+        let mut vectors = futures::stream::iter(reads).buffered(TABLE_REQUESTS_CONCURRENT_MAX).boxed();
+        let mut writer = VectorWriter::new(files);
+        let mut marked = MarkedFiles::default();
+        while let Some((before, deleted)) = vectors.try_next().await? {
+            let mut after = DataFile::clone(&before);
+            let count = after.count_records(table).await?;
+            if deleted.len() >= count {
+                marked.emptied.push(before);
+                continue;
+            }
+            after.stats = Some(wide_stats::of(&after, count));
+            after.deletion_vector = Some(writer.add(deleted).await?);
+            marked.before.push(before);
+            marked.after.push(after);
+        }
+        writer.flush().await?;
+        Ok(marked)
+    }
+}
+
+async fn with_earlier(
+    table: &Table,
+    number: i64,
+    mut deleted: RoaringTreemap,
+) -> Result<(Arc<DataFile>, RoaringTreemap), SparkError> {
+    let file = table.files()?.get(usize::try_from(number).unwrap_or(usize::MAX));
+    let file = file.ok_or_else(|| SparkError::internal("a changed row is in no file of the table"))?;
+    if let Some(earlier) = &file.deletion_vector {
+        deleted |= earlier.read(&table.log.root()).await?;
+    }
+    Ok((Arc::clone(file), deleted))
+}

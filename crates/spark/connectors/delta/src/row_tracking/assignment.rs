@@ -1,0 +1,112 @@
+//! Gives the files of a commit their `baseRowId` and `defaultRowCommitVersion`, again for each version that it tries.
+
+use std::borrow::Cow;
+use std::collections::{HashMap, HashSet};
+
+use andiron_values::{Exception, SparkError};
+use serde_json::{Value, json};
+
+use super::{assigns_ids, enabled_while_suspended, is_enabled, is_supported, is_suspended};
+use crate::commit::TableState;
+use crate::conflicts::{WinningCommit, concurrent_write};
+use crate::data_file::DataFile;
+use crate::log::Table;
+use crate::plan::WritePlan;
+use crate::transaction::FileChanges;
+
+pub(crate) const DOMAIN: &str = "delta.rowTracking";
+const HIGH_WATER_MARK: &str = "rowIdHighWaterMark";
+
+/// The high-water mark that a commit sets.
+pub(crate) fn high_water_mark(actions: &[Value]) -> Result<Option<i64>, SparkError> {
+    let mut domains = actions.iter().map(|action| &action["domainMetadata"]);
+    let own = domains.find(|domain| domain["domain"] == DOMAIN && domain["removed"] != true);
+    own.map(|domain| parse_mark(domain["configuration"].as_str().unwrap_or_default())).transpose()
+}
+
+fn parse_mark(configuration: &str) -> Result<i64, SparkError> {
+    let parsed: Value = serde_json::from_str(configuration).unwrap_or_default();
+    parsed[HIGH_WATER_MARK].as_i64().ok_or_else(|| {
+        SparkError::plain(Exception::Spark, format!("The domain {DOMAIN} of a Delta table is invalid: {configuration}"))
+    })
+}
+
+/// The row ids that a table has used.
+pub(crate) struct RowIds {
+    /// The highest one.
+    mark: Option<i64>,
+    /// The commit enables row tracking, but concurrent writers assign no ids.
+    excludes_others: bool,
+}
+
+impl RowIds {
+    /// Reads the mark of the transaction's version. Fails if the commit would leave a table that breaks the protocol.
+    pub(crate) async fn read(table: &Table, plan: &WritePlan, changes: &FileChanges) -> Result<Self, SparkError> {
+        let is_tracked = is_enabled(&plan.after);
+        if is_tracked && is_suspended(&plan.after) {
+            return Err(enabled_while_suspended());
+        }
+        let Some(before) = &plan.before else { return Ok(Self { mark: None, excludes_others: false }) };
+        if is_tracked && !is_enabled(before) {
+            let removed: HashSet<_> = changes.removed.iter().map(|file| &file.path).collect();
+            if table.files()?.iter().any(|file| !file.has_row_ids() && !removed.contains(&file.path)) {
+                return Err(SparkError::unsupported("enabling row tracking for existing rows without ALTER TABLE"));
+            }
+        }
+        let mark = if is_supported(before) && !changes.added.is_empty() { stored_mark(table).await? } else { None };
+        Ok(Self { mark, excludes_others: is_tracked && !assigns_ids(before) })
+    }
+
+    /// Passes over the ids of a concurrent commit.
+    pub(crate) fn follow(&mut self, winner: &WinningCommit) -> Result<(), SparkError> {
+        self.mark = self.mark.max(winner.high_water_mark);
+        if self.excludes_others { Err(concurrent_write()) } else { Ok(()) }
+    }
+
+    /// The added files as this version has them, and the action with the new mark if that has risen.
+    pub(crate) async fn assign<'a>(
+        &self,
+        table: &Table,
+        state: &TableState,
+        changes: &'a FileChanges,
+        version: u64,
+    ) -> Result<(Cow<'a, [DataFile]>, Option<Value>), SparkError> {
+        if !assigns_ids(state) {
+            return Ok((Cow::Borrowed(&changes.added), None));
+        }
+        let removed: HashMap<_, _> = changes.removed.iter().map(|file| (&file.path, file)).collect();
+        let exhausted = || SparkError::plain(Exception::Spark, "The Delta table has no row ids left.");
+        let mut mark = self.mark;
+        let mut added = changes.added.clone();
+        for file in &mut added {
+            // RESTORE may bring back an action from before the file got its ids.
+            if let Some(last) = removed.get(&file.path).filter(|_| !file.has_row_ids()) {
+                file.base_row_id = last.base_row_id;
+                file.default_row_commit_version = last.default_row_commit_version;
+            }
+            file.default_row_commit_version.get_or_insert(version.cast_signed());
+            if file.base_row_id.is_none() {
+                let count = file.count_records(table).await?;
+                let last = mark.unwrap_or(-1);
+                file.base_row_id = Some(last.checked_add(1).ok_or_else(exhausted)?);
+                mark = Some(last.checked_add_unsigned(count).ok_or_else(exhausted)?);
+            }
+        }
+
+        let configuration = json!({ HIGH_WATER_MARK: mark }).to_string();
+        let action = json!({"domainMetadata": {"domain": DOMAIN, "configuration": configuration, "removed": false}});
+        Ok((Cow::Owned(added), (mark != self.mark).then_some(action)))
+    }
+}
+
+async fn stored_mark(table: &Table) -> Result<Option<i64>, SparkError> {
+    let Some(version) = table.version() else { return Ok(None) };
+    // The batches of a stream need not replay the log.
+    if table.is_cached()
+        && let Some(mark) = high_water_mark(&table.log.read_commit(version).await?.unwrap_or_default())?
+    {
+        return Ok(Some(mark));
+    }
+    let stored = table.with_snapshot(version, |snapshot, engine| snapshot.get_domain_metadata_internal(DOMAIN, engine));
+    stored.await?.as_deref().map(parse_mark).transpose()
+}
