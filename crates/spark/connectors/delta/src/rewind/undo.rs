@@ -28,7 +28,7 @@ pub(super) struct Commit {
     pub(super) rewind: Option<EarlierRewind>,
     state: Option<TableState>,
     added: Vec<DataFile>,
-    removed: Vec<String>,
+    removed: Vec<DataFile>,
     changes_rows: bool,
     has_read_table: bool,
 }
@@ -57,7 +57,6 @@ impl Commit {
                 undone: undone_versions(info)?,
             })
         };
-        let removed = all("remove").map(|file| DataFile::of_action(file).map(|file| file.unescaped_path()));
         Ok(Self {
             version,
             operation: info["operation"].as_str().unwrap_or("an unknown operation").to_owned(),
@@ -65,7 +64,7 @@ impl Commit {
             rewind: rewind(),
             state: TableState::set_by(actions),
             added: all("add").map(DataFile::of_action).collect::<Result<_, _>>()?,
-            removed: removed.collect::<Result<_, _>>()?,
+            removed: all("remove").map(DataFile::of_action).collect::<Result<_, _>>()?,
             changes_rows: all("add").chain(all("remove")).any(|file| file["dataChange"] != false),
             has_read_table: info["isBlindAppend"] == false,
         })
@@ -93,8 +92,22 @@ impl Contents {
         Ok(Self { files, state: Some(table.state()?.clone()), kept_commits: 0 })
     }
 
+    /// Whether it has the file, with the same deletion vector.
+    fn has(&self, file: &DataFile) -> bool {
+        self.files.get(&file.unescaped_path()).is_some_and(|own| own.key() == file.key())
+    }
+
+    /// Applies a commit that only adds files again, with row ids or statistics, to those of them that stay.
+    fn describe_again(&mut self, commit: &Commit) {
+        for file in &commit.added {
+            if self.has(file) {
+                self.files.insert(file.unescaped_path(), Arc::new(file.clone()));
+            }
+        }
+    }
+
     fn apply(&mut self, commit: &Commit) {
-        commit.removed.iter().for_each(|path| drop(self.files.remove(path)));
+        commit.removed.iter().for_each(|file| drop(self.files.remove(&file.unescaped_path())));
         self.files.extend(commit.added.iter().map(|file| (file.unescaped_path(), Arc::new(file.clone()))));
         self.kept_commits += usize::from(commit.changes_rows);
     }
@@ -184,12 +197,14 @@ impl Scan {
             // A table cannot be without columns.
             wanted.state = wanted.state.or_else(|| actual.clone());
             let is_diverged = before.is_some() && !has_same_layout(before.as_ref(), wanted.state.as_ref());
-            let has_removed_files = commit.removed.iter().all(|path| wanted.files.contains_key(path));
+            let has_removed_files = commit.removed.iter().all(|file| wanted.has(file));
             if *is_undone || commit.rewind.is_some() || self.is_void(commit.version) {
                 continue;
             }
             if commit.is_compaction() {
-                if has_removed_files && !is_diverged {
+                if commit.removed.is_empty() {
+                    wanted.describe_again(commit);
+                } else if has_removed_files && !is_diverged {
                     wanted.apply(commit);
                 }
                 continue;
@@ -216,4 +231,30 @@ impl Scan {
 pub(crate) fn ranges(versions: &[u64]) -> Versions {
     let runs = versions.chunk_by(|one, next| one + 1 == *next);
     runs.filter_map(|run| Some(*run.first()?..=*run.last()?)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn file(kind: &str, path: &str, vector: Option<&str>, changes_rows: bool) -> Value {
+        let vector = vector.map(|id| json!({"storageType": "i", "pathOrInlineDv": id, "sizeInBytes": 1}));
+        json!({ kind: {"path": path, "deletionVector": vector, "dataChange": changes_rows} })
+    }
+
+    #[test]
+    fn later_maintenance_keeps_neither_the_deletions_nor_the_files_of_an_undone_commit() {
+        let merge = [file("remove", "a", None, true), file("add", "a", Some("v"), true), file("add", "b", None, true)];
+        let purge = [file("remove", "a", Some("v"), false), file("add", "c", None, false)];
+        let backfill = [file("add", "a", Some("v"), false), file("add", "b", None, false)];
+        for maintenance in [purge, backfill] {
+            let mut before = Contents::default();
+            before.apply(&Commit::new(0, &[file("add", "a", None, true)]).unwrap());
+            let commits = vec![(Commit::new(2, &maintenance).unwrap(), false), (Commit::new(1, &merge).unwrap(), true)];
+            let after = Scan { commits, first: Some(1), ..Scan::new(&[]) }.replay(before).unwrap();
+            assert_eq!(Vec::from_iter(after.files.values().map(|file| file.key())), [("a".to_owned(), None)]);
+        }
+    }
 }
