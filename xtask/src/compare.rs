@@ -24,6 +24,8 @@ enum Generator {
     DeltaMaintenance,
     /// Histories of a Delta table with CLUSTER BY
     DeltaClustering,
+    /// Histories of a Delta table with random features, which Spark 4, delta-rs and Andiron write in turns
+    DeltaTurns,
     /// Change data feeds of Delta tables, in batches and streams
     ChangeFeeds,
     /// Histories of an Iceberg table, in which Spark and Andiron take turns to write
@@ -80,6 +82,7 @@ pub fn run(compare: &Compare) -> anyhow::Result<()> {
         | Generator::Caches
         | Generator::SchemaPairs => with_pyspark("spark-3.5", name.get_name(), &compare.options),
         Generator::IcebergHistories => with_turns(&compare.options),
+        Generator::DeltaTurns => with_delta_writers(&compare.options),
         Generator::WholeQueries => with_duckdb(&compare.options),
         Generator::Operators => with_pyspark("spark-4.3-suite", name.get_name(), &compare.options),
         Generator::MlPipelines => ["spark-3.5", "spark-4.3-suite"]
@@ -102,6 +105,14 @@ fn with_pyspark(environment: &str, name: &str, options: &[String]) -> anyhow::Re
 fn with_turns(options: &[String]) -> anyhow::Result<()> {
     let mut script = Command::new(python::environment("spark-3.5")?);
     script.arg("-B").arg(crate::tidy::root()?.join("tests/compat/script.py")).arg("iceberg_histories");
+    script.arg("--andiron").arg(python::andiron(false)?).args(options);
+    python::run(script.env("ANDIRON_CACHE", python::cache()?))
+}
+
+/// The generator that needs Delta 4.
+fn with_delta_writers(options: &[String]) -> anyhow::Result<()> {
+    let mut script = Command::new(python::environment("delta-4")?);
+    script.arg("-B").arg(crate::tidy::root()?.join("tests/generators/delta_turns.py"));
     script.arg("--andiron").arg(python::andiron(false)?).args(options);
     python::run(script.env("ANDIRON_CACHE", python::cache()?))
 }
