@@ -1,6 +1,7 @@
 //! `andiron jobs`: lists and controls the jobs of a cluster.
 
 pub(crate) mod client;
+pub(crate) mod options;
 pub(crate) mod output;
 mod rewind;
 mod time;
@@ -46,7 +47,7 @@ enum Command {
         #[arg(short, long)]
         follow: bool,
     },
-    /// Stop a job until it is started or submitted again
+    /// Stop a job and its schedule until it is started or submitted again
     Stop(Named),
     /// Start a job that is stopped, done or set aside
     Start(Named),

@@ -15,6 +15,7 @@ use anyhow::Context as _;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
+use crate::jobs::options::JobOptions;
 use crate::sql::{open_session, setting};
 use crate::status::Server;
 use crate::submit;
@@ -74,6 +75,8 @@ pub(crate) struct Mirror {
     /// Properties with which the job logs in to Kafka and the registry, as in --command-config
     #[arg(long, value_name = "FILE", requires = "name")]
     job_config: Option<PathBuf>,
+    #[command(flatten)]
+    job: JobOptions,
     /// Print the job as JSON
     #[arg(long, requires = "name")]
     json: bool,
@@ -89,7 +92,8 @@ impl Mirror {
         let of_format = if definition.format == Format::Delta { &few_files[..] } else { &[] };
         let settings = [of_format, &self.conf].concat();
         if let Some(name) = &self.name {
-            let definition = submit::definition(Program::Mirror(definition), self.job_config.as_deref(), settings)?;
+            let definition =
+                submit::definition(Program::Mirror(definition), &self.job, self.job_config.as_deref(), settings)?;
             return submit::submit(&self.server, name, definition, self.json);
         }
 

@@ -15,6 +15,7 @@ use base64::Engine as _;
 use clap::Args;
 
 use crate::jobs::client::{JobsClient, new_id};
+use crate::jobs::options::JobOptions;
 use crate::jobs::output;
 use crate::spark_submit::SparkOptions;
 use crate::sql::client_settings;
@@ -33,6 +34,8 @@ pub(crate) struct Submit {
     /// Properties with which the job logs in to Kafka and the registry, as in --command-config
     #[arg(long, value_name = "FILE")]
     job_config: Option<PathBuf>,
+    #[command(flatten)]
+    job: JobOptions,
     /// Print the job as JSON
     #[arg(long)]
     json: bool,
@@ -66,7 +69,8 @@ impl Submit {
             Some("ipynb" | "yml" | "yaml") => bail!("{} is neither a PySpark script nor a file of SQL", file.display()),
             _ => Program::Python(self.script(file, arguments, &spark_files)?),
         };
-        submit(&self.server, &self.name, definition(program, self.job_config.as_deref(), settings)?, self.json)
+        let definition = definition(program, &self.job, self.job_config.as_deref(), settings)?;
+        submit(&self.server, &self.name, definition, self.json)
     }
 
     fn script(&self, main: &Path, arguments: &[String], spark_files: &str) -> anyhow::Result<Script> {
@@ -115,11 +119,13 @@ fn content(bytes: Vec<u8>, is_source: bool) -> anyhow::Result<Content> {
 
 pub(crate) fn definition(
     program: Program,
+    options: &JobOptions,
     job_config: Option<&Path>,
     settings: impl IntoIterator<Item = (String, String)>,
 ) -> anyhow::Result<Definition> {
     let settings = client_settings(job_config)?.into_iter().chain(settings).collect();
-    let definition = Definition { program, settings, signatures: Vec::new() };
+    let mut definition = Definition { program, settings, signatures: Vec::new() };
+    options.add_to(&mut definition);
     definition.check()?;
     Ok(definition)
 }
@@ -128,6 +134,7 @@ pub(crate) fn definition(
 pub(crate) fn submit(server: &Server, name: &str, definition: Definition, json: bool) -> anyhow::Result<ExitCode> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let (mut client, id) = (JobsClient::new(server).await?, new_id());
+client.require(definition.level()).await?;
         let request =
             Request::Submit { name: name.to_owned(), id: id.clone(), node: -1, definition: definition.into() };
         let outcome = match client.call(&request).await {
@@ -145,7 +152,8 @@ pub(crate) fn submit(server: &Server, name: &str, definition: Definition, json: 
             }
             outcome => outcome?,
         };
-        if job.state != State::Done && job.unused.iter().any(|query| !query.positions.is_empty()) {
+        let holds_records = job.state != State::Done || job.schedule.is_some();
+if holds_records && job.unused.iter().any(|query| !query.positions.is_empty()) {
             print_error(format_args!(
                 "{name} has not started all of its earlier queries so far, and retention still waits for them; if they are \
                  no longer needed, run `andiron jobs forget {name}`"

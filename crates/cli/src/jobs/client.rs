@@ -69,6 +69,19 @@ impl JobsClient {
         }
     }
 
+    /// Fails if the server or the coordinator would ignore the options of a job that needs this feature level.
+    pub(crate) async fn require(&mut self, level: u32) -> anyhow::Result<()> {
+        if level == 0 {
+            return Ok(());
+        }
+        match self.call(&Request::Require { level }).await {
+            Err(error) if matches!(error.downcast_ref(), Some(JobError::Invalid(_))) => {
+                Err(anyhow!("a node has an earlier release, which would ignore the job's options; upgrade all nodes"))
+            }
+            answer => answer.map(drop),
+        }
+    }
+
     pub(crate) async fn list(&mut self) -> anyhow::Result<Vec<JobStatus>> {
         let Response::Jobs(jobs) = self.call(&Request::List).await? else { return Err(unexpected()) };
         Ok(jobs)

@@ -14,9 +14,15 @@ pub(crate) fn state(job: &JobStatus) -> String {
     match (job.state, &job.detail) {
         (State::Running, Some(detail)) => format!("running on node {}, but it {}", job.node, printable(detail)),
         (State::Running, None) => format!("running on node {}", job.node),
+        (State::Done, None) if let Some(at) = job.next_run_ms => format!("done, and runs next at {}", time::text(at)),
         (state, Some(detail)) => format!("{}: it {}", state.name(), printable(detail)),
         (state, None) => state.name().to_owned(),
     }
+}
+
+fn next_run(job: &JobStatus) -> Option<String> {
+    let condition = if job.state == State::Done { "" } else { ", or once the current run is done" };
+    Some(format!("at {}{condition}", time::text(job.next_run_ms?)))
 }
 
 pub(crate) fn to_json(job: &JobStatus) -> Value {
@@ -25,7 +31,8 @@ pub(crate) fn to_json(job: &JobStatus) -> Value {
         "detail": job.detail, "node": job.node, "movable": job.is_movable, "restarts": job.restarts,
         "submittedMs": job.submitted_ms, "startedMs": job.started_ms, "error": job.error.as_ref().map(|error| &error.text),
         "errorMs": job.error.as_ref().map(|error| error.time_ms), "queries": Vec::from_iter(job.queries.iter().map(query)),
-        "unusedQueries": Vec::from_iter(job.unused.iter().map(query)), "stalled": job.is_stalled})
+        "unusedQueries": Vec::from_iter(job.unused.iter().map(query)), "stalled": job.is_stalled,
+        "schedule": job.schedule, "nextRunMs": job.next_run_ms})
 }
 
 /// The table, and below it why jobs do not run.
@@ -44,6 +51,9 @@ pub(crate) fn print_table(jobs: &[JobStatus]) {
     for job in jobs {
         if let Some(detail) = &job.detail {
             print_line(format_args!("{} {}", job.name, printable(detail)));
+        }
+        if let Some(next) = next_run(job) {
+            print_line(format_args!("{} runs next {next}", job.name));
         }
         if let Some(error) = job.error.as_ref().filter(|_| ![State::Running, State::Done].contains(&job.state)) {
             let first = printable(error.text.lines().next().unwrap_or_default());
@@ -66,6 +76,8 @@ pub(super) fn print_job(job: &JobStatus, definition: &Definition, json: bool) {
     }
     definition.settings.iter().for_each(|(key, value)| field("Setting", &format!("{key}={value}")));
     field("State", &state(job));
+    job.schedule.iter().for_each(|schedule| field("Schedule", schedule));
+    next_run(job).iter().for_each(|next| field("Next run", next));
     field("Node", &format!("{}, {}", job.node, if job.is_movable { "or any other" } else { "and no other" }));
     field("Restarts", &job.restarts.to_string());
     let unused = job.unused.iter().map(|query| ("Unused", query));

@@ -1,13 +1,7 @@
 //! Times as `andiron jobs` reads and prints them.
 
+use andiron_jobs::schedule::duration_ms;
 use chrono::{DateTime, Local, NaiveDateTime, SecondsFormat, TimeZone, Utc};
-
-const UNITS: [(&[&str], i64); 4] = [
-    (&["s", "second", "seconds"], 1_000),
-    (&["m", "min", "minute", "minutes"], 60_000),
-    (&["h", "hour", "hours"], 3_600_000),
-    (&["d", "day", "days"], 86_400_000),
-];
 
 /// In this machine's zone, in a form that [`parse`] takes.
 pub(super) fn text(time_ms: i64) -> String {
@@ -34,9 +28,7 @@ fn parse_at(text: &str, now_ms: i64, zone: &impl TimeZone) -> Result<i64, String
 }
 
 fn ago_ms(text: &str) -> Option<i64> {
-    let text = text.trim_start_matches('-').trim_end_matches(" ago");
-    let (count, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
-    count.parse::<i64>().ok()?.checked_mul(UNITS.iter().find(|(names, _)| names.contains(&unit.trim()))?.1)
+    duration_ms(text.trim_start_matches('-').trim_end_matches(" ago"))
 }
 
 fn absolute_ms(text: &str, zone: &impl TimeZone) -> Option<i64> {

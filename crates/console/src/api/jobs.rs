@@ -48,6 +48,7 @@ pub(super) struct OfRewind {
 }
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct JobRow<'a> {
     name: &'a str,
     kind: definition::Kind,
@@ -61,6 +62,8 @@ struct JobRow<'a> {
     submitted: i64,
     started: Option<i64>,
     error: Option<Value>,
+    schedule: Option<&'a str>,
+    next_run: Option<i64>,
 }
 
 impl<'a> JobRow<'a> {
@@ -78,6 +81,8 @@ impl<'a> JobRow<'a> {
             submitted: job.submitted_ms,
             started: job.started_ms,
             error: job.error.as_ref().map(line),
+            schedule: job.schedule.as_deref(),
+            next_run: job.next_run_ms,
         }
     }
 }

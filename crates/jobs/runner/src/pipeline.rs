@@ -22,9 +22,9 @@ use self::analysis::{Analyser, Prepared};
 use self::graph::Graph;
 use crate::limits::STARTING_CHECK;
 
-/// Checks what the text alone shows. `file` names it in errors.
-pub fn check(file: &str, text: &str, conf: &Conf) -> Result<(), SparkError> {
-    Graph::new(file, text, conf).map(drop)
+/// Checks what the text alone shows, and returns whether its flows end. `file` names it in errors.
+pub fn check(file: &str, text: &str, conf: &Conf) -> Result<bool, SparkError> {
+    Graph::new(file, text, conf).map(|graph| graph.is_finite)
 }
 
 /// Creates the tables and starts the flows as queries of the session. The caller stops them, also after an error.

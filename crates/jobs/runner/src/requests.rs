@@ -74,7 +74,13 @@ async fn check(shared: &Arc<Shared>, name: &str, definition: &Definition) -> Res
             let conf = Conf::default();
             conf.start_with(&shared.options.engine.options().settings);
             conf.start_with(run.settings());
-            pipeline::check(file, text, &conf).map_err(|error| failed(run.without_secrets(error.to_string())))
+            match pipeline::check(file, text, &conf) {
+                Err(error) => Err(failed(run.without_secrets(error.to_string()))),
+                Ok(false) if definition.has_schedule() => {
+                    Err(failed("a pipeline with a schedule must end; set pipelines.trigger.interval = availableNow"))
+                }
+                Ok(_) => Ok(()),
+            }
         }
         Program::Mirror(_) => Ok(()),
     }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use crate::heartbeat::{Assignment, Ending, Heartbeat, Member, Report, RunId, Task};
 use crate::job::{Line, Position, Query, add_write, shortened};
 use crate::limits::{LOG_BYTES_MAX, POSITIONS_INTERVAL_MS, REPORT_BYTES_MAX, RUN_REPORT_BYTES_MAX};
+use crate::options::LEVEL;
 
 pub struct Agent {
     member: Member,
@@ -94,7 +95,7 @@ impl Agent {
             runs.into_iter().filter_map(|(id, run)| run.report(id, now, self.is_leaving, &mut budget)).collect();
         let held = self.runs.keys().cloned().collect();
         let stalls = self.runs.iter().filter_map(|(id, run)| Some((id.clone(), run.stall.clone()?))).collect();
-        Heartbeat { member: self.member.clone(), held, reports, is_leaving: self.is_leaving, stalls }
+        Heartbeat { member: self.member.clone(), held, level: LEVEL, reports, is_leaving: self.is_leaving, stalls }
     }
 
     /// Takes the response to the latest heartbeat.

@@ -62,6 +62,10 @@ pub enum Request {
         from: u64,
     },
     Holds,
+    /// Fails unless the coordinator has this feature level. A node of level 0 that is to pass it on cannot read it.
+    Require {
+        level: u32,
+    },
     Heartbeat(Box<Heartbeat>),
 }
 
@@ -160,6 +164,10 @@ pub struct JobStatus {
     /// Whether a batch takes unusually long; `detail` names it.
     #[serde(default)]
     pub is_stalled: bool,
+    /// As a text to be shown.
+    pub schedule: Option<String>,
+    /// When the schedule starts it, or as soon after that as its run has ended.
+    pub next_run_ms: Option<i64>,
 }
 
 /// Records that a job has yet to read.

@@ -9,6 +9,7 @@ mod members;
 mod placement;
 mod queries;
 mod reports;
+mod schedules;
 mod status;
 mod suspects;
 mod trial;
@@ -26,6 +27,7 @@ use crate::definition::Definition;
 use crate::heartbeat::RunId;
 use crate::job::Job;
 use crate::limits::{REFUSALS_MAX, RETIRED_IDS_MAX};
+use crate::options::LEVEL;
 use crate::record::Record;
 
 /// A request, and whether the coordinator's partition has other replicas, one of which might lead it by now.
@@ -212,6 +214,8 @@ impl Draft<'_> {
             Request::PlanRewind { .. } | Request::PlanRewinds { .. } => {
                 Err(JobError::Invalid("only an engine can plan a rewind".to_owned()))
             }
+            Request::Require { level } if level <= LEVEL => return Ok(Response::Accepted),
+            Request::Require { .. } => Err(JobError::Invalid(format!("the coordinator has feature level {LEVEL}"))),
             Request::Outcome { name, id } => return self.outcome(&name, &id),
             Request::List => return Ok(Response::Jobs(self.statuses())),
             Request::Describe { name } => return self.describe(&name),

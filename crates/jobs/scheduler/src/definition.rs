@@ -6,12 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::JobError;
 use crate::limits::{DEFINITION_BYTES_MAX, NAME_CHARS_MAX};
+use crate::options;
+use crate::schedule::Schedule;
 
 /// A program with its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definition {
     pub program: Program,
-    /// The settings of its Spark sessions. Values may refer to config providers.
+    /// The settings of its Spark sessions, and its [`options`]. Values may refer to config providers.
     pub settings: BTreeMap<String, String>,
     /// Show that it came through a node's Spark Connect port. They cover the JSON of the other fields, so a new field must be left
     /// out while it has its default.
@@ -165,7 +167,28 @@ impl Definition {
         json_bytes(self)
     }
 
-    /// Checks the size and the names of the files.
+    pub fn has_schedule(&self) -> bool {
+        [options::EVERY, options::CRON].iter().any(|key| self.settings.contains_key(*key))
+    }
+
+    /// The feature level that a node needs for it.
+    pub fn level(&self) -> u32 {
+        if options::ALL.iter().any(|key| self.settings.contains_key(*key)) { options::LEVEL } else { 0 }
+    }
+
+    fn check_options(&self) -> Result<(), String> {
+        let is_unknown = |key: &&String| key.starts_with(options::PREFIX) && !options::ALL.contains(&key.as_str());
+        if let Some(key) = self.settings.keys().find(is_unknown) {
+            return Err(format!("{key} is not an option of jobs"));
+        }
+        let never_ends = matches!(self.program, Program::Mirror(Mirror { interval: Some(_), .. }));
+        if Schedule::of(&self.settings)?.is_some() && never_ends {
+            return Err("a mirror with a schedule must end; add --available-now".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Checks the size, the options and the names of the files.
     pub fn check(&self) -> Result<(), JobError> {
         if self.bytes() > DEFINITION_BYTES_MAX {
             return Err(JobError::Invalid(format!(
@@ -173,6 +196,7 @@ impl Definition {
                 DEFINITION_BYTES_MAX >> 20
             )));
         }
+        self.check_options().map_err(JobError::Invalid)?;
         let Program::Python(script) = &self.program else { return Ok(()) };
         let is_plain = |name: &str| !["", ".", ".."].contains(&name) && !name.contains(['/', '\0']);
         let mut names = script.files.keys().chain([&script.main]).chain(&script.archives).chain(&script.spark_files);

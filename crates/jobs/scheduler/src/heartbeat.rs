@@ -39,6 +39,9 @@ pub struct Heartbeat {
     pub member: Member,
     /// The runs that it was told to start.
     pub held: Vec<RunId>,
+    /// The feature level of its release. It gets no job that needs a higher one.
+    #[serde(default)]
+    pub level: u32,
     /// Those with changes that the coordinator has not confirmed.
     pub reports: Vec<Report>,
     /// It has given up all leases, and takes no more runs.

@@ -33,6 +33,9 @@ pub struct Job {
     /// part in placement or in a rewind, and another job may take their checkpoints.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unused: BTreeMap<String, Query>,
+    /// The first time of its schedule after the start of its latest run. A coordinator of level 0 drops it, and the job is then due.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_run_ms: Option<i64>,
 }
 
 /// Names a definition.
@@ -59,7 +62,7 @@ pub struct Trial {
 pub enum Goal {
     Run,
     Stop,
-    /// It has ended by itself.
+    /// It has ended by itself. A schedule starts it again.
     Done,
     /// It has ended the engine again and again.
     SetAside,

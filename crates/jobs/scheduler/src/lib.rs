@@ -10,4 +10,6 @@ mod error;
 pub mod heartbeat;
 pub mod job;
 pub mod limits;
+pub mod options;
 pub mod record;
+pub mod schedule;

@@ -1,5 +1,7 @@
 //! The limits and intervals of jobs.
 
+use std::ops::RangeInclusive;
+
 use andiron_backoff::Backoff;
 
 /// The names of the tables of a full refresh, as JSON. They are part of the job's record.
@@ -76,3 +78,12 @@ pub(crate) const CULPRIT_REWIND_PAUSE_MS: i64 = 10 * 60_000;
 
 /// Jobs under test must run for twice the time after which the engine ended, and this much longer.
 pub(crate) const PROBATION_MARGIN_MS: i64 = 5_000;
+
+/// The interval of a schedule.
+pub(crate) const SCHEDULE_INTERVAL_MS: RangeInclusive<i64> = 1_000..=366 * 86_400_000;
+
+/// How far the next day of a cron schedule is sought. The 29th of February can take 40 years to fall on a weekday again.
+pub(crate) const CRON_SEARCH_DAYS_MAX: usize = 41 * 366;
+
+/// The longest time that the clocks of a zone have skipped.
+pub(crate) const CLOCK_GAP_MINUTES_MAX: i64 = 24 * 60;

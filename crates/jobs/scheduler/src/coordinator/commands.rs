@@ -47,6 +47,7 @@ impl Draft<'_> {
             error: None,
             queries: BTreeMap::new(),
             unused: BTreeMap::new(),
+            next_run_ms: None,
         };
         if let Some(mut earlier) = earlier {
             (job.node, job.run, job.queries) = (earlier.node, earlier.run.take(), earlier.queries.clone());
@@ -104,8 +105,9 @@ impl Draft<'_> {
     pub(super) fn stop(&mut self, name: &str) -> Result<(), JobError> {
         self.job(name)?;
         self.reject(name, "it was stopped before it had started");
+        let has_schedule = self.has_schedule(name);
         let Ok(job) = self.job_mut(name) else { return Ok(()) };
-        if job.goal == Goal::Run {
+        if job.goal == Goal::Run || (job.goal == Goal::Done && has_schedule) {
             job.goal = Goal::Stop;
         }
         if job.rewind.is_none() {

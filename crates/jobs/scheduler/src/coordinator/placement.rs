@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Draft, JobEventKind};
+use crate::definition::Definition;
 use crate::heartbeat::Member;
 use crate::job::{Job, Line, Run};
 use crate::limits::FAILURES_ON_NODE_MAX;
@@ -13,7 +14,7 @@ type Loads = BTreeMap<i32, usize>;
 impl Draft<'_> {
     /// Ends the runs of silent processes, if they are to stop or could start elsewhere. Other runs go on when their node is back.
     pub(super) fn release_silent_runs(&mut self) {
-        let live = self.soft.members.live(self.now);
+        let live = self.soft.members.live(0, self.now);
         let is_released = |job: &Job| {
             let is_silent = |run: &&Run| !self.soft.members.may_hold_lease(&run.incarnation, self.now);
             let can_start = live.contains(&job.node) || (job.is_movable() && !live.is_empty());
@@ -40,10 +41,10 @@ impl Draft<'_> {
 
     /// Assigns the jobs that are due and belong on this node. A node that has just been heard is not about to be lost.
     pub(super) fn place_on(&mut self, member: &Member) {
-        if !self.soft.members.takes_runs(&member.incarnation, self.now) {
+        if !self.soft.members.takes_runs(&member.incarnation, 0, self.now) {
             return;
         }
-        let mut loads: Loads = self.soft.members.live(self.now).into_iter().map(|node| (node, 0)).collect();
+        let mut loads: Loads = self.soft.members.live(0, self.now).into_iter().map(|node| (node, 0)).collect();
         for job in self.jobs.values().filter(|job| job.run.is_some()) {
             loads.entry(job.node).and_modify(|runs| *runs += 1);
         }
@@ -51,10 +52,14 @@ impl Draft<'_> {
         for name in self.names(|job| job.run.is_none() && job.needs_run()) {
             let is_paused = self.soft.restarts_at.get(&name).is_some_and(|at| self.now < *at);
             let due = self.job(&name).ok().filter(|_| !is_paused && !self.soft.searches.holds_back(&name));
-            let Some(node) = due.and_then(|job| choose(job, &loads, may_move)) else { continue };
+            let level = self.definition(&name).map_or(0, Definition::level);
+            let capable = self.soft.members.live(level, self.now);
+            let mut candidates = loads.clone();
+            candidates.retain(|node, _| capable.contains(node));
+            let Some(node) = due.and_then(|job| choose(job, &candidates, may_move)) else { continue };
             // Also the share of other nodes counts, so that each takes all of its own with one heartbeat.
             loads.entry(node).and_modify(|runs| *runs += 1);
-            if node != member.node {
+            if node != member.node || !self.soft.members.takes_runs(&member.incarnation, level, self.now) {
                 continue;
             }
             let run = Run {
@@ -68,7 +73,9 @@ impl Draft<'_> {
                 failure: None,
                 checkpoints: Vec::new(),
             };
+            let next_run_ms = self.next_run_ms(&name);
             let Ok(job) = self.job_mut(&name) else { continue };
+            job.next_run_ms = next_run_ms;
             (job.node, job.run) = (node, Some(run));
             self.event(&name, JobEventKind::Assigned { epoch: self.epoch });
         }

@@ -9,10 +9,10 @@ use crate::limits::{ASSIGNED_BYTES_MAX, CULPRIT_REWIND_PAUSE_MS, RESTART, STABLE
 
 impl Draft<'_> {
     pub(super) fn heartbeat(&mut self, heartbeat: Heartbeat, is_replicated: bool) -> Response {
-        let Heartbeat { member, held, reports, is_leaving, stalls } = heartbeat;
+        let Heartbeat { member, held, level, reports, is_leaving, stalls } = heartbeat;
         self.soft.stalls.insert(member.node, stalls);
         member.exits.iter().for_each(|exit| self.engine_ended(member.node, exit));
-        self.soft.members.renew(&member, self.now);
+        self.soft.members.renew(&member, level, self.now);
         reports.into_iter().for_each(|report| self.report(&member, report));
         if is_leaving {
             self.soft.members.end(&member.incarnation, self.now);
@@ -21,6 +21,7 @@ impl Draft<'_> {
         self.soft.searches.advance(self.now);
         self.set_culprits_aside();
         self.release_silent_runs();
+        self.start_scheduled();
         self.place_on(&member);
 
         let assignments = self.assignments(&member, &held);

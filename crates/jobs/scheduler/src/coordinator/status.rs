@@ -3,11 +3,14 @@
 use super::Draft;
 use crate::api::{Answer, Hold, JobError, JobStatus, Response, State};
 use crate::job::{Goal, Job};
+use crate::schedule::Schedule;
 
 impl Draft<'_> {
     pub(super) fn status(&self, name: &str) -> Result<JobStatus, JobError> {
-        let (job, program) = (self.job(name)?, &self.definition(name)?.program);
-        let (state, detail) = self.state(name, job);
+        let job = self.job(name)?;
+        let definition = self.definition(name)?;
+        let program = &definition.program;
+        let (state, detail) = self.state(name, job, definition.level());
         let stall = self.stall(name, job);
         Ok(JobStatus {
             name: name.to_owned(),
@@ -26,6 +29,8 @@ impl Draft<'_> {
             queries: job.queries.values().cloned().collect(),
             unused: job.unused.values().cloned().collect(),
             is_stalled: stall.is_some(),
+            schedule: Schedule::text(&definition.settings),
+            next_run_ms: job.next_run_ms.filter(|at| *at < i64::MAX && matches!(job.goal, Goal::Run | Goal::Done)),
         })
     }
 
@@ -35,17 +40,20 @@ impl Draft<'_> {
         stalls.iter().find(|(id, _)| id.job == name && id.epoch == run.epoch).map(|(_, text)| text)
     }
 
-    fn state(&self, name: &str, job: &Job) -> (State, Option<String>) {
+    fn state(&self, name: &str, job: &Job, level: u32) -> (State, Option<String>) {
         let (members, node) = (&self.soft.members, job.node);
         let is_node_missing = match &job.run {
             Some(run) => !members.may_hold_lease(&run.incarnation, self.now),
             None => {
-                let live = members.live(self.now);
+                let live = members.live(level, self.now);
                 job.needs_run() && !live.contains(&node) && (!job.is_movable() || live.is_empty())
             }
         };
         if is_node_missing {
+            let is_candidate = |other: &i32| *other == node || job.is_movable();
+            let needs_upgrade = job.run.is_none() && members.live(0, self.now).iter().any(is_candidate);
             let detail = match job.queries.values().find(|query| !query.is_shared) {
+                _ if needs_upgrade => "waits for a node whose release knows its options".to_owned(),
                 Some(query) => {
                     format!("waits for node {node}, which has the files of the checkpoint {}", query.checkpoint)
                 }
@@ -99,10 +107,14 @@ impl Draft<'_> {
         self.jobs.keys().flat_map(|name| self.status(name)).collect()
     }
 
-    /// A job that is done holds nothing. During a trial the earlier version holds its records too.
+    /// A job that is done holds nothing, unless it has a schedule. During a trial the earlier version holds its
+    /// records too.
     pub(super) fn holds(&mut self, is_replicated: bool) -> Vec<Hold> {
         let mut holds = Vec::new();
-        for (name, job) in self.jobs.iter().filter(|(_, job)| job.goal != Goal::Done || job.rewind.is_some()) {
+        for (name, job) in &self.jobs {
+            if job.goal == Goal::Done && job.rewind.is_none() && !self.has_schedule(name) {
+                continue;
+            }
             let mut job = Job::clone(job);
             if job.rewind.is_some() {
                 job.reset_positions();

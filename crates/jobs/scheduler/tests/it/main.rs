@@ -6,5 +6,6 @@ mod limits;
 mod model;
 mod records;
 mod scenarios;
+mod schedules;
 mod stage;
 mod suspects;

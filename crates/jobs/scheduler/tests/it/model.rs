@@ -3,6 +3,7 @@
 
 mod checks;
 mod engine;
+mod schedules;
 mod versions;
 
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use andiron_protocol::ErrorCode;
 use andiron_replication::machine::{ReplicatedMachine, Ticket};
 use andiron_simulator::Random;
 
-use crate::stage::{Encoded, definition, load};
+use crate::stage::{Encoded, load};
 use checks::Checks;
 use engine::Engine;
 
@@ -145,7 +146,8 @@ impl Model {
     fn handle(&mut self, leader: usize, ticket: Ticket, request: Request) {
         let (is_current, end) = (leader == self.leaders.len() - 1, self.leaders[leader].end());
         let fails = self.now < self.appends_from || self.is_faulty(25);
-        let on_trial = NAMES.map(|name| self.coordinator().job(name).filter(|job| job.trial.is_some()).cloned());
+        let is_heartbeat = matches!(request, Request::Heartbeat(_));
+        let jobs = NAMES.map(|name| self.coordinator().job(name).cloned());
         self.leaders[leader].request(self.now, ticket, Call { request, is_replicated: true }, |records| {
             if fails {
                 return Err(ErrorCode::NotEnoughReplicas);
@@ -153,8 +155,14 @@ impl Model {
             self.log.extend(records.iter().filter(|_| is_current).map(|record| record.encode().unwrap()));
             Ok(end)
         });
-        for (name, before) in NAMES.into_iter().zip(on_trial) {
-            before.iter().for_each(|before| versions::check_trial(self, name, before));
+        for (name, before) in NAMES.into_iter().zip(jobs) {
+            let Some(before) = before else { continue };
+            if before.trial.is_some() {
+                versions::check_trial(self, name, &before);
+            }
+            if is_heartbeat && is_current && !fails {
+                schedules::check_heartbeat(self, name, &before);
+            }
         }
         self.respond(leader);
     }
@@ -208,7 +216,7 @@ impl Model {
             3 => Request::List,
             4 => Request::Forget { checkpoints: vec![format!("/{name}")], name },
             5..=7 => Request::Start { name },
-            _ => Request::Submit { name, definition: definition(&id), id, node: node as i32 },
+            _ => Request::Submit { name, definition: schedules::definition(&id), id, node: node as i32 },
         };
         self.request(node, Ticket(u64::MAX), request);
     }
@@ -256,14 +264,17 @@ fn a_job_has_one_owner_under_faults_and_runs_after_them() {
     let seeds = std::env::var("JOBS_SEEDS").map_or(90, |seeds| seeds.parse().unwrap());
     let (mut runs, mut moves) = (0, 0);
     let mut rejected_writers = 0;
+    let mut scheduled_runs = 0;
     for seed in 0..seeds {
         let mut model = Model::new(seed);
         let ran = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| model.run()));
         assert!(ran.is_ok(), "seed {seed} has failed at {} ms", model.now);
+        scheduled_runs += model.checks.scheduled_runs;
         rejected_writers += model.checks.rejected_writers;
         (runs, moves) = (runs + model.checks.runs, moves + model.checks.moves);
     }
     println!("{seeds} seeds: {runs} runs could write, {moves} of them on another node than the run before");
     assert!(runs > 5 * seeds && moves > seeds);
+    assert!(scheduled_runs > seeds / 4, "only {scheduled_runs} runs were started by a schedule");
     assert!(rejected_writers > seeds / 10, "only {rejected_writers} versions were rejected after a write");
 }

@@ -8,7 +8,7 @@ use andiron_jobs::coordinator::{JobEvent, JobEventKind};
 use andiron_jobs::heartbeat::Ending;
 use andiron_jobs::job::{Position, Rewind};
 
-use crate::stage::{Engine, Stage, load, query};
+use crate::stage::{Engine, Stage, load, query, scheduled};
 
 #[derive(Default)]
 struct Scenario {
@@ -24,6 +24,7 @@ fn status(job: &JobStatus) -> String {
     text.extend((job.restarts > 0).then(|| format!(", restarts {}", job.restarts)));
     text.extend(job.queries.iter().map(|query| format!(", {}", query.checkpoint)));
     text.extend(job.unused.iter().map(|query| format!(", unused {}", query.checkpoint)));
+    text.extend(job.next_run_ms.map(|at| format!(", next at {at}")));
     text.extend(job.detail.iter().map(|detail| format!(" ({detail})")));
     text
 }
@@ -50,6 +51,10 @@ impl Scenario {
         let (name, node) = (words.get(1).map(|it| it.to_string()).unwrap_or_default(), || words[1].parse().unwrap());
         let said = match words[..] {
             ["submit", _, id, "on", node] => describe(stage.submit(&name, id, node.parse().unwrap(), id)),
+            ["submit", _, id, "every", interval] => {
+                let definition = scheduled(id, interval);
+                describe(stage.call(Request::Submit { name, id: id.to_owned(), node: 1, definition }))
+            }
             ["stop", _] => describe(stage.call(Request::Stop { name })),
             ["start", _] => describe(stage.call(Request::Start { name })),
             ["forget", _, checkpoint] => {
@@ -70,6 +75,8 @@ impl Scenario {
             _ => {
                 match words[..] {
                     ["delay", _] => self.delayed = Some(stage.heartbeat(node())),
+                    ["old", _] => stage.old_nodes.push(node()),
+                    ["upgrade"] => stage.old_nodes.clear(),
                     ["fail-append"] => stage.fails_next_append = true,
                     ["wait", ms] => stage.now += ms.parse::<i64>().unwrap(),
                     ["elect"] => stage.coordinator = load(&stage.log, true, stage.now),

@@ -8,6 +8,7 @@ use andiron_jobs::coordinator::{Call, JobCoordinator, JobEvent};
 use andiron_jobs::definition::{Definition, Program};
 use andiron_jobs::heartbeat::{Ending, Exit, Member, RunId};
 use andiron_jobs::job::Query;
+use andiron_jobs::options::EVERY;
 use andiron_jobs::record::Record;
 use andiron_replication::machine::{StateMachine as _, Ticket};
 
@@ -22,6 +23,10 @@ pub type Encoded = (Vec<u8>, Option<Vec<u8>>);
 pub fn definition(text: &str) -> Box<Definition> {
     let program = Program::Sql { file: "p.sql".to_owned(), text: text.to_owned() };
     Box::new(Definition { program, settings: BTreeMap::new(), signatures: Vec::new() })
+}
+
+pub fn scheduled(text: &str, interval: &str) -> Box<Definition> {
+    Box::new(Definition { settings: [(EVERY.to_owned(), interval.to_owned())].into(), ..*definition(text) })
 }
 
 /// Shared if it is on an object store.
@@ -59,6 +64,8 @@ pub struct Stage {
     pub events: Vec<JobEvent>,
     pub engines: BTreeMap<i32, Engine>,
     pub fails_next_append: bool,
+    /// The nodes of feature level 0.
+    pub old_nodes: Vec<i32>,
     processes: u32,
 }
 
@@ -113,7 +120,11 @@ impl Stage {
 
     pub fn heartbeat(&mut self, node: i32) -> Request {
         let now = self.now;
-        Request::Heartbeat(Box::new(self.engine(node).agent.heartbeat(now)))
+        let mut heartbeat = self.engine(node).agent.heartbeat(now);
+        if self.old_nodes.contains(&node) {
+            heartbeat.level = 0;
+        }
+        Request::Heartbeat(Box::new(heartbeat))
     }
 
     /// Sends a heartbeat and carries out its response. Runs stop at once.

@@ -18,6 +18,7 @@ pub(super) struct Checks {
     homes: BTreeMap<u64, i32>,
     pub(super) runs: u64,
     pub(super) moves: u64,
+    pub(super) scheduled_runs: u64,
     pub(super) rejected_writers: u64,
 }
 

@@ -10,6 +10,7 @@ use andiron_jobs::job::{Position, Query};
 use andiron_replication::machine::Ticket;
 use andiron_simulator::Random;
 
+use super::schedules::has_schedule;
 use crate::stage::{TIMEOUT_MS, query};
 
 pub(super) struct Engine {
@@ -132,12 +133,13 @@ impl Run {
     fn step(&mut self, id: &RunId, agent: &mut Agent, random: &mut Random, has_faults: bool) -> Option<Ending> {
         self.steps += 1;
         let kind = Random::new(self.version).below(8);
+        let steps_to_end = if has_schedule(self.version) { 8 } else { 200 };
         let started = match (self.steps, kind) {
             _ if self.is_stopping => return Some(Ending::Stopped),
             _ if has_faults && random.one_in(50) => return Some(Ending::Failed("an error".to_owned())),
             (3, _) if self.is_rewind => return Some(random.pick(&[Ending::Done, Ending::Refused(String::new())])),
             _ if self.is_rewind => None,
-            _ if has_faults && random.one_in(200) => return Some(Ending::Done),
+            _ if has_faults && random.one_in(steps_to_end) => return Some(Ending::Done),
             (1, 0) => Some(query(&format!("/{}", id.job))),
             (1, 1) => Some(Query { is_shared: false, ..query(&format!("s3:{}", id.job)) }),
             (1, _) => Some(query(&format!("s3:{}", id.job))),

@@ -1,0 +1,25 @@
+//! The options that every kind of job takes at its submission.
+
+use andiron_jobs::definition::Definition;
+use andiron_jobs::options;
+use clap::Args;
+
+#[derive(Debug, Args)]
+pub(crate) struct JobOptions {
+    /// Run the job now, and again at this interval, such as 15m or 1d; it must end by itself
+    #[arg(long, value_name = "TIME", requires = "name")]
+    every: Option<String>,
+    /// Run the job now, and again at the times of a crontab line, such as "30 2 * * mon-fri"
+    #[arg(long, value_name = "FIELDS", requires = "name")]
+    cron: Option<String>,
+    /// Time zone of --cron, such as Europe/Berlin (default: UTC)
+    #[arg(long, value_name = "ZONE", requires = "name")]
+    time_zone: Option<String>,
+}
+
+impl JobOptions {
+    pub(crate) fn add_to(&self, definition: &mut Definition) {
+        let given = [(options::EVERY, &self.every), (options::CRON, &self.cron), (options::TIME_ZONE, &self.time_zone)];
+        definition.settings.extend(given.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value.clone()?))));
+    }
+}
