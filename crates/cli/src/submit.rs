@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use andiron_jobs::api::{JobError, Request, State};
 use andiron_jobs::definition::{Content, Definition, Program, Script};
 use andiron_jobs::limits::DEFINITION_BYTES_MAX;
+use andiron_jobs::options;
 use andiron_metadata::config::text;
 use andiron_tools::print::{print_error, print_json, print_line};
 use anyhow::{Context as _, bail, ensure};
@@ -124,7 +125,7 @@ pub(crate) fn definition(
     settings: impl IntoIterator<Item = (String, String)>,
 ) -> anyhow::Result<Definition> {
     let settings = client_settings(job_config)?.into_iter().chain(settings).collect();
-    let mut definition = Definition { program, settings, signatures: Vec::new() };
+    let mut definition = Definition { program, settings, owner: None, signatures: Vec::new() };
     options.add_to(&mut definition);
     definition.check()?;
     Ok(definition)
@@ -134,7 +135,7 @@ pub(crate) fn definition(
 pub(crate) fn submit(server: &Server, name: &str, definition: Definition, json: bool) -> anyhow::Result<ExitCode> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let (mut client, id) = (JobsClient::new(server).await?, new_id());
-client.require(definition.level()).await?;
+client.require(if definition.owner.is_some() { options::LEVEL } else { definition.level() }).await?;
         let request =
             Request::Submit { name: name.to_owned(), id: id.clone(), node: -1, definition: definition.into() };
         let outcome = match client.call(&request).await {

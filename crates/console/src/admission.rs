@@ -37,11 +37,11 @@ impl Console {
         peer: SocketAddr,
     ) -> Result<Admission, ApiError> {
         self.check_served(headers)?;
-        let session = Session { credentials: credentials.filter(|_| self.needs_login()), has_spark_token: false };
+        let session = Session { credentials: credentials.filter(|_| self.needs_login()), ..Session::default() };
         let call = Call::authenticate(self, session, peer).await?;
 
-        let has_spark_rights = match (self.engine.as_ref().and_then(|engine| engine.token()), spark_token) {
-            (Some(expected), Some(given)) if expected.matches(given.trim()) => true,
+        let has_spark_rights = match (self.engine.as_ref().filter(|engine| engine.has_token()), spark_token) {
+            (Some(engine), Some(given)) if engine.accepts(given.trim()) => true,
             (Some(_), Some(_)) => {
                 tracing::info!(user = call.user(), "console login failed: invalid token of Spark Connect");
                 return Err(Code::LoginFailed.with("invalid token of Spark Connect"));

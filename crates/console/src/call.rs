@@ -30,10 +30,10 @@ pub(crate) enum SparkAccess {
 impl SparkAccess {
     /// Without a token, the engine is reached only from loopback, as through its own port.
     pub(crate) fn of(console: &Console, session: &Session) -> SparkAccess {
-        match console.engine.as_ref().map(|engine| engine.token()) {
+        match console.engine.as_ref().map(|engine| engine.has_token()) {
             None => SparkAccess::Absent,
-            Some(Some(_)) if !session.has_spark_token => SparkAccess::TokenRequired,
-            Some(None) if !console.options.is_loopback => SparkAccess::Forbidden,
+            Some(true) if !session.has_spark_token => SparkAccess::TokenRequired,
+            Some(false) if !console.options.is_loopback => SparkAccess::Forbidden,
             Some(_) => SparkAccess::Allowed,
         }
     }
@@ -152,7 +152,7 @@ impl Call<'_> {
     /// Asks the coordinator of jobs.
     pub(crate) async fn call_jobs(&self, request: Request, timeout: Duration) -> Result<Response, ApiError> {
         self.require_jobs()?;
-        self.console.broker.call_jobs(request, timeout).await
+        self.console.broker.call_jobs(request.by(self.session.token_holder.clone()), timeout).await
     }
 
     pub(crate) async fn jobs(&self) -> Result<Vec<JobStatus>, ApiError> {

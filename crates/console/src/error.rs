@@ -155,6 +155,7 @@ impl From<JobError> for ApiError {
         let code = match error {
             JobError::NotFound(_) => Code::NotFound,
             JobError::Invalid(_) => Code::Invalid,
+            JobError::Forbidden(_) => Code::Forbidden,
             JobError::Conflict(_) | JobError::Failed(_) => Code::Conflict,
             JobError::Unavailable(_) => Code::Unavailable,
         };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use andiron_client::{ClientConfig, Secret, TopicPartition, Transport};
-use andiron_jobs::api::{Request, Response, RewindPlan};
+use andiron_jobs::api::{Request, Response, RewindPlan, TokenHolder};
 use andiron_metadata::acl::{Operation, Resource};
 use andiron_registry::State;
 use async_trait::async_trait;
@@ -98,7 +98,12 @@ pub struct BrokerStatus {
 /// The node's Spark Connect server. The caller checks the user's rights.
 #[async_trait]
 pub trait Engine: Send + Sync {
-    fn token(&self) -> Option<&Secret>;
+    fn has_token(&self) -> bool;
+
+    fn accepts(&self, token: &str) -> bool;
+
+    /// None on a server without named tokens.
+    fn holder(&self, token: &str) -> Option<TokenHolder>;
 
     fn runs_jobs(&self) -> bool;
 

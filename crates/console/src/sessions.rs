@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::time::Instant;
 
+use andiron_jobs::api::TokenHolder;
 use hyper::HeaderMap;
 use hyper::header::COOKIE;
 use parking_lot::Mutex;
@@ -17,6 +18,7 @@ use crate::limits::{SESSION_TIME_MAX, SESSIONS_MAX};
 pub(crate) struct Session {
     pub(crate) credentials: Option<Credentials>,
     pub(crate) has_spark_token: bool,
+    pub(crate) token_holder: Option<TokenHolder>,
 }
 
 pub(crate) struct Sessions {

@@ -12,12 +12,14 @@ mod metrics;
 mod supervisor;
 mod tls_proxy;
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 
+use andiron_connect::Tokens;
 use andiron_connect_client::messages;
 use andiron_console::host::Engine;
 use andiron_engine::EngineOptions;
@@ -41,6 +43,9 @@ pub use metrics::QueryMetrics;
 /// The subcommand with which the binary is started as the engine process. It must call [`run_engine`].
 pub const ENGINE_COMMAND: &str = "engine";
 
+/// Where tokens have names, the workers of `foreachBatch` get a random one, so that their code does not see the server's.
+pub(crate) const WORKER_TOKEN_NAME: &str = "a Python worker";
+
 /// Logging is a setting of the whole process, so this is too.
 static LOG: LazyLock<watch::Sender<EngineLog>> = LazyLock::new(|| watch::Sender::new(EngineLog::default()));
 
@@ -51,7 +56,7 @@ pub fn set_engine_log(log: EngineLog) {
 
 /// How Spark Connect is protected.
 pub struct Protection {
-    pub(crate) token: Option<Token>,
+    pub(crate) tokens: Option<Tokens>,
     pub(crate) tls: Option<PortTls>,
     /// The environment variables that the engine process does not inherit.
     pub(crate) withheld_variables: Vec<OsString>,
@@ -60,7 +65,8 @@ pub struct Protection {
 impl Protection {
     /// For the server of one script, which shares its environment.
     pub fn for_script(token: Option<Token>) -> Protection {
-        Protection { token, tls: None, withheld_variables: Vec::new() }
+        let tokens = token.map(|Token(server)| Tokens { server, named: BTreeMap::new() });
+        Protection { tokens, tls: None, withheld_variables: Vec::new() }
     }
 }
 
@@ -117,7 +123,7 @@ impl EngineProcess {
         mut connect_url: String,
         protection: Protection,
     ) -> io::Result<Self> {
-        let Protection { token, tls, withheld_variables } = protection;
+        let Protection { tokens, tls, withheld_variables } = protection;
         let (accepted, connections) = mpsc::channel(1);
         let mut accepting = JoinSet::new();
         let metrics = QueryMetrics::new(&cluster);
@@ -140,19 +146,24 @@ impl EngineProcess {
             }
         }
 
+        if let Some(Tokens { server, named }) = &tokens {
+            connect_url = Token(named.get(WORKER_TOKEN_NAME).unwrap_or(server).clone()).add_to_url(&connect_url);
+        }
+        let named_tokens = tokens.iter().flat_map(|tokens| &tokens.named);
         let start = messages::Start {
             memory_bytes_max: options.memory_bytes_max.map(|bytes| bytes as u64),
             local_dirs: options.local_dirs.iter().map(|dir| dir.display().to_string()).collect(),
             warehouse_dir: options.warehouse_dir.display().to_string(),
-            connect_url: token.as_ref().map(|token| token.add_to_url(&connect_url)).unwrap_or(connect_url),
-            token: token.as_ref().map(|token| token.0.expose().to_owned()),
+            connect_url,
+            token: tokens.as_ref().map(|tokens| tokens.server.expose().to_owned()),
+            named_tokens: named_tokens.map(|(name, token)| (name.clone(), token.expose().to_owned())).collect(),
             cluster: cluster.settings,
             table_options: options.table_options.clone(),
             settings: options.settings.clone(),
             ..Default::default()
         };
         let runs_jobs = cluster.jobs.is_some();
-        let local = LocalEngine { url: Secret::new(&start.connect_url), token, metrics: metrics.clone(), runs_jobs };
+        let local = LocalEngine { url: Secret::new(&start.connect_url), tokens, metrics: metrics.clone(), runs_jobs };
         let local = (!start.connect_url.is_empty()).then(|| Arc::new(local));
         let (stop, stopped) = oneshot::channel();
         let workers = cluster.workers;

@@ -2,6 +2,7 @@
 
 mod environment;
 mod tables;
+mod tokens;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use crate::sockets::{self, ListenerSockets};
 use crate::workers::Workers;
 use crate::{
     Address, EngineProcess, Monitoring, SPARK_CONNECT, SPARK_CONNECT_PORT, SPARK_CONNECT_TLS, SPARK_CONNECT_TOKEN,
-    StartError, Token,
+    StartError,
 };
 
 /// The bound sockets whose connections go to the engine process.
@@ -46,10 +47,10 @@ impl SparkListener {
         }
 
         let mut protection = protection(config)?;
-        let workers = Workers::bind(config, protection.token.is_some())?;
+        let workers = Workers::bind(config, protection.tokens.is_some())?;
         match &connect {
-            None => (protection.token, protection.tls) = (None, None),
-            Some(_) if protection.token.is_some() => {}
+            None => (protection.tokens, protection.tls) = (None, None),
+            Some(_) if protection.tokens.is_some() => {}
             Some((_, at)) => ports::check_open(config, SPARK_CONNECT, at, &format!("set {SPARK_CONNECT_TOKEN}"))?,
         }
         Ok(Some(SparkListener { connect, workers, protection }))
@@ -82,9 +83,9 @@ impl SparkListener {
         };
         let mut cluster = self.workers.into_cluster(kafka.as_ref().map(|(node, _)| &***node));
         cluster.jobs = kafka.zip(self.connect.as_ref()).and_then(|((node, users), (address, _))| {
-            let token = self.protection.token.as_ref();
-            let secrets = NodeSecrets::new(token, &self.protection.withheld_variables);
-            JobRelay::new(node, JobRights::new(config, users, address, token.is_some()), secrets)
+            let tokens = self.protection.tokens.as_ref();
+            let secrets = NodeSecrets::new(tokens, &self.protection.withheld_variables);
+            JobRelay::new(node, JobRights::new(config, users, address, tokens.is_some()), secrets)
         });
         let (url, sockets) = self.connect.map(|(address, at)| (address.spark_remote(), at.sockets)).unwrap_or_default();
         let engine = EngineProcess::listen_in(cluster, sockets, &options, url, self.protection);
@@ -178,9 +179,9 @@ fn protection(config: &BrokerConfig) -> Result<Protection, StartError> {
     let tls =
         settings.bool(SPARK_CONNECT_TLS).then(|| PortTls::new(config, "spark.connect.", ClientAuth::None, &[b"h2"]));
 
-    let token = Token::configured(settings.given(SPARK_CONNECT_TOKEN))?;
-    let withheld_variables = environment::secret_variables(config, token.as_ref());
-    Ok(Protection { token, tls: tls.transpose()?, withheld_variables })
+    let tokens = tokens::configured(config)?;
+    let withheld_variables = environment::secret_variables(config, tokens.as_ref());
+    Ok(Protection { tokens, tls: tls.transpose()?, withheld_variables })
 }
 
 const ONLY_TOKEN: &str = "clients of Spark Connect authenticate with spark.connect.authenticate.token";

@@ -24,12 +24,16 @@ impl Token {
             (None, Some(token)) => (TOKEN_VARIABLE, token.to_string_lossy().into_owned()),
             (None, None) => return Ok(None),
         };
+        Token::parse(name, &token).map(Some)
+    }
 
+    /// `name` stands for the token in the error.
+    pub(crate) fn parse(name: &str, token: &str) -> Result<Token, StartError> {
         let token = token.trim();
         if token.is_empty() || !token.chars().all(|c| matches!(c, ' '..='~')) {
             return Err(StartError::Protection(format!("{name} must be one or more printable ASCII characters")));
         }
-        Ok(Some(Token(Secret::new(token))))
+        Ok(Token(Secret::new(token)))
     }
 
     /// Appends the token to `sc://host:port`. The parameter `token` would make PySpark expect TLS; unknown ones become headers.

@@ -90,7 +90,8 @@ impl Engines {
 
     fn submission(&mut self, name: &str, node: i32) -> Request {
         let program = Program::Sql { file: format!("{name}.sql"), text: String::new() };
-        let definition = Box::new(Definition { program, settings: BTreeMap::new(), signatures: Vec::new() });
+        let definition =
+            Box::new(Definition { program, settings: BTreeMap::new(), owner: None, signatures: Vec::new() });
         Request::Submit { name: name.to_owned(), id: self.next_number().to_string(), node, definition }
     }
 

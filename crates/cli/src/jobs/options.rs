@@ -15,10 +15,14 @@ pub(crate) struct JobOptions {
     /// Time zone of --cron, such as Europe/Berlin (default: UTC)
     #[arg(long, value_name = "ZONE", requires = "name")]
     time_zone: Option<String>,
+    /// Named token that may change the job; needs the server's token (default: the token that first submitted it)
+    #[arg(long, value_name = "NAME", requires = "name")]
+    owner: Option<String>,
 }
 
 impl JobOptions {
     pub(crate) fn add_to(&self, definition: &mut Definition) {
+        definition.owner.clone_from(&self.owner);
         let given = [(options::EVERY, &self.every), (options::CRON, &self.cron), (options::TIME_ZONE, &self.time_zone)];
         definition.settings.extend(given.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value.clone()?))));
     }

@@ -32,7 +32,7 @@ pub(crate) fn to_json(job: &JobStatus) -> Value {
         "submittedMs": job.submitted_ms, "startedMs": job.started_ms, "error": job.error.as_ref().map(|error| &error.text),
         "errorMs": job.error.as_ref().map(|error| error.time_ms), "queries": Vec::from_iter(job.queries.iter().map(query)),
         "unusedQueries": Vec::from_iter(job.unused.iter().map(query)), "stalled": job.is_stalled,
-        "schedule": job.schedule, "nextRunMs": job.next_run_ms})
+        "schedule": job.schedule, "nextRunMs": job.next_run_ms, "owner": job.owner})
 }
 
 /// The table, and below it why jobs do not run.
@@ -70,6 +70,7 @@ pub(super) fn print_job(job: &JobStatus, definition: &Definition, json: bool) {
     }
     let field = |name: &str, value: &str| print_line(format_args!("{name:<11} {}", printable(value)));
     field("Job", &format!("{}, version {} of {}", job.name, job.version, time::text(job.submitted_ms)));
+    job.owner.iter().for_each(|owner| field("Owner", owner));
     field("Program", &format!("{} ({})", job.program, job.kind.name()));
     if let Program::Python(script) = &definition.program {
         script.arguments.iter().for_each(|argument| field("Argument", argument));

@@ -64,6 +64,7 @@ struct JobRow<'a> {
     error: Option<Value>,
     schedule: Option<&'a str>,
     next_run: Option<i64>,
+    owner: Option<&'a str>,
 }
 
 impl<'a> JobRow<'a> {
@@ -83,6 +84,7 @@ impl<'a> JobRow<'a> {
             error: job.error.as_ref().map(line),
             schedule: job.schedule.as_deref(),
             next_run: job.next_run_ms,
+            owner: job.owner.as_deref(),
         }
     }
 }

@@ -51,18 +51,18 @@ pub(super) async fn log_in(
     }
 
     let credentials = Some(Credentials { user, password: Secret::new(&password) });
-    let call = Call::authenticate(console, Session { credentials, has_spark_token: false }, peer).await?;
+    let call = Call::authenticate(console, Session { credentials, ..Session::default() }, peer).await?;
     tracing::info!(user = call.user(), %peer, "console login");
     replace(console, headers, peer, Some(call.session))
 }
 
 pub(super) fn present_token(call: &Call<'_>, headers: &HeaderMap, SparkLogin { token }: SparkLogin) -> Outcome {
-    let expected = call.console.engine.as_ref().and_then(|engine| engine.token());
-    if !expected.is_some_and(|expected| expected.matches(token.trim())) {
+    let Some(engine) = call.console.engine.as_ref().filter(|engine| engine.accepts(token.trim())) else {
         tracing::info!(user = call.user(), "console login failed: invalid token of Spark Connect");
         return Err(Code::LoginFailed.with("invalid token of Spark Connect"));
-    }
-    replace(call.console, headers, call.peer, Some(Session { has_spark_token: true, ..call.session.clone() }))
+    };
+    let session = Session { has_spark_token: true, token_holder: engine.holder(token.trim()), ..call.session.clone() };
+    replace(call.console, headers, call.peer, Some(session))
 }
 
 pub(super) fn replace(console: &Console, headers: &HeaderMap, peer: SocketAddr, next: Option<Session>) -> Outcome {

@@ -37,7 +37,7 @@ impl Runner {
 
     pub fn handler(&self) -> JobsHandler {
         let shared = Arc::clone(&self.shared);
-        Box::new(move |request| Box::pin(requests::answer(Arc::clone(&shared), request)))
+        Box::new(move |holder, request| Box::pin(requests::answer(Arc::clone(&shared), holder, request)))
     }
 
     /// Never returns.

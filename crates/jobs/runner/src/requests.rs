@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use andiron_engine::conf::Conf;
 use andiron_engine::job::JobRun as _;
 use andiron_engine::without_panic;
-use andiron_jobs::api::{Answer, JobError, JobStatus, Request, Response, RewindPlan};
+use andiron_jobs::api::{Answer, JobError, JobStatus, Request, Response, RewindPlan, TokenHolder};
 use andiron_jobs::definition::{Definition, Program, check_name};
 use andiron_jobs::heartbeat::RunId;
 use andiron_jobs::job::RewindMode;
@@ -18,10 +18,10 @@ use crate::script;
 use crate::secrets;
 use crate::shared::Shared;
 
-pub(crate) async fn answer(shared: Arc<Shared>, request: String) -> String {
+pub(crate) async fn answer(shared: Arc<Shared>, holder: Option<TokenHolder>, request: String) -> String {
     let answer = match serde_json::from_str(&request) {
         // A client that disconnects must not leave a session open.
-        Ok(request) => tokio::spawn(handle(shared, request)).await.unwrap_or_else(|error| Err(failed(error))),
+        Ok(request) => tokio::spawn(handle(shared, holder, request)).await.unwrap_or_else(|error| Err(failed(error))),
         Err(error) => Err(JobError::Invalid(format!("the server cannot read the request: {error}"))),
     };
     serde_json::to_string(&answer).unwrap_or_default()
@@ -31,9 +31,10 @@ fn failed(error: impl ToString) -> JobError {
     JobError::Failed(error.to_string())
 }
 
-async fn handle(shared: Arc<Shared>, mut request: Request) -> Answer {
+async fn handle(shared: Arc<Shared>, holder: Option<TokenHolder>, mut request: Request) -> Answer {
     match &mut request {
         Request::Heartbeat(_) => return Err(JobError::Invalid("only a node sends heartbeats".to_owned())),
+        Request::By { .. } => return Err(JobError::Invalid("only a node names the token of a request".to_owned())),
         Request::PlanRewind { name, to_ms } => {
             let mut plans = plan_rewinds(&shared, std::slice::from_ref(name), *to_ms, &RewindMode::Lossless).await?;
             return Ok(Response::Plan(plans.pop().unwrap_or_default()));
@@ -51,7 +52,7 @@ async fn handle(shared: Arc<Shared>, mut request: Request) -> Answer {
     }
     let is_change =
         !matches!(request, Request::List | Request::Outcome { .. } | Request::Describe { .. } | Request::Log { .. });
-    let answer = shared.options.server.coordinator(request).await;
+    let answer = shared.options.server.coordinator(request.by(holder)).await;
     if is_change {
         shared.news.notify_one();
     }

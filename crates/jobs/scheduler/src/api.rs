@@ -67,6 +67,68 @@ pub enum Request {
         level: u32,
     },
     Heartbeat(Box<Heartbeat>),
+    /// A change, with the token that has asked for it. Only a node with named tokens makes this request.
+    By {
+        holder: TokenHolder,
+        request: Box<Request>,
+    },
+}
+
+/// Whose token a client has presented to a node with named tokens.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum TokenHolder {
+    /// Has the server's token.
+    Administrator,
+    Named(String),
+}
+
+impl TokenHolder {
+    pub fn name(&self) -> &str {
+        match self {
+            TokenHolder::Administrator => "the administrator",
+            TokenHolder::Named(name) => name,
+        }
+    }
+}
+
+impl Request {
+    /// Adds the holder, if this is a change.
+    pub fn by(self, holder: Option<TokenHolder>) -> Request {
+        match holder.filter(|_| self.change().is_some()) {
+            Some(holder) => Request::By { holder, request: Box::new(self) },
+            None => self,
+        }
+    }
+
+    /// The job that a user changes with it, and the name of the command.
+    pub(crate) fn change(&self) -> Option<(&str, &'static str)> {
+        match self {
+            Request::Submit { name, .. } => Some((name, "submit")),
+            Request::Stop { name } => Some((name, "stop")),
+            Request::Start { name } => Some((name, "start")),
+            Request::Forget { name, .. } => Some((name, "forget")),
+            Request::Remove { name } => Some((name, "remove")),
+            Request::Rewind { name, .. } => Some((name, "rewind")),
+            Request::PlanRewind { .. }
+            | Request::PlanRewinds { .. }
+            | Request::Outcome { .. }
+            | Request::List
+            | Request::Describe { .. }
+            | Request::Log { .. }
+            | Request::Holds
+            | Request::Require { .. }
+            | Request::Heartbeat(_)
+            | Request::By { .. } => None,
+        }
+    }
+
+    pub fn is_submission(&self) -> bool {
+        match self {
+            Request::By { request, .. } => request.is_submission(),
+            other => matches!(other, Request::Submit { .. }),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -168,6 +230,7 @@ pub struct JobStatus {
     pub schedule: Option<String>,
     /// When the schedule starts it, or as soon after that as its run has ended.
     pub next_run_ms: Option<i64>,
+    pub owner: Option<String>,
 }
 
 /// Records that a job has yet to read.

@@ -6,6 +6,7 @@ mod changes;
 mod commands;
 mod logs;
 mod members;
+mod owners;
 mod placement;
 mod queries;
 mod reports;
@@ -46,6 +47,7 @@ pub struct JobEvent {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JobEventKind {
+    Requested { command: &'static str, by: String },
     Submitted { version: u32 },
     Rejected { reason: String },
     Assigned { epoch: i64 },
@@ -216,6 +218,9 @@ impl Draft<'_> {
             }
             Request::Require { level } if level <= LEVEL => return Ok(Response::Accepted),
             Request::Require { .. } => Err(JobError::Invalid(format!("the coordinator has feature level {LEVEL}"))),
+            Request::By { holder, request } => {
+                return self.answer_for(&holder, Call { request: *request, is_replicated });
+            }
             Request::Outcome { name, id } => return self.outcome(&name, &id),
             Request::List => return Ok(Response::Jobs(self.statuses())),
             Request::Describe { name } => return self.describe(&name),

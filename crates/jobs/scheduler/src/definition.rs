@@ -15,8 +15,11 @@ pub struct Definition {
     pub program: Program,
     /// The settings of its Spark sessions, and its [`options`]. Values may refer to config providers.
     pub settings: BTreeMap<String, String>,
-    /// Show that it came through a node's Spark Connect port. They cover the JSON of the other fields, so a new field must be left
-    /// out while it has its default.
+    /// The named token that may change the job. It is kept here because no release rewrites a stored definition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
+    /// Show that it came through a node's Spark Connect port. They cover the JSON of the program and the settings, so a new field
+    /// there must be left out while it has its default.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub signatures: Vec<String>,
 }
@@ -180,6 +183,9 @@ impl Definition {
         let is_unknown = |key: &&String| key.starts_with(options::PREFIX) && !options::ALL.contains(&key.as_str());
         if let Some(key) = self.settings.keys().find(is_unknown) {
             return Err(format!("{key} is not an option of jobs"));
+        }
+        if let Some(owner) = self.owner.as_ref().filter(|owner| check_name(owner).is_err()) {
+            return Err(format!("the owner {owner:?} cannot be the name of a token"));
         }
         let never_ends = matches!(self.program, Program::Mirror(Mirror { interval: Some(_), .. }));
         if Schedule::of(&self.settings)?.is_some() && never_ends {

@@ -13,6 +13,9 @@ pub enum JobError {
     /// The job's state or kind does not allow it.
     #[error("{0}")]
     Conflict(String),
+    /// The job belongs to another token.
+    #[error("{0}")]
+    Forbidden(String),
     /// A version could not start, or a rewind is not possible.
     #[error("{0}")]
     Failed(String),

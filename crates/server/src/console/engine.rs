@@ -3,20 +3,21 @@
 use async_trait::async_trait;
 
 use andiron_client::Secret;
+use andiron_connect::Tokens;
 use andiron_console::host::{Engine, History, Query, Restriction, Table};
 use andiron_console::limits::SQL_BYTES_MAX;
 use andiron_console::{ApiError, Code};
 use andiron_engine::settings::{CONFINED, READABLE_TOPICS};
-use andiron_jobs::api::{Request, Response, RewindPlan};
+use andiron_jobs::api::{Request, Response, RewindPlan, TokenHolder};
 
 use super::progress;
-use crate::{QueryMetrics, Token};
+use crate::QueryMetrics;
 use andiron_connect_client::{QueriesClient, QueriesError, SparkSession};
 
 pub(crate) struct LocalEngine {
     /// Has the token, and no TLS.
     pub(crate) url: Secret,
-    pub(crate) token: Option<Token>,
+    pub(crate) tokens: Option<Tokens>,
     pub(crate) metrics: QueryMetrics,
     pub(crate) runs_jobs: bool,
 }
@@ -34,8 +35,16 @@ fn api_error(error: QueriesError) -> ApiError {
 
 #[async_trait]
 impl Engine for LocalEngine {
-    fn token(&self) -> Option<&Secret> {
-        self.token.as_ref().map(|token| &token.0)
+    fn has_token(&self) -> bool {
+        self.tokens.is_some()
+    }
+
+    fn accepts(&self, token: &str) -> bool {
+        self.tokens.as_ref().is_some_and(|tokens| tokens.accepts(token))
+    }
+
+    fn holder(&self, token: &str) -> Option<TokenHolder> {
+        self.tokens.as_ref()?.holder(token)
     }
 
     fn runs_jobs(&self) -> bool {

@@ -5,9 +5,11 @@ use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
+use andiron_connect::Tokens;
 use andiron_engine::{Engine, EngineOptions};
 use andiron_job_runner::rewind::Rewinds;
 use andiron_job_runner::{Runner, RunnerOptions};
+use andiron_security::secret::Secret;
 use parking_lot::Mutex;
 use rustix::process::{Signal, getpid, kill_process_group};
 use tokio::signal::unix::{SignalKind, signal};
@@ -57,10 +59,11 @@ pub fn run_engine<F: Fn(&str) + Send + 'static>(
     };
 
     let (passed, connections) = mpsc::channel(1);
-    let token = crate::Token::configured(start.token.as_deref()).map_err(io::Error::other)?.map(|token| token.0);
+    let token = crate::Token::configured(start.token.as_deref()).map_err(io::Error::other)?;
+    let named = start.named_tokens.into_iter().map(|(name, token)| (name, Secret::new(&token))).collect();
     let server = andiron_connect::serve_passed(
         connections,
-        token,
+        token.map(|token| Tokens { server: token.0, named }),
         Arc::clone(&engine),
         Box::new(report),
         start.sessions,

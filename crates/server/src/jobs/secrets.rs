@@ -3,10 +3,9 @@
 
 use std::ffi::OsString;
 
+use andiron_connect::Tokens;
 use andiron_job_runner::secrets::{Redactor, secrets_of};
 use parking_lot::Mutex;
-
-use crate::Token;
 
 /// A shorter secret that is not a job's own is not hidden in its log, where it would match other text.
 const INHERITED_BYTES_MIN: usize = 8;
@@ -25,7 +24,7 @@ pub(crate) struct NodeSecrets {
 
 #[derive(Default)]
 struct State {
-    /// The server's token, and the secrets in the environment: those that look like one, and those that a job has referred to.
+    /// The server's tokens, and the secrets in the environment: those that look like one, and those that a job has referred to.
     inherited: Vec<String>,
     /// The secrets of all runs, also of ended ones, whose functions may still print. The latest is last.
     known: Vec<String>,
@@ -34,8 +33,9 @@ struct State {
 }
 
 impl NodeSecrets {
-    pub(crate) fn new(token: Option<&Token>, withheld_variables: &[OsString]) -> NodeSecrets {
-        let mut inherited = Vec::from_iter(token.map(|token| token.0.expose().to_owned()));
+    pub(crate) fn new(tokens: Option<&Tokens>, withheld_variables: &[OsString]) -> NodeSecrets {
+        let mut inherited =
+            Vec::from_iter(tokens.into_iter().flat_map(Tokens::all).map(|token| token.expose().to_owned()));
         let mut environment = Vec::new();
         for (name, value) in std::env::vars_os().filter(|(name, _)| !withheld_variables.contains(name)) {
             let value = value.to_string_lossy().into_owned();

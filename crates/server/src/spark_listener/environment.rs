@@ -3,10 +3,9 @@
 use std::ffi::OsString;
 
 use andiron_broker::config::BrokerConfig;
+use andiron_connect::Tokens;
 use andiron_security::secret::is_secret;
 use percent_encoding::percent_decode_str;
-
-use crate::Token;
 
 /// Options of a JVM. They name the node's JAAS file, whose entry `KafkaClient` a query without credentials would use.
 const JAVA_OPTIONS: [&str; 2] = ["KAFKA_OPTS", "SCHEMA_REGISTRY_OPTS"];
@@ -16,7 +15,7 @@ const UNIQUE_TOKEN_BYTES_MIN: usize = 16;
 
 /// The variables that hold secrets of the node. Programs use names such as `KAFKA_PASSWORD` for other clusters, so a name alone
 /// counts only on a secured node.
-pub(super) fn secret_variables(config: &BrokerConfig, token: Option<&Token>) -> Vec<OsString> {
+pub(super) fn secret_variables(config: &BrokerConfig, tokens: Option<&Tokens>) -> Vec<OsString> {
     let given = config.settings.all_given().iter();
     let secrets: Vec<&str> = given.filter(|(key, _)| is_secret(key)).map(|(_, value)| value.trim()).collect();
     let provided = config.providers.variables();
@@ -28,7 +27,7 @@ pub(super) fn secret_variables(config: &BrokerConfig, token: Option<&Token>) -> 
         let holds = |secret: &&str| *secret == value.trim() || (is_provided && secret.contains(value.trim()));
         (config.is_secured() && is_name_of_secret(&name))
             || (!value.is_empty() && secrets.iter().any(holds))
-            || token.is_some_and(|token| has_token(&value, token.0.expose()))
+            || tokens.into_iter().flat_map(Tokens::all).any(|token| has_token(&value, token.expose()))
     };
     std::env::vars_os().filter(is_withheld).map(|(name, _)| name).collect()
 }

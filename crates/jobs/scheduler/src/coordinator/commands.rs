@@ -11,7 +11,13 @@ use crate::limits::{DEFINITIONS_BYTES_MAX, JOBS_MAX, NAME_CHARS_MAX, REFRESHED_T
 use crate::record::Record;
 
 impl Draft<'_> {
-    pub(super) fn submit(&mut self, name: &str, id: String, node: i32, definition: Definition) -> Result<(), JobError> {
+    pub(super) fn submit(
+        &mut self,
+        name: &str,
+        id: String,
+        node: i32,
+        mut definition: Definition,
+    ) -> Result<(), JobError> {
         check_name(name)?;
         definition.check()?;
         let earlier = self.job(name).ok().cloned();
@@ -33,6 +39,7 @@ impl Draft<'_> {
             )));
         }
 
+        definition.owner = definition.owner.or_else(|| self.owner(name).cloned());
         let number = earlier.as_ref().map_or(1, |earlier| earlier.version.number.saturating_add(1));
         let mut job = Job {
             version: Version { id: id.clone(), number, submitted_ms: self.wall_ms },

@@ -49,8 +49,19 @@ impl Log {
                 lines.insert(0, Line { time_ms: lines[0].time_ms, text: format!("... {lost} lines omitted") })
             }
         }
+        Log::store(log, job, Lines { epoch, run_lines, lines })
+    }
 
-        let first = match last {
+    /// The records that add a line of the coordinator, which does not count among those of the run.
+    pub(super) fn note(log: Option<&Log>, job: &str, line: Line) -> Vec<Record> {
+        let last = log.and_then(|log| log.records.values().next_back());
+        let epoch = last.map_or(-1, |last| last.epoch);
+        let run_lines = last.map_or(0, |last| last.run_lines);
+        Log::store(log, job, Lines { epoch, run_lines, lines: vec![line] })
+    }
+
+    fn store(log: Option<&Log>, job: &str, Lines { epoch, run_lines, mut lines }: Lines) -> Vec<Record> {
+        let first = match log.and_then(|log| log.records.last_key_value()) {
             Some((first, last)) if bytes(&last.lines) < LOG_RECORD_BYTES_MIN => {
                 lines.splice(..0, last.lines.iter().cloned());
                 *first

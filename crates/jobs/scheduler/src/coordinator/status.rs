@@ -29,6 +29,7 @@ impl Draft<'_> {
             queries: job.queries.values().cloned().collect(),
             unused: job.unused.values().cloned().collect(),
             is_stalled: stall.is_some(),
+            owner: definition.owner.clone(),
             schedule: Schedule::text(&definition.settings),
             next_run_ms: job.next_run_ms.filter(|at| *at < i64::MAX && matches!(job.goal, Goal::Run | Goal::Done)),
         })

@@ -8,7 +8,7 @@ mod versions;
 
 use std::collections::BTreeMap;
 
-use andiron_jobs::api::{Answer, Request, Response};
+use andiron_jobs::api::{Answer, Request, Response, TokenHolder};
 use andiron_jobs::coordinator::{Call, JobCoordinator};
 use andiron_jobs::job::Rewind;
 use andiron_protocol::ErrorCode;
@@ -218,7 +218,7 @@ impl Model {
             5..=7 => Request::Start { name },
             _ => Request::Submit { name, definition: schedules::definition(&id), id, node: node as i32 },
         };
-        self.request(node, Ticket(u64::MAX), request);
+        self.request(node, Ticket(u64::MAX), request.by((node == 0).then_some(TokenHolder::Administrator)));
     }
 
     fn coordinator(&mut self) -> &mut JobCoordinator {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use andiron_jobs::agent::Effect;
-use andiron_jobs::api::{Answer, JobStatus, Request, Response};
+use andiron_jobs::api::{Answer, JobStatus, Request, Response, TokenHolder};
 use andiron_jobs::coordinator::{JobEvent, JobEventKind};
 use andiron_jobs::heartbeat::Ending;
 use andiron_jobs::job::{Position, Rewind};
@@ -25,6 +25,7 @@ fn status(job: &JobStatus) -> String {
     text.extend(job.queries.iter().map(|query| format!(", {}", query.checkpoint)));
     text.extend(job.unused.iter().map(|query| format!(", unused {}", query.checkpoint)));
     text.extend(job.next_run_ms.map(|at| format!(", next at {at}")));
+    text.extend(job.owner.iter().map(|owner| format!(", of {owner}")));
     text.extend(job.detail.iter().map(|detail| format!(" ({detail})")));
     text
 }
@@ -77,6 +78,8 @@ impl Scenario {
                     ["delay", _] => self.delayed = Some(stage.heartbeat(node())),
                     ["old", _] => stage.old_nodes.push(node()),
                     ["upgrade"] => stage.old_nodes.clear(),
+                    ["as", "administrator"] => stage.holder = Some(TokenHolder::Administrator),
+                    ["as", _] => stage.holder = Some(TokenHolder::Named(name)),
                     ["fail-append"] => stage.fails_next_append = true,
                     ["wait", ms] => stage.now += ms.parse::<i64>().unwrap(),
                     ["elect"] => stage.coordinator = load(&stage.log, true, stage.now),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use andiron_jobs::agent::{Agent, Effect};
-use andiron_jobs::api::{Answer, JobError, JobStatus, Request, Response};
+use andiron_jobs::api::{Answer, JobError, JobStatus, Request, Response, TokenHolder};
 use andiron_jobs::coordinator::{Call, JobCoordinator, JobEvent};
 use andiron_jobs::definition::{Definition, Program};
 use andiron_jobs::heartbeat::{Ending, Exit, Member, RunId};
@@ -22,7 +22,7 @@ pub type Encoded = (Vec<u8>, Option<Vec<u8>>);
 
 pub fn definition(text: &str) -> Box<Definition> {
     let program = Program::Sql { file: "p.sql".to_owned(), text: text.to_owned() };
-    Box::new(Definition { program, settings: BTreeMap::new(), signatures: Vec::new() })
+    Box::new(Definition { program, settings: BTreeMap::new(), owner: None, signatures: Vec::new() })
 }
 
 pub fn scheduled(text: &str, interval: &str) -> Box<Definition> {
@@ -66,11 +66,14 @@ pub struct Stage {
     pub fails_next_append: bool,
     /// The nodes of feature level 0.
     pub old_nodes: Vec<i32>,
+    /// Whose token the changes come with.
+    pub holder: Option<TokenHolder>,
     processes: u32,
 }
 
 impl Stage {
     pub fn call(&mut self, request: Request) -> Answer {
+        let request = request.by(self.holder.clone());
         let mut decision = self.coordinator.handle(self.now, Ticket(1), Call { request, is_replicated: true });
         let encoded: Vec<Encoded> = decision.records.iter().map(|record| record.encode().unwrap()).collect();
         let bytes: usize = encoded.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len)).sum();

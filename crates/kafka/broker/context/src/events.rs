@@ -34,6 +34,7 @@ impl LogEvent for JobEvent {
         let (job, node) = (&*self.job, self.node);
         match &self.kind {
             JobEventKind::Submitted { version } => info!(target: TARGET, job, version, "job submitted"),
+            JobEventKind::Requested { command, by } => info!(target: TARGET, job, command, by, "job change requested"),
             JobEventKind::Rejected { reason } => warn!(target: TARGET, job, node, reason, "job version rejected"),
             JobEventKind::Assigned { epoch } => info!(target: TARGET, job, node, epoch, "job assigned"),
             JobEventKind::Failed { reason } => warn!(target: TARGET, job, node, reason, "job failed"),

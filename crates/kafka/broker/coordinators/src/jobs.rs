@@ -72,7 +72,7 @@ impl Jobs {
 
     /// Tries once. The first submission creates the topic. `timeout_ms` bounds the wait for another node.
     pub fn call(self: &Arc<Self>, now: i64, request: Request, timeout_ms: i64, done: JobsCallback) {
-        if !matches!(request, Request::Submit { .. }) {
+        if !request.is_submission() {
             return self.route(now, request, timeout_ms, done);
         }
         let jobs = Arc::clone(self);
@@ -105,7 +105,7 @@ impl Jobs {
 
     /// There are no jobs, if this node has the cluster's metadata.
     fn without_topic(&self, now: i64, request: Request) -> Answer {
-        if !self.replicas.has_metadata() || matches!(request, Request::Submit { .. }) {
+        if !self.replicas.has_metadata() || request.is_submission() {
             return Err(unavailable(format_args!("the topic {JOBS_TOPIC} waits for more brokers, or for metadata")));
         }
         let mut decision = JobCoordinator::default().handle(now, Ticket(1), Call { request, is_replicated: false });

@@ -12,14 +12,15 @@ use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
 use andiron_engine::Engine;
-use andiron_secret::{Secret, are_equal};
+use andiron_secret::are_equal;
 
 use crate::access::Access;
 use crate::limits::{UNAUTHENTICATED_CONNECTIONS_MAX, UNAUTHENTICATED_MAX};
+use crate::tokens::Tokens;
 
 #[derive(Clone)]
 pub(super) struct Authenticator {
-    token: Option<Secret>,
+    tokens: Option<Tokens>,
     /// Knows the runs of jobs, and so their tokens, for as long as they last.
     engine: Arc<Engine>,
     /// Oldest first.
@@ -33,13 +34,13 @@ struct Unauthenticated {
 }
 
 impl Authenticator {
-    pub(super) fn new(token: Option<Secret>, engine: Arc<Engine>) -> Self {
-        Self { token, engine, unauthenticated: Arc::default() }
+    pub(super) fn new(tokens: Option<Tokens>, engine: Arc<Engine>) -> Self {
+        Self { tokens, engine, unauthenticated: Arc::default() }
     }
 
     /// Closes a new connection unless one of its calls presents the token in time.
     pub(super) fn expect_token(&self, socket: &TcpStream) {
-        if self.token.is_none() {
+        if self.tokens.is_none() {
             return;
         }
         let (Ok(peer), Ok(socket)) = (socket.peer_addr(), socket.as_fd().try_clone_to_owned()) else { return };
@@ -59,8 +60,9 @@ impl Authenticator {
     }
 
     fn access(&self, presented: &str) -> Option<Access> {
-        if self.token.as_ref()?.matches(presented) {
-            return Some(Access::Server);
+        let tokens = self.tokens.as_ref()?;
+        if tokens.accepts(presented) {
+            return Some(Access::Server(tokens.holder(presented)));
         }
         let (user, _) = presented.rsplit_once(':')?;
         let run = self.engine.job(user)?;
@@ -83,16 +85,16 @@ impl Interceptor for Authenticator {
         if !headers.get("content-type").is_some_and(|value| value.as_bytes().starts_with(b"application/grpc")) {
             return Err(Status::invalid_argument("Content-Type must be application/grpc"));
         }
-        if self.token.is_none() {
+        if self.tokens.is_none() {
             request.extensions_mut().insert(Access::Open);
             return Ok(request);
         }
 
-        // PySpark 4 sends two headers if both the URL and the environment have a token. That of a run counts first.
+        // PySpark 4 sends two headers if both the URL and the environment have a token. The one with fewer rights counts.
         let presented =
             headers.get_all("authorization").iter().filter_map(|value| value.to_str().ok()?.strip_prefix("Bearer "));
         let granted = presented.filter_map(|presented| self.access(presented));
-        if let Some(access) = granted.max_by_key(|access| matches!(access, Access::Run { .. })) {
+        if let Some(access) = granted.min_by_key(Access::rank) {
             request.extensions_mut().insert(access);
             self.keep_connection(request.remote_addr());
             return Ok(request);

@@ -16,6 +16,7 @@ mod queries;
 mod service;
 mod service_state;
 mod session;
+mod tokens;
 
 use std::{io, sync::Arc};
 
@@ -35,13 +36,13 @@ use tonic::transport::server::Server;
 
 use andiron_connect_client::messages::Session;
 use andiron_connect_client::v1::ListResponse;
-use andiron_secret::Secret;
 use authentication::Authenticator;
 pub use jobs::UserSessions;
 pub use queries::cluster_report;
 pub use service_state::JobsHandler;
 use service_state::{ServiceState, expire_sessions};
 pub use session::recovery::Reporter;
+pub use tokens::Tokens;
 
 type Incoming = BoxStream<'static, io::Result<TcpStream>>;
 
@@ -70,7 +71,7 @@ pub fn serve(listener: std::net::TcpListener, engine: Arc<Engine>) -> io::Result
 /// ended.
 pub fn serve_passed(
     connections: mpsc::Receiver<std::net::TcpStream>,
-    token: Option<Secret>,
+    tokens: Option<Tokens>,
     engine: Arc<Engine>,
     reporter: Reporter,
     sessions: Vec<Session>,
@@ -82,7 +83,7 @@ pub fn serve_passed(
     }
     ConnectServer::start(
         service_state,
-        token,
+        tokens,
         Box::new(|| Ok(ReceiverStream::new(connections).map(TcpStream::from_std).boxed())),
     )
 }
@@ -90,7 +91,7 @@ pub fn serve_passed(
 impl ConnectServer {
     fn start(
         service_state: ServiceState,
-        token: Option<Secret>,
+        tokens: Option<Tokens>,
         incoming: Box<dyn FnOnce() -> io::Result<Incoming>>,
     ) -> io::Result<Self> {
         // Queries also run on these threads, and recursion over plans needs large stacks.
@@ -100,7 +101,7 @@ impl ConnectServer {
             .thread_stack_size(andiron_engine::QUERY_STACK_BYTES)
             .enable_all()
             .build()?;
-        let authenticator = Authenticator::new(token, Arc::clone(&service_state.engine));
+        let authenticator = Authenticator::new(tokens, Arc::clone(&service_state.engine));
         let incoming = {
             let _inside = runtime.enter();
             let authenticator = authenticator.clone();

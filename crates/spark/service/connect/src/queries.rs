@@ -9,7 +9,7 @@ use std::{
 
 use andiron_engine::Session;
 use andiron_engine::query::StreamingQuery;
-use andiron_jobs::api::job_of_user;
+use andiron_jobs::api::{TokenHolder, job_of_user};
 use tonic::{
     Request, Response, Status,
     body::Body,
@@ -66,7 +66,7 @@ impl Service<http::Request<Body>> for QueriesService {
             "List" => unary!(service_state, request, v1::ListRequest => v1::ListResponse, list_queries),
             "Stop" => unary!(service_state, request, v1::StopRequest => v1::StopResponse, stop_query),
             "Describe" => unary!(service_state, request, v1::DescribeRequest => v1::DescribeResponse, describe_query),
-            "Jobs" => unary!(service_state, request, v1::JobsMessage => v1::JobsMessage, call_jobs),
+            "Jobs" => unary!(service_state, request, v1::JobsMessage => v1::JobsMessage, call_jobs, Access::holder),
             "ListWorkers" => {
                 unary!(service_state, request, v1::ListWorkersRequest => v1::ListWorkersResponse, list_workers)
             }
@@ -124,10 +124,14 @@ impl ServiceState {
         Ok(v1::StopResponse {})
     }
 
-    async fn call_jobs(&self, request: v1::JobsMessage) -> Result<v1::JobsMessage, Status> {
+    async fn call_jobs(
+        &self,
+        request: v1::JobsMessage,
+        holder: Option<TokenHolder>,
+    ) -> Result<v1::JobsMessage, Status> {
         let off = "it runs no jobs: they need `andiron serve` with a broker and andiron.jobs.enable=true";
         let handler = self.jobs.get().ok_or_else(|| Status::failed_precondition(off))?;
-        Ok(v1::JobsMessage { json: handler(request.json).await })
+        Ok(v1::JobsMessage { json: handler(holder, request.json).await })
     }
 
     async fn describe_query(&self, request: v1::DescribeRequest) -> Result<v1::DescribeResponse, Status> {

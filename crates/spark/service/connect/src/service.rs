@@ -64,14 +64,16 @@ where
 
 /// Dispatches a `unary` or `server_streaming` method, if `$check` accepts the caller's access and message.
 macro_rules! dispatch {
-    ($kind:ident, $check:expr, $service_state:expr, $request:expr, $input:ty => $output:ty, $method:ident) => {
+    ($kind:ident, $check:expr, $service_state:expr, $request:expr, $input:ty => $output:ty, $method:ident $(, $of_access:expr)?) => {
         Box::pin(async move {
             let handler = Handler(move |request: Request<$input>| {
                 let service_state = Arc::clone(&$service_state);
                 async move {
                     let check: fn(&Access, &$input) -> Result<(), Status> = $check;
-                    check(Access::of(request.extensions())?, request.get_ref())?;
-                    service_state.$method(request.into_inner()).await.map(Response::new)
+                    let (_, extensions, message) = request.into_parts();
+                    let access = Access::of(&extensions)?;
+                    check(access, &message)?;
+                    service_state.$method(message $(, $of_access(access))?).await.map(Response::new)
                 }
             });
             Ok(grpc::<$output, $input>().$kind(handler, $request).await)

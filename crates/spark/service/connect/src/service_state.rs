@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use andiron_engine::{Engine, SparkError};
+use andiron_jobs::api::TokenHolder;
 use andiron_plan::proto;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -22,7 +23,7 @@ use crate::{
 };
 
 /// Turns a request into its answer, both as JSON.
-pub type JobsHandler = Box<dyn Fn(String) -> BoxFuture<'static, String> + Send + Sync>;
+pub type JobsHandler = Box<dyn Fn(Option<TokenHolder>, String) -> BoxFuture<'static, String> + Send + Sync>;
 
 /// The state shared by all calls of the service.
 pub(super) struct ServiceState {

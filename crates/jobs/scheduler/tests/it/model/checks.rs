@@ -48,7 +48,8 @@ fn lines(model: &mut Model, name: &str) -> Vec<(i64, u64)> {
     else {
         return Vec::new();
     };
-    let numbers = lines.iter().map(|line| line.text.split_once(' ').unwrap());
+    let of_runs = lines.iter().filter(|line| !line.text.starts_with("Requested by"));
+    let numbers = of_runs.map(|line| line.text.split_once(' ').unwrap());
     numbers.map(|(epoch, number)| (epoch.parse().unwrap(), number.parse().unwrap())).collect()
 }
 
