@@ -49,6 +49,10 @@ class SparkFiles:
             atexit.register(shutil.rmtree, cls._root, ignore_errors=True)
             for path in filter(None, SUBMITTED.get("spark.files", "").split(",")):
                 cls._fetch(path)
+            if "ANDIRON_JOB_ARCHIVES" in os.environ:
+                for archive in os.scandir(os.environ["ANDIRON_JOB_ARCHIVES"]):
+                    if not os.path.exists(cls.get(archive.name)):
+                        os.symlink(archive.path, cls.get(archive.name))
         return cls._root
 
     @classmethod

@@ -22,6 +22,9 @@ pub(crate) struct SparkOptions {
     /// Files that the script finds by SparkFiles.get
     #[arg(long, value_name = "FILES")]
     files: Option<String>,
+    /// Archives that a job unpacks, each as FILE or FILE#FOLDER; `andiron run` only warns of them
+    #[arg(long, value_name = "ARCHIVES")]
+    archives: Option<String>,
 
     /// Master URL that the script is told; Spark runs in one process
     #[arg(long, value_name = "URL", help_heading = PASSED_OVER)]
@@ -41,9 +44,6 @@ pub(crate) struct SparkOptions {
     /// Jars; there is no JVM
     #[arg(long, value_name = "JARS", help_heading = PASSED_OVER)]
     jars: Option<String>,
-    /// Archives for executors; they are not unpacked, and a warning says so
-    #[arg(long, value_name = "ARCHIVES", help_heading = PASSED_OVER)]
-    archives: Option<String>,
     /// Memory of the driver's JVM
     #[arg(long, value_name = "MEMORY", help_heading = PASSED_OVER)]
     driver_memory: Option<String>,
@@ -98,16 +98,20 @@ impl SparkOptions {
         self.py_files.iter().filter(|file| !file.as_os_str().is_empty()).map(entry).collect()
     }
 
+    /// The lists of archives, each with the option or setting that gives it. The option replaces both settings.
+    pub(crate) fn archives(&self, settings: &BTreeMap<String, String>) -> Vec<(&'static str, String)> {
+        let keys = ["spark.archives", "spark.yarn.dist.archives"].map(|key| (key, settings.get(key)));
+        let given = if self.archives.is_some() { &[("--archives", self.archives.as_ref())][..] } else { &keys };
+        given.iter().filter_map(|(name, list)| Some((*name, list.filter(|list| !list.is_empty())?.clone()))).collect()
+    }
+
     /// This is no error, because the script runs if its Python has the archive's packages.
     pub(crate) fn warn_of_archives(&self, settings: &BTreeMap<String, String>) {
-        let keys = ["spark.archives", "spark.yarn.dist.archives"].map(|key| (key, settings.get(key)));
-        for (name, archives) in keys.into_iter().chain([("--archives", self.archives.as_ref())]) {
-            if let Some(archives) = archives.filter(|archives| !archives.is_empty()) {
-                print_error(format_args!(
-                    "warning: {name} is not supported, so {archives} is not unpacked; install packages in the Python that \
-                     runs the script, and give other files with --py-files or --files"
-                ));
-            }
+        for (name, archives) in self.archives(settings) {
+            print_error(format_args!(
+                "warning: {name} is not supported outside the job of a script, so {archives} is not unpacked; install packages \
+                 in the Python that runs the script, and give other files with --py-files or --files"
+            ));
         }
     }
 

@@ -1,5 +1,7 @@
 //! `andiron submit`: reads a program and its files, sends them to a server as a job, and waits until that runs.
 
+mod archives;
+
 use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -35,6 +37,9 @@ pub(crate) struct Submit {
     /// Properties with which the job logs in to Kafka and the registry, as in --command-config
     #[arg(long, value_name = "FILE")]
     job_config: Option<PathBuf>,
+    /// Packages that pip installs for this script alone
+    #[arg(long, value_name = "FILE")]
+    requirements: Option<PathBuf>,
     #[command(flatten)]
     job: JobOptions,
     /// Print the job as JSON
@@ -54,7 +59,6 @@ impl Submit {
         let (file, arguments) = self.words.split_first().context("no program is given")?;
         let file = Path::new(file);
         let mut settings = self.spark.settings(file, Some(&self.name))?;
-        self.spark.warn_of_archives(&settings);
         let spark_files = settings.remove("spark.files").unwrap_or_default();
 
         let program = match file.extension().and_then(|extension| extension.to_str()).map(str::to_lowercase).as_deref()
@@ -62,19 +66,27 @@ impl Submit {
             Some("sql") => {
                 ensure!(arguments.is_empty(), "a file of SQL takes no arguments; options go before it");
                 ensure!(spark_files.is_empty() && self.spark.py_files.is_empty(), "a file of SQL takes no other files");
+                ensure!(self.requirements.is_none(), "a file of SQL takes no --requirements");
+                self.spark.warn_of_archives(&settings);
                 Program::Sql { file: file_name(file)?, text: text::decode(&read(file)?)? }
             }
             Some("jar" | "scala") => {
                 bail!("{} needs a JVM; a job is a PySpark script or a file of SQL", file.display())
             }
             Some("ipynb" | "yml" | "yaml") => bail!("{} is neither a PySpark script nor a file of SQL", file.display()),
-            _ => Program::Python(self.script(file, arguments, &spark_files)?),
+            _ => Program::Python(self.script(file, arguments, &spark_files, &mut settings)?),
         };
         let definition = definition(program, &self.job, self.job_config.as_deref(), settings)?;
         submit(&self.server, &self.name, definition, self.json)
     }
 
-    fn script(&self, main: &Path, arguments: &[String], spark_files: &str) -> anyhow::Result<Script> {
+    fn script(
+        &self,
+        main: &Path,
+        arguments: &[String],
+        spark_files: &str,
+        settings: &mut BTreeMap<String, String>,
+    ) -> anyhow::Result<Script> {
         let mut files = BTreeMap::new();
         let mut add = |file: &Path, is_source: bool| {
             let (name, content) = (file_name(file)?, content(read(file)?, is_source)?);
@@ -90,6 +102,10 @@ impl Submit {
         }
         let spark_files = spark_files.split(',').filter(|file| !file.is_empty());
         let spark_files = spark_files.map(|file| add(Path::new(file), false)).collect::<anyhow::Result<_>>()?;
+        if let Some(file) = &self.requirements {
+            settings.insert(options::REQUIREMENTS.to_owned(), add(file, true)?);
+        }
+        archives::add(&self.spark.archives(settings), settings, &mut |file| add(file, false))?;
         Ok(Script { main, arguments: arguments.to_vec(), archives, spark_files, files })
     }
 }

@@ -51,3 +51,6 @@ pub(crate) const READINGS_MAX: usize = 256;
 
 /// The end of an unfinished line that is held back, since it may be the beginning of a secret.
 pub(crate) const HELD_BYTES: usize = 32 << 10;
+
+/// How long a job's archives and requirements may take to unpack and install.
+pub(crate) const PACKAGES_MAX: Duration = Duration::from_secs(30 * 60);

@@ -14,10 +14,11 @@ use futures::FutureExt as _;
 use tokio::sync::oneshot;
 
 use crate::checkpoints::Checkpoints;
+use crate::limits::PACKAGES_MAX;
 use crate::pipeline;
 use crate::rewind::{self, RewindError};
 use crate::run::Run;
-use crate::script::ScriptProcess;
+use crate::script::{ScriptProcess, write_files};
 use crate::shared::Shared;
 use crate::watch::{QueryWatch, label, unhandled_failure};
 
@@ -71,8 +72,17 @@ async fn drive(run: &Arc<Run>, rewind: Option<&Rewind>, queries: &[Query], stopp
 }
 
 async fn execute(run: &Arc<Run>, process: &mut Option<ScriptProcess>) -> anyhow::Result<()> {
+    if !run.uses_workers() && run.shared.options.engine.node().is_some_and(|node| !node.status().workers.is_empty()) {
+        run.print("WARNING: a job with --requirements or --archives does not use the cluster's workers");
+    }
     match &run.definition.program {
-        Program::Python(script) => execute_script(run, process.insert(ScriptProcess::start(run, script).await?)).await,
+        Program::Python(script) => {
+            write_files(run, script).await?;
+            if !run.packages().is_empty() {
+                install_packages(process.insert(ScriptProcess::prepare(run, script)?)).await?;
+            }
+            execute_script(run, process.insert(ScriptProcess::start(run, script)?)).await
+        }
         Program::Sql { file, text } => {
             let mut pipeline = pipeline::start(&run.session()?, &run.id.job, file, text).await?;
             let is_complete = !pipeline.is_finite();
@@ -89,6 +99,13 @@ async fn execute(run: &Arc<Run>, process: &mut Option<ScriptProcess>) -> anyhow:
         }
         Program::Mirror(mirror) => execute_mirror(run, mirror).await,
     }
+}
+
+async fn install_packages(process: &mut ScriptProcess) -> anyhow::Result<()> {
+    let Ok(status) = tokio::time::timeout(PACKAGES_MAX, process.wait()).await else {
+        anyhow::bail!("the installation of packages has not ended within {} minutes", PACKAGES_MAX.as_secs() / 60);
+    };
+    process.finish(status?).await
 }
 
 /// A script that exits with 0 has still failed if one of its queries has.

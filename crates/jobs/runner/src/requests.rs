@@ -10,6 +10,7 @@ use andiron_jobs::api::{Answer, JobError, JobStatus, Request, Response, RewindPl
 use andiron_jobs::definition::{Definition, Program, check_name};
 use andiron_jobs::heartbeat::RunId;
 use andiron_jobs::job::RewindMode;
+use andiron_jobs::options::PYTHON;
 
 use crate::pipeline;
 use crate::rewind::{self, NamedJob, OtherJob};
@@ -70,6 +71,8 @@ async fn check(shared: &Arc<Shared>, name: &str, definition: &Definition) -> Res
     check_name(name)?;
     let run = unassigned(shared, name, definition.clone()).await?;
     match &definition.program {
+        // The interpreter of an archive may know a later syntax than the server's.
+        Program::Python(_) if definition.settings.contains_key(PYTHON) => Ok(()),
         Program::Python(script) => script::check_syntax(script).await.map_err(|error| failed(format!("{error:#}"))),
         Program::Sql { file, text } => {
             let conf = Conf::default();

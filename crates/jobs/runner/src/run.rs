@@ -1,6 +1,6 @@
 //! A run as the engine sees it: the settings, lease and log of all sessions of one user.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use andiron_engine::conf::{Conf, Settings};
@@ -14,6 +14,7 @@ use andiron_jobs::definition::Definition;
 use andiron_jobs::heartbeat::RunId;
 use andiron_jobs::job::{Position, Query};
 use andiron_kafka_connector::table::client_properties;
+use andiron_python::{Launcher, interpreter};
 use andiron_secret::Secret;
 use andiron_values::datetime::now_ms;
 use futures::future::BoxFuture;
@@ -21,9 +22,16 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::checkpoints::Checkpoints;
+use crate::packages::Packages;
 use crate::secrets::{Redactor, new_token};
 use crate::shared::Shared;
 use crate::started::StartedQueries;
+
+/// A process with this variable belongs to a run, and is killed when that ends.
+pub(crate) const RUN_VARIABLE: &str = "ANDIRON_JOB_RUN";
+
+/// Tells the script and its workers the folder of the unpacked archives.
+const ARCHIVES_VARIABLE: &str = "ANDIRON_JOB_ARCHIVES";
 
 pub(crate) struct Run {
     pub(crate) shared: Arc<Shared>,
@@ -34,6 +42,8 @@ pub(crate) struct Run {
     pub(crate) checkpoints: Mutex<Option<Checkpoints>>,
     /// With its references replaced.
     pub(crate) definition: Definition,
+    /// Where the files of a script are.
+    pub(crate) folder: PathBuf,
     session_settings: Settings,
     token: Secret,
     pub(crate) redactor: Redactor,
@@ -47,6 +57,8 @@ impl Run {
         let mut redactor = Redactor::new(&secrets);
         let session_settings = session_settings(&definition.settings);
         let session_settings = session_settings.map_err(|error| JobError::Invalid(redactor.hide(error.to_string())))?;
+        let folder = std::path::absolute(shared.options.dir.join(&id.job));
+        let folder = folder.map_err(|error| JobError::Failed(format!("cannot use andiron.jobs.dir: {error}")))?;
         let shared = Arc::clone(shared);
         let user = session_user(&id.job, id.epoch);
         let token = new_token(&user);
@@ -61,6 +73,7 @@ impl Run {
             started,
             checkpoints,
             definition,
+            folder,
             session_settings,
             token,
             redactor,
@@ -99,6 +112,15 @@ impl Run {
     pub(crate) fn connect_url(&self) -> String {
         let url = self.shared.options.engine.connect_url(Some(self)).unwrap_or_default();
         format!("{url}{}user_id={}", if url.contains(';') { ";" } else { "/;" }, self.user)
+    }
+
+    /// The value of [`RUN_VARIABLE`]. The random part comes last, so that no mark is the beginning of another.
+    pub(crate) fn process_mark(&self) -> String {
+        format!("{}:{}", self.user, self.shared.options.member.incarnation)
+    }
+
+    pub(crate) fn packages(&self) -> Packages<'_> {
+        Packages { definition: &self.definition, folder: &self.folder }
     }
 
     pub(crate) fn report_ready(&self) {
@@ -164,7 +186,8 @@ impl JobRun for Run {
         is_shared(&self.shared.options.shared_paths, path)
     }
 
-    fn register(&self, query: Query) {
+    fn register(&self, mut query: Query) {
+        query.is_shared &= self.packages().paths_on_node().all(|path| self.is_shared(path));
         if let Some(checkpoints) = &mut *self.checkpoints.lock() {
             checkpoints.add(&query);
         }
@@ -201,8 +224,14 @@ impl JobRun for Run {
         self.started.lock().add(started)
     }
 
-    /// The random part comes last, so that no mark is the beginning of another.
-    fn process_mark(&self) -> (String, String) {
-        ("ANDIRON_JOB_RUN".to_owned(), format!("{}:{}", self.user, self.shared.options.member.incarnation))
+    fn launcher(&self) -> Launcher {
+        let packages = self.packages();
+        let archives = packages.archives_folder().map(|it| (ARCHIVES_VARIABLE.to_owned(), it.display().to_string()));
+        let variables = archives.into_iter().chain([(RUN_VARIABLE.to_owned(), self.process_mark())]).collect();
+        Launcher { python: packages.python().map_or_else(interpreter, Into::into), variables }
+    }
+
+    fn uses_workers(&self) -> bool {
+        self.packages().is_empty()
     }
 }

@@ -1,7 +1,6 @@
 //! The Python process of a job, which is a client of this engine as under `andiron run`.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 
@@ -19,7 +18,8 @@ use tokio::time::timeout;
 
 use crate::files;
 use crate::limits::{ERROR_OUTPUT_BYTES_MAX, OUTPUT_LINES_MAX, OUTPUT_PAUSE, SCRIPT_STOP_MAX, SYNTAX_CHECK_MAX};
-use crate::run::Run;
+use crate::packages::PREPARE;
+use crate::run::{RUN_VARIABLE, Run};
 use crate::secrets::HiddenLines;
 
 /// Runs its further arguments with the first as a variable. When standard input ends, as it does if the engine is killed, it kills
@@ -81,23 +81,45 @@ pub(crate) async fn check_syntax(script: &Script) -> anyhow::Result<()> {
     Ok(())
 }
 
-impl ScriptProcess {
-    pub(crate) async fn start(run: &Arc<Run>, script: &Script) -> anyhow::Result<ScriptProcess> {
-        let options = &run.shared.options;
-        let folder = std::path::absolute(options.dir.join(&run.id.job))?;
-        let bridge =
-            options.bridge.iter().map(|(name, text)| Ok((format!("{BRIDGE}/{name}"), text.as_bytes().to_vec())));
-        let own = script.files.iter().map(|(name, content)| Ok((name.clone(), files::bytes(content)?)));
-        let all = bridge.chain(own).collect::<std::io::Result<_>>()?;
-        let target = folder.clone();
-        let written = tokio::task::spawn_blocking(move || files::replace(&target, &all)).await?;
-        written.with_context(|| format!("cannot write the job's files to {} (andiron.jobs.dir)", folder.display()))?;
+/// Writes the script's files and ours into the job's folder.
+pub(crate) async fn write_files(run: &Run, script: &Script) -> anyhow::Result<()> {
+    let bridge = run.shared.options.bridge.iter().map(|(name, text)| (format!("{BRIDGE}/{name}"), *text));
+    let ours = bridge.chain([(PREPARE.0.to_owned(), PREPARE.1)]).map(|(name, text)| Ok((name, text.into())));
+    let own = script.files.iter().map(|(name, content)| Ok((name.clone(), files::bytes(content)?)));
+    let all = ours.chain(own).collect::<std::io::Result<_>>()?;
+    let folder = run.folder.clone();
+    let written = tokio::task::spawn_blocking(move || files::replace(&folder, &all)).await?;
+    written.with_context(|| format!("cannot write the job's files to {} (andiron.jobs.dir)", run.folder.display()))
+}
 
-        let mut command = Command::new("sh");
-        let (variable, mark) = run.process_mark();
-        command.args(["-c", GUARD, "sh", &format!("{variable}={mark}")]);
-        command.arg(interpreter()).arg(folder.join(&script.main)).args(&script.arguments);
-        command.envs(variables(run, script, &folder)?).stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0);
+/// The command that runs its further arguments under [`GUARD`].
+fn guarded(run: &Run, variable: &str) -> Command {
+    let mut command = Command::new("sh");
+    command.args(["-c", GUARD, "sh", &format!("{variable}={}", run.process_mark())]);
+    command
+}
+
+impl ScriptProcess {
+    pub(crate) fn start(run: &Arc<Run>, script: &Script) -> anyhow::Result<ScriptProcess> {
+        let launcher = run.launcher();
+        let mut command = guarded(run, RUN_VARIABLE);
+        command.arg(&launcher.python).arg(run.folder.join(&script.main)).args(&script.arguments);
+        command.envs(variables(run, script)?).env("PYSPARK_PYTHON", &launcher.python);
+        // The guard must not find the mark in its own environment.
+        command.envs(launcher.variables.into_iter().filter(|(name, _)| name != RUN_VARIABLE));
+        Self::spawn(run, script.main.clone(), command)
+    }
+
+    /// Starts the program that installs the job's packages. It has a mark of its own, since its guard may outlast it.
+    pub(crate) fn prepare(run: &Arc<Run>, script: &Script) -> anyhow::Result<ScriptProcess> {
+        let mut command = guarded(run, "ANDIRON_JOB_SETUP");
+        command.arg(interpreter()).arg("-u").arg(run.folder.join(PREPARE.0)).arg(run.packages().request(script));
+        command.envs(given_variables(run));
+        Self::spawn(run, "the installation of packages".to_owned(), command)
+    }
+
+    fn spawn(run: &Arc<Run>, name: String, mut command: Command) -> anyhow::Result<ScriptProcess> {
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0);
         let mut child = command.spawn().context("cannot start the script")?;
 
         let mut reading = JoinSet::new();
@@ -105,8 +127,7 @@ impl ScriptProcess {
         if let Some(output) = child.stdout.take() {
             reading.spawn(read_output(output, Arc::clone(run), Arc::clone(&last_lines)));
         }
-        let name = script.main.clone();
-        let node = options.member.node;
+        let node = run.shared.options.member.node;
         let guard = child.stdin.take();
         Ok(ScriptProcess { run: Arc::clone(run), name, node, child, guard, reading, last_lines })
     }
@@ -128,7 +149,11 @@ impl ScriptProcess {
         };
         let cause = match lines.iter().rfind(is_exception) {
             Some(line) if line.starts_with("ModuleNotFoundError") => {
-                format!("{line}; install its package in {} on node {}, or add it with --py-files", python(), self.node)
+                format!(
+                    "{line}; install its package in {} on node {}, or add it with --requirements or --py-files",
+                    python(),
+                    self.node
+                )
             }
             Some(line) => line.clone(),
             None => status.to_string(),
@@ -155,21 +180,28 @@ impl ScriptProcess {
     }
 }
 
-fn variables(run: &Run, script: &Script, folder: &Path) -> anyhow::Result<BTreeMap<String, String>> {
+fn given_variables(run: &Run) -> BTreeMap<String, String> {
+    let given = run.definition.settings.iter().filter_map(|(key, value)| {
+        Some((VARIABLES.iter().find_map(|prefix| key.strip_prefix(prefix))?.to_owned(), value.clone()))
+    });
+    given.collect()
+}
+
+fn variables(run: &Run, script: &Script) -> anyhow::Result<BTreeMap<String, String>> {
     let mut settings = run.definition.settings.clone();
-    let path = |name: &str| folder.join(name).to_string_lossy().into_owned();
+    let path = |name: &str| run.folder.join(name).to_string_lossy().into_owned();
     if !script.spark_files.is_empty() {
         settings.insert(
             "spark.files".to_owned(),
             Vec::from_iter(script.spark_files.iter().map(|name| path(name))).join(","),
         );
     }
-    let given = settings.iter().filter_map(|(key, value)| {
-        Some((VARIABLES.iter().find_map(|prefix| key.strip_prefix(prefix))?.to_owned(), value.clone()))
-    });
-    let mut variables: BTreeMap<String, String> = given.collect();
+    let mut variables = given_variables(run);
 
     let inherited = variables.get("PYTHONPATH").cloned().or_else(|| std::env::var("PYTHONPATH").ok());
+    let unpacked =
+        |entry: &str| run.packages().unpacked(entry).map_or_else(|| entry.to_owned(), |it| it.display().to_string());
+    let inherited = inherited.iter().filter(|path| !path.is_empty()).flat_map(|path| path.split(':')).map(unpacked);
     let own = std::iter::once(BRIDGE).chain(script.archives.iter().map(String::as_str)).map(path);
     let client = run.client_properties(&Options::default())?;
     let servers = client.into_iter().find(|(name, _)| name == "bootstrap.servers").map(|(_, servers)| servers);
@@ -179,8 +211,7 @@ fn variables(run: &Run, script: &Script, folder: &Path) -> anyhow::Result<BTreeM
         ("ANDIRON_JOB", Some(run.id.job.clone())),
         ("ANDIRON_RUN_CONF", Some(serde_json::to_string(&settings)?)),
         ("ANDIRON_SCHEMA_REGISTRY_URL", registry),
-        ("PYSPARK_PYTHON", Some(python())),
-        ("PYTHONPATH", Some(Vec::from_iter(own.chain(inherited.filter(|path| !path.is_empty()))).join(":"))),
+        ("PYTHONPATH", Some(Vec::from_iter(own.chain(inherited)).join(":"))),
         ("PYTHONUNBUFFERED", Some("1".to_owned())),
         ("SPARK_REMOTE", Some(run.connect_url())),
     ];

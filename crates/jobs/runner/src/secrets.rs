@@ -8,5 +8,7 @@ mod recognition;
 mod redactor;
 
 pub use lines::HiddenLines;
-pub use recognition::{is_secret_setting, literals, literals_of_program, secrets_of, without_literals};
+pub use recognition::{
+    is_secret_setting, literal_index_login, literals, literals_of_program, secrets_of, without_literals,
+};
 pub use redactor::{Redactor, new_token};

@@ -1,12 +1,12 @@
 //! What a user submits. It is stored as JSON, so fields may be added but not renamed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::error::JobError;
 use crate::limits::{DEFINITION_BYTES_MAX, NAME_CHARS_MAX};
-use crate::options;
+use crate::options::{self, Archive};
 use crate::schedule::Schedule;
 
 /// A program with its settings.
@@ -174,6 +174,10 @@ impl Definition {
         [options::EVERY, options::CRON].iter().any(|key| self.settings.contains_key(*key))
     }
 
+    pub fn archives(&self) -> impl Iterator<Item = Archive<'_>> {
+        self.settings.get(options::ARCHIVES).into_iter().flat_map(|list| Archive::list(list))
+    }
+
     /// The feature level that a node needs for it.
     pub fn level(&self) -> u32 {
         if options::ALL.iter().any(|key| self.settings.contains_key(*key)) { options::LEVEL } else { 0 }
@@ -187,6 +191,22 @@ impl Definition {
         if let Some(owner) = self.owner.as_ref().filter(|owner| check_name(owner).is_err()) {
             return Err(format!("the owner {owner:?} cannot be the name of a token"));
         }
+        if let Some(key) = options::OF_SCRIPTS.iter().find(|key| self.settings.contains_key(**key))
+            && self.program.kind() != Kind::Python
+        {
+            return Err(format!("only a script takes {key}"));
+        }
+        let mut aliases = BTreeSet::new();
+        if let Some(Archive { source, alias }) =
+            self.archives().find(|it| !is_plain(it.alias) || !aliases.insert(it.alias))
+        {
+            return Err(format!("the archive {source} needs a folder name of its own after '#', but not {alias:?}"));
+        }
+        if let Some(python) = self.settings.get(options::PYTHON)
+            && !self.archives().any(|archive| archive.contains(python))
+        {
+            return Err(format!("the interpreter {python} is in none of the job's archives"));
+        }
         let never_ends = matches!(self.program, Program::Mirror(Mirror { interval: Some(_), .. }));
         if Schedule::of(&self.settings)?.is_some() && never_ends {
             return Err("a mirror with a schedule must end; add --available-now".to_owned());
@@ -198,19 +218,23 @@ impl Definition {
     pub fn check(&self) -> Result<(), JobError> {
         if self.bytes() > DEFINITION_BYTES_MAX {
             return Err(JobError::Invalid(format!(
-                "a job with its files may have at most {} MiB; install large packages in the server's Python",
+                "a job with its files may have at most {} MiB; install large packages with --requirements",
                 DEFINITION_BYTES_MAX >> 20
             )));
         }
         self.check_options().map_err(JobError::Invalid)?;
         let Program::Python(script) = &self.program else { return Ok(()) };
-        let is_plain = |name: &str| !["", ".", ".."].contains(&name) && !name.contains(['/', '\0']);
-        let mut names = script.files.keys().chain([&script.main]).chain(&script.archives).chain(&script.spark_files);
+        let names = script.files.keys().chain([&script.main]).chain(&script.archives).chain(&script.spark_files);
+        let mut names = names.chain(self.settings.get(options::REQUIREMENTS));
         match names.find(|name| !is_plain(name) || !script.files.contains_key(*name)) {
             Some(name) => Err(JobError::Invalid(format!("{name:?} is not the name of one of the job's files"))),
             None => Ok(()),
         }
     }
+}
+
+fn is_plain(name: &str) -> bool {
+    !["", ".", ".."].contains(&name) && !name.contains(['/', '\0'])
 }
 
 pub(crate) fn json_bytes(value: &impl Serialize) -> usize {

@@ -9,7 +9,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 
 use andiron_broker::config::BrokerConfig;
 use andiron_job_runner::Resolved;
-use andiron_job_runner::secrets::{is_secret_setting, literals, literals_of_program, secrets_of};
+use andiron_job_runner::secrets::{is_secret_setting, literal_index_login, literals, literals_of_program, secrets_of};
 use andiron_jobs::definition::Definition;
 use andiron_protocol::{KafkaUuid as _, Uuid};
 use andiron_security::jaas::LoginModule;
@@ -145,6 +145,12 @@ fn refuse_literals(config: &BrokerConfig, definition: &mut Definition) -> Result
                 "a part of {key} is a secret, which a job cannot store. Give the password or key as {reference}"
             ));
         }
+    }
+    if let Some(place) = literal_index_login(definition) {
+        return Err(format!(
+            "a URL in {place} has a login, which a job cannot store. Give it in spark.executorEnv.PIP_INDEX_URL or another \
+             variable, as {reference}"
+        ));
     }
     if !literals_of_program(&mut definition.program).is_empty() {
         return Err(format!(

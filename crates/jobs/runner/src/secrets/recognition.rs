@@ -2,9 +2,11 @@
 
 use andiron_engine::settings::CATALOG_PREFIX;
 use andiron_jobs::api::Response;
-use andiron_jobs::definition::Program;
+use andiron_jobs::definition::{Definition, Program};
+use andiron_jobs::options::REQUIREMENTS;
 use andiron_secret::{HIDDEN, is_secret};
 
+use crate::files;
 use crate::limits::{FRAGMENT_BYTES, FRAGMENTED_BYTES_MAX, SECRET_BYTES_MIN};
 
 /// The secrets of object stores and of Iceberg's catalogs that [`is_secret`] does not know.
@@ -101,6 +103,31 @@ pub fn literals_of_program(program: &mut Program) -> Vec<String> {
     }
     found.retain(|secret| !secret.is_empty());
     found
+}
+
+/// The file or setting of a job with requirements that spells out the login of a URL for pip.
+pub fn literal_index_login(definition: &Definition) -> Option<&String> {
+    let Program::Python(script) = &definition.program else { return None };
+    let requirements = definition.settings.get(REQUIREMENTS)?;
+    // One file of requirements can include others, which may be in UTF-16.
+    let included = script
+        .files
+        .iter()
+        .filter(|(name, _)| *name == requirements || name.ends_with(".txt") || name.ends_with(".in"));
+    let texts = included.filter_map(|(name, content)| {
+        Some((name, String::from_utf8_lossy(&files::bytes(content).ok()?).replace('\0', "")))
+    });
+    let settings = definition.settings.iter().filter(|(key, _)| key.contains(".PIP_"));
+    let mut places = texts.chain(settings.map(|(key, value)| (key, value.clone())));
+    places.find(|(_, text)| text.split_whitespace().any(has_literal_login)).map(|(name, _)| name)
+}
+
+/// Indexes take a user without a password for a token.
+fn has_literal_login(word: &str) -> bool {
+    let Some((scheme, rest)) = word.split_once("://") else { return false };
+    let user = rest.split('/').next().and_then(|authority| authority.rsplit_once('@')).map(|(user, _)| user);
+    let is_token = |user: &str| !user.trim_end_matches(':').contains([':', '$']) && !scheme.ends_with("ssh");
+    user.is_some_and(is_token) || !literals("", &word[scheme.len()..]).is_empty()
 }
 
 fn words_of(program: &mut Program) -> Vec<&mut String> {

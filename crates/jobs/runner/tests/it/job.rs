@@ -86,10 +86,6 @@ impl JobRun for Coordinator {
     fn watch(&self, _started: StartedQuery<'_>) -> Result<(), SparkError> {
         Ok(())
     }
-
-    fn process_mark(&self) -> (String, String) {
-        ("ANDIRON_JOB_RUN".to_owned(), "test".to_owned())
-    }
 }
 
 pub struct Job {

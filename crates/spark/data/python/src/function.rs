@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::UserCode;
 use super::pool::Environment;
 use super::spec::{Grouping, Mode, PythonSpec};
-use super::worker::python;
+use super::worker::Launcher;
 
 /// Two functions are equal if their descriptions and their code are.
 pub struct PythonFunction {
@@ -51,7 +51,8 @@ impl PythonFunction {
 
     pub(crate) fn environment(&self) -> Environment {
         let files = self.files.as_ref().map(|files| files.path().to_owned());
-        Environment { python: python(), files, variables: self.spec.environment.clone() }
+        let Launcher { python, variables } = self.user_code.launcher().clone();
+        Environment { python, files, variables: self.spec.environment.clone().into_iter().chain(variables).collect() }
     }
 }
 

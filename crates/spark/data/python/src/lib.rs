@@ -19,7 +19,7 @@ pub use request::{AsyncTask, Event, Request};
 pub use spec::{Argument, Grouping, Mode, PythonSpec, TimeMode};
 pub use task::{CancelGuard, Task, cancelled};
 pub use user_code::UserCode;
-pub use worker::{BatchWorker, ListenerWorker, WorkerSetup, python as interpreter};
+pub use worker::{BatchWorker, Launcher, ListenerWorker, WorkerSetup, python as interpreter};
 
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use bytes::Bytes;
 
-use super::worker::{BatchWorker, WorkerSetup};
+use super::worker::{BatchWorker, Launcher, WorkerSetup};
 
 /// Implements the protocol of PySpark's worker. The "pickled function" is Python source code.
 const STAND_IN: &str = r#"
@@ -58,7 +58,7 @@ fn install(folder: &Path, version: &str) -> OsString {
 
 fn setup(command: &str, python_version: &str) -> WorkerSetup {
     WorkerSetup {
-        variables: Vec::new(),
+        launcher: Launcher::default(),
         connect_url: "sc://localhost:1".to_owned(),
         user: "me".to_owned(),
         session_id: "the-session".to_owned(),

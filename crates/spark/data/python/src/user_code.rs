@@ -11,6 +11,8 @@ use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tempfile::TempDir;
 
+use crate::worker::Launcher;
+
 /// Clones share the functions and files.
 #[derive(Debug, Clone, Default)]
 pub struct UserCode {
@@ -22,9 +24,18 @@ pub struct UserCode {
     hashes: Arc<Mutex<BTreeMap<String, [u8; 32]>>>,
     /// Pickled results of the profiler that no client has got yet.
     profiles: Arc<Mutex<Vec<Vec<u8>>>>,
+    launcher: Arc<Launcher>,
 }
 
 impl UserCode {
+    pub fn new(launcher: Launcher) -> Self {
+        Self { launcher: Arc::new(launcher), ..Self::default() }
+    }
+
+    pub fn launcher(&self) -> &Launcher {
+        &self.launcher
+    }
+
     /// Implements `spark.udf.register`: makes the function callable by name from SQL.
     pub fn register(&self, function: PythonUdf) {
         let functions = if function.is_table_function() { &self.table_functions } else { &self.functions };

@@ -46,8 +46,21 @@ pub struct WorkerSetup {
     pub python_version: String,
     /// The pickled function.
     pub command: Bytes,
-    /// Additions to its environment.
+    pub launcher: Launcher,
+}
+
+/// How the Python processes of a session are started on its node.
+#[derive(Clone, Debug)]
+pub struct Launcher {
+    pub python: OsString,
+    /// Additions to their environment.
     pub variables: Vec<(String, String)>,
+}
+
+impl Default for Launcher {
+    fn default() -> Self {
+        Self { python: python(), variables: Vec::new() }
+    }
 }
 
 impl WorkerSetup {
@@ -124,7 +137,7 @@ fn needs_session_copy(version: &str) -> bool {
 impl BatchWorker {
     /// Starts the process, sends it the function and waits until it is ready.
     pub async fn start(setup: WorkerSetup) -> Result<Self, SparkError> {
-        Self::start_with(python(), setup).await
+        Self::start_with(setup.launcher.python.clone(), setup).await
     }
 
     pub(super) async fn start_with(python: OsString, setup: WorkerSetup) -> Result<Self, SparkError> {
@@ -163,7 +176,7 @@ impl BatchWorker {
             .env("SPARK_PYTHON_RUNTIME", "PYTHON_WORKER")
             .env("PYTHONUNBUFFERED", "YES")
             .env("PYTHONHASHSEED", "0")
-            .envs(setup.variables.iter().cloned())
+            .envs(setup.launcher.variables.iter().cloned())
             // The worker must use the client's session through SPARK_CONNECT_LOCAL_URL, not a remote from the server's
             // environment.
             .env_remove("SPARK_REMOTE")

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use andiron_connector_api::connector::Pending;
 use andiron_jobs::job::{Position, Query};
+use andiron_python::Launcher;
 use andiron_values::SparkError;
 use andiron_values::conf::{Conf, Settings};
 pub use andiron_values::job::JobLease;
@@ -62,6 +63,13 @@ pub trait JobRun: JobLease {
     /// Lets the run follow a query, also beyond the end of its session. Fails if the settings for that are invalid.
     fn watch(&self, started: StartedQuery<'_>) -> Result<(), SparkError>;
 
-    /// The name and value of a variable. A process that has it is killed when the run ends.
-    fn process_mark(&self) -> (String, String);
+    /// How its sessions start Python workers.
+    fn launcher(&self) -> Launcher {
+        Launcher::default()
+    }
+
+    /// Whether its queries may run on the workers of other nodes.
+    fn uses_workers(&self) -> bool {
+        true
+    }
 }

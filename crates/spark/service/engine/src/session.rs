@@ -61,10 +61,10 @@ impl Deref for Session {
 
 impl Session {
     fn new(engine: Arc<Engine>, user: &str, id: &str) -> Self {
-        let user_code = UserCode::default();
-        let runner = Runner::new(&engine, user_code.clone());
-        let resolver = ResolverSession::new(user, id, Arc::clone(engine.shared()), user_code, runner);
         let job = engine.job(user);
+        let user_code = UserCode::new(job.as_ref().map(|job| job.launcher()).unwrap_or_default());
+        let runner = Runner::new(&engine, user_code.clone(), job.clone());
+        let resolver = ResolverSession::new(user, id, Arc::clone(engine.shared()), user_code, runner);
         let mut settings = engine.options().settings.clone();
         if let Some(job) = &job {
             settings.extend(job.settings().clone());
@@ -75,7 +75,8 @@ impl Session {
     }
 
     fn cloned_as(&self, id: &str) -> Self {
-        let resolver = self.resolver.cloned_as(id, Runner::new(&self.engine, self.user_code().clone()));
+        let resolver =
+            self.resolver.cloned_as(id, Runner::new(&self.engine, self.user_code().clone(), self.job.clone()));
         let models = self.models.for_copy();
         let job = self.job.clone();
         Self { engine: Arc::clone(&self.engine), resolver, queries: QueryManager::default(), models, job }
@@ -115,7 +116,7 @@ impl Session {
             session_id: self.id().to_owned(),
             python_version: python_version.to_owned(),
             command: command.clone(),
-            variables: Vec::from_iter(self.job.iter().map(|job| job.process_mark())),
+            launcher: self.user_code().launcher().clone(),
         })
     }
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import faulthandler
 import importlib
 import json
@@ -82,14 +83,31 @@ def begin_task(task: dict[str, Any]) -> None:
     context._resources, context._localProperties = {}, {}
     if task["files"] is not None:
         use_files(task["files"])
+    if "ANDIRON_JOB_ARCHIVES" in os.environ:
+        use_job_archives(os.environ["ANDIRON_JOB_ARCHIVES"], task["files"])
+
+
+def use_job_archives(folder: str, of_session: str | None) -> None:
+    """Puts the unpacked archives of a job into the working directory, as on an executor."""
+    if of_session is None:
+        os.chdir(folder)
+        set_files_root(folder)
+        return
+    for archive in pathlib.Path(folder).iterdir():
+        with contextlib.suppress(FileExistsError):
+            pathlib.Path(of_session, "files", archive.name).symlink_to(archive)
+
+
+def set_files_root(folder: str) -> None:
+    # The package `pyspark-client` lacks the class.
+    if hasattr(pyspark, "SparkFiles"):
+        pyspark.SparkFiles._root_directory = folder
+        pyspark.SparkFiles._is_running_on_worker = True
 
 
 def use_files(folder: str) -> None:
     """Makes the session's modules importable, and points `SparkFiles` to its other files."""
-    # The package `pyspark-client` lacks the class.
-    if hasattr(pyspark, "SparkFiles"):
-        pyspark.SparkFiles._root_directory, pyspark.SparkFiles._is_running_on_worker = os.path.join(folder, "files"), True
-
+    set_files_root(os.path.join(folder, "files"))
     for archive in pathlib.Path(folder).glob("archives/*"):
         unpack(archive, pathlib.Path(folder, "files"))
 

@@ -6,7 +6,7 @@ use andiron_values::SparkError;
 use andiron_values::limits::LISTENER_CLOSE_SECONDS_MAX;
 use tokio::io::AsyncWriteExt as _;
 
-use super::{BatchWorker, WorkerSetup, python, tail, wait_for_stderr};
+use super::{BatchWorker, WorkerSetup, tail, wait_for_stderr};
 use crate::wire::write_text;
 
 /// A running listener. Dropping it kills the process.
@@ -15,7 +15,7 @@ pub struct ListenerWorker(BatchWorker);
 impl ListenerWorker {
     /// Starts the process, sends it the listener and waits until it is ready.
     pub async fn start(setup: WorkerSetup) -> Result<Self, SparkError> {
-        BatchWorker::start_module(python(), "listener_worker", setup).await.map(Self)
+        BatchWorker::start_module(setup.launcher.python.clone(), "listener_worker", setup).await.map(Self)
     }
 
     /// Sends an event as JSON, with the number of its kind. [`Self::failure`] reports a worker that has exited.

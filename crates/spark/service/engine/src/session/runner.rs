@@ -15,10 +15,12 @@ use datafusion::physical_plan::ExecutionPlan;
 
 use super::Engine;
 use crate::command::catalog_command;
+use crate::job::JobRun;
 
 pub(super) struct Runner {
     engine: Arc<Engine>,
     user_code: UserCode,
+    job: Option<Arc<dyn JobRun>>,
     /// Created at its first use.
     context: OnceLock<SessionContext>,
     rules: Rules,
@@ -26,13 +28,13 @@ pub(super) struct Runner {
 }
 
 impl Runner {
-    pub(super) fn new(engine: &Arc<Engine>, user_code: UserCode) -> Arc<Self> {
-        Self::with_rules(engine, user_code, Rules::All)
+    pub(super) fn new(engine: &Arc<Engine>, user_code: UserCode, job: Option<Arc<dyn JobRun>>) -> Arc<Self> {
+        Self::with_rules(engine, user_code, job, Rules::All)
     }
 
-    fn with_rules(engine: &Arc<Engine>, user_code: UserCode, rules: Rules) -> Arc<Self> {
+    fn with_rules(engine: &Arc<Engine>, user_code: UserCode, job: Option<Arc<dyn JobRun>>, rules: Rules) -> Arc<Self> {
         let engine = Arc::clone(engine);
-        Arc::new(Self { engine, user_code, context: OnceLock::new(), rules, without_optimizer: OnceLock::new() })
+        Arc::new(Self { engine, user_code, job, context: OnceLock::new(), rules, without_optimizer: OnceLock::new() })
     }
 }
 
@@ -40,7 +42,7 @@ impl PlanRunner for Runner {
     fn context(&self) -> &SessionContext {
         self.context.get_or_init(|| {
             let context = self.engine.context(self.rules);
-            if let Some(node) = self.engine.node() {
+            if let Some(node) = self.engine.node().filter(|_| self.job.as_ref().is_none_or(|job| job.uses_workers())) {
                 context.state_ref().write().config_mut().set_extension(Arc::new(node.cluster(self.user_code.clone())));
             }
             context
@@ -50,7 +52,7 @@ impl PlanRunner for Runner {
     fn without_optimizer(&self) -> &dyn PlanRunner {
         &**self
             .without_optimizer
-            .get_or_init(|| Self::with_rules(&self.engine, self.user_code.clone(), Rules::Necessary))
+            .get_or_init(|| Self::with_rules(&self.engine, self.user_code.clone(), self.job.clone(), Rules::Necessary))
     }
 
     fn partitions(&self) -> usize {
