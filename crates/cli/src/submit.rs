@@ -42,6 +42,9 @@ pub(crate) struct Submit {
     requirements: Option<PathBuf>,
     #[command(flatten)]
     job: JobOptions,
+    /// Most memory for the script and its Python workers together; beyond it the job fails (default: as much as --memory)
+    #[arg(long, value_name = "SIZE")]
+    python_memory: Option<String>,
     /// Print the job as JSON
     #[arg(long)]
     json: bool,
@@ -59,6 +62,7 @@ impl Submit {
         let (file, arguments) = self.words.split_first().context("no program is given")?;
         let file = Path::new(file);
         let mut settings = self.spark.settings(file, Some(&self.name))?;
+        settings.extend(self.python_memory.clone().map(|size| (options::PYTHON_MEMORY.to_owned(), size)));
         let spark_files = settings.remove("spark.files").unwrap_or_default();
 
         let program = match file.extension().and_then(|extension| extension.to_str()).map(str::to_lowercase).as_deref()

@@ -15,6 +15,9 @@ pub(crate) struct JobOptions {
     /// Time zone of --cron, such as Europe/Berlin (default: UTC)
     #[arg(long, value_name = "ZONE", requires = "name")]
     time_zone: Option<String>,
+    /// Most memory for the job's queries, such as 512m or 4g; beyond it they spill or fail (default: that of all queries)
+    #[arg(long, value_name = "SIZE", requires = "name")]
+    memory: Option<String>,
     /// Named token that may change the job; needs the server's token (default: the token that first submitted it)
     #[arg(long, value_name = "NAME", requires = "name")]
     owner: Option<String>,
@@ -23,7 +26,12 @@ pub(crate) struct JobOptions {
 impl JobOptions {
     pub(crate) fn add_to(&self, definition: &mut Definition) {
         definition.owner.clone_from(&self.owner);
-        let given = [(options::EVERY, &self.every), (options::CRON, &self.cron), (options::TIME_ZONE, &self.time_zone)];
+        let given = [
+            (options::EVERY, &self.every),
+            (options::CRON, &self.cron),
+            (options::TIME_ZONE, &self.time_zone),
+            (options::MEMORY, &self.memory),
+        ];
         definition.settings.extend(given.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value.clone()?))));
     }
 }

@@ -6,6 +6,7 @@ mod files;
 mod heartbeats;
 mod limits;
 mod lost_changes;
+mod memory;
 mod packages;
 pub mod pipeline;
 mod programs;

@@ -54,3 +54,9 @@ pub(crate) const HELD_BYTES: usize = 32 << 10;
 
 /// How long a job's archives and requirements may take to unpack and install.
 pub(crate) const PACKAGES_MAX: Duration = Duration::from_secs(30 * 60);
+
+/// The lowest limit of a job's memory.
+pub(crate) const MEMORY_BYTES_MIN: usize = 16 << 20;
+
+/// How often the memory of a job's Python processes is measured, if it has a limit.
+pub(crate) const MEMORY_CHECK: Duration = Duration::from_millis(500);

@@ -17,7 +17,7 @@ use crate::checkpoints::Checkpoints;
 use crate::limits::PACKAGES_MAX;
 use crate::pipeline;
 use crate::rewind::{self, RewindError};
-use crate::run::Run;
+use crate::run::{RUN_VARIABLE, Run};
 use crate::script::{ScriptProcess, write_files};
 use crate::shared::Shared;
 use crate::watch::{QueryWatch, label, unhandled_failure};
@@ -73,7 +73,7 @@ async fn drive(run: &Arc<Run>, rewind: Option<&Rewind>, queries: &[Query], stopp
 
 async fn execute(run: &Arc<Run>, process: &mut Option<ScriptProcess>) -> anyhow::Result<()> {
     if !run.uses_workers() && run.shared.options.engine.node().is_some_and(|node| !node.status().workers.is_empty()) {
-        run.print("WARNING: a job with --requirements or --archives does not use the cluster's workers");
+        run.print("WARNING: a job with --requirements, --archives or a limit of memory uses no workers");
     }
     match &run.definition.program {
         Program::Python(script) => {
@@ -110,9 +110,11 @@ async fn install_packages(process: &mut ScriptProcess) -> anyhow::Result<()> {
 
 /// A script that exits with 0 has still failed if one of its queries has.
 async fn execute_script(run: &Run, process: &mut ScriptProcess) -> anyhow::Result<()> {
+    let variable = format!("{RUN_VARIABLE}={}", run.process_mark());
     let status = tokio::select! {
         status = process.wait() => status?,
         error = QueryWatch::new(run).of_script() => return Err(error),
+        error = run.limits.python_exceeded(&run.id.job, variable) => return Err(error),
     };
     let active = Vec::from_iter(run.queries().into_iter().filter(|query| query.is_active()));
     let failure = unhandled_failure(run);

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use andiron_engine::conf::{Conf, Settings};
-use andiron_engine::job::{JobLease, JobRun, StartedQuery, is_shared};
+use andiron_engine::job::{JobLease, JobRun, QueryMemory, StartedQuery, is_shared};
 use andiron_engine::query::StreamingQuery;
 use andiron_engine::settings::{self, Definition as Setting};
 use andiron_engine::{Exception, Options, Session, SparkError};
@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::checkpoints::Checkpoints;
+use crate::memory::MemoryLimits;
 use crate::packages::Packages;
 use crate::secrets::{Redactor, new_token};
 use crate::shared::Shared;
@@ -44,6 +45,8 @@ pub(crate) struct Run {
     pub(crate) definition: Definition,
     /// Where the files of a script are.
     pub(crate) folder: PathBuf,
+    pub(crate) limits: MemoryLimits,
+    memory: Option<QueryMemory>,
     session_settings: Settings,
     token: Secret,
     pub(crate) redactor: Redactor,
@@ -59,6 +62,8 @@ impl Run {
         let session_settings = session_settings.map_err(|error| JobError::Invalid(redactor.hide(error.to_string())))?;
         let folder = std::path::absolute(shared.options.dir.join(&id.job));
         let folder = folder.map_err(|error| JobError::Failed(format!("cannot use andiron.jobs.dir: {error}")))?;
+        let limits = MemoryLimits::of(&definition).map_err(|reason| JobError::Invalid(redactor.hide(reason)))?;
+        let memory = limits.query_bytes.map(|bytes| shared.options.engine.memory().for_job(&id.job, bytes));
         let shared = Arc::clone(shared);
         let user = session_user(&id.job, id.epoch);
         let token = new_token(&user);
@@ -74,6 +79,8 @@ impl Run {
             checkpoints,
             definition,
             folder,
+            limits,
+            memory,
             session_settings,
             token,
             redactor,
@@ -231,7 +238,12 @@ impl JobRun for Run {
         Launcher { python: packages.python().map_or_else(interpreter, Into::into), variables }
     }
 
+    fn memory(&self) -> Option<&QueryMemory> {
+        self.memory.as_ref()
+    }
+
+    /// Workers have neither its packages nor its limits.
     fn uses_workers(&self) -> bool {
-        self.packages().is_empty()
+        self.packages().is_empty() && self.limits.query_bytes.or(self.limits.python_bytes).is_none()
     }
 }

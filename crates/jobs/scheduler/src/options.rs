@@ -7,6 +7,9 @@ pub const EVERY: &str = "andiron.job.every";
 pub const CRON: &str = "andiron.job.cron";
 pub const TIME_ZONE: &str = "andiron.job.timeZone";
 
+pub const MEMORY: &str = "andiron.job.memory";
+pub const PYTHON_MEMORY: &str = "andiron.job.pythonMemory";
+
 /// The name of one of the job's files.
 pub const REQUIREMENTS: &str = "andiron.job.requirements";
 /// A list of [`Archive`]s. It differs from `spark.archives`, whose paths are those of the submitting machine.
@@ -14,8 +17,8 @@ pub const ARCHIVES: &str = "andiron.job.archives";
 /// The path of an interpreter, from the alias of its archive on.
 pub const PYTHON: &str = "andiron.job.python";
 
-pub(crate) const OF_SCRIPTS: &[&str] = &[REQUIREMENTS, ARCHIVES, PYTHON];
-pub(crate) const ALL: &[&str] = &[EVERY, CRON, TIME_ZONE, REQUIREMENTS, ARCHIVES, PYTHON];
+pub(crate) const OF_SCRIPTS: &[&str] = &[PYTHON_MEMORY, REQUIREMENTS, ARCHIVES, PYTHON];
+pub(crate) const ALL: &[&str] = &[EVERY, CRON, TIME_ZONE, MEMORY, PYTHON_MEMORY, REQUIREMENTS, ARCHIVES, PYTHON];
 
 /// The feature level of this release. A node of level 0 knows no option, and would run a job without them.
 pub const LEVEL: u32 = 1;

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod job;
+mod memory;
 mod pipelines;
 mod rewind_graphs;
 mod rewind_iceberg;

@@ -37,6 +37,16 @@ impl QueryMemory {
         Self { bytes, pool: Arc::new(SharedPool::new(bytes)), spills: Arc::new(SpillFolders::new(folders)) }
     }
 
+    /// A part of this memory for the queries of one job. It is a limit, and reserves nothing.
+    pub fn for_job(&self, job: &str, bytes: usize) -> Self {
+        let pool = if bytes < self.bytes {
+            Arc::new(SharedPool::for_job(job, bytes, Arc::clone(&self.pool)))
+        } else {
+            Arc::clone(&self.pool)
+        };
+        Self { bytes: bytes.min(self.bytes), pool, spills: self.spill_folders() }
+    }
+
     /// The pool size in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes

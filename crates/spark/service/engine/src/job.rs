@@ -13,6 +13,7 @@ use andiron_values::conf::{Conf, Settings};
 pub use andiron_values::job::JobLease;
 
 pub use andiron_operators::codec::is_shared;
+pub use andiron_operators::memory::QueryMemory;
 
 pub(crate) use self::writes::write_of;
 use crate::query_manager::StreamingQuery;
@@ -66,6 +67,11 @@ pub trait JobRun: JobLease {
     /// How its sessions start Python workers.
     fn launcher(&self) -> Launcher {
         Launcher::default()
+    }
+
+    /// The memory of its queries, if it has a limit of its own.
+    fn memory(&self) -> Option<&QueryMemory> {
+        None
     }
 
     /// Whether its queries may run on the workers of other nodes.

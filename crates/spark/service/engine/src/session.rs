@@ -206,7 +206,7 @@ impl Session {
     }
 
     pub fn ml_command<'a>(&'a self, command: &'a MlCommand) -> Pending<'a, MlCommandResult> {
-        Box::pin(andiron_ml::run(&self.models, command, self.conf(), self.engine.memory().pool()))
+        Box::pin(andiron_ml::run(&self.models, command, self.conf(), self.engine.memory_of(self.job()).pool()))
     }
 
     /// Runs a command.

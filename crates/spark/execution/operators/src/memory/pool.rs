@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
+use std::sync::Arc;
 
 use datafusion_common::{DataFusionError, Result as DataFusionResult};
 use datafusion_execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation};
@@ -21,6 +22,14 @@ const AGGREGATE_CONSUMER: &str = "AggregateStream";
 pub(super) struct SharedPool {
     bytes: usize,
     state: Mutex<State>,
+    job: Option<JobShare>,
+}
+
+/// Makes a pool a part of another, which must grant each request too.
+#[derive(Debug)]
+struct JobShare {
+    name: String,
+    parent: Arc<dyn MemoryPool>,
 }
 
 #[derive(Debug, Default)]
@@ -66,7 +75,19 @@ impl State {
 
 impl SharedPool {
     pub(super) fn new(bytes: usize) -> Self {
-        Self { bytes, state: Mutex::default() }
+        Self { bytes, state: Mutex::default(), job: None }
+    }
+
+    pub(super) fn for_job(name: &str, bytes: usize, parent: Arc<dyn MemoryPool>) -> Self {
+        Self { job: Some(JobShare { name: name.to_owned(), parent }), ..Self::new(bytes) }
+    }
+
+    fn remedy(&self) -> String {
+        let bytes = self.bytes;
+        match &self.job {
+            Some(job) => format!("The queries of the job {} share {bytes} bytes: --memory gives them more.", job.name),
+            None => format!("Queries share {bytes} bytes: andiron.query.memory.bytes gives them more."),
+        }
     }
 
     /// The number of bytes by which a consumer may grow now.
@@ -111,10 +132,12 @@ impl MemoryPool for SharedPool {
 
     fn grow(&self, reservation: &MemoryReservation, additional: usize) {
         self.state.lock().add(reservation.consumer(), additional);
+        self.job.iter().for_each(|job| job.parent.grow(reservation, additional));
     }
 
     fn shrink(&self, reservation: &MemoryReservation, shrink: usize) {
         self.state.lock().remove(reservation.consumer(), shrink);
+        self.job.iter().for_each(|job| job.parent.shrink(reservation, shrink));
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> DataFusionResult<()> {
@@ -123,10 +146,12 @@ impl MemoryPool for SharedPool {
         if additional > available {
             // Spark's message, followed by the remedy.
             return Err(DataFusionError::ResourcesExhausted(format!(
-                "Unable to acquire {additional} bytes of memory, got {available}. Queries share {} bytes: \
-                 andiron.query.memory.bytes gives them more.",
-                self.bytes
+                "Unable to acquire {additional} bytes of memory, got {available}. {}",
+                self.remedy()
             )));
+        }
+        if let Some(job) = &self.job {
+            job.parent.try_grow(reservation, additional)?;
         }
         state.add(reservation.consumer(), additional);
         Ok(())

@@ -99,18 +99,23 @@ impl Engine {
     }
 
     /// The memory pool of all queries, created when the first one runs.
-    pub(crate) fn memory(&self) -> &QueryMemory {
+    pub fn memory(&self) -> &QueryMemory {
         self.memory.get_or_init(|| QueryMemory::new(self.options.memory_bytes_max, &self.options.local_dirs))
     }
 
-    /// A new DataFusion context with the engine's cores and memory.
-    pub(super) fn context(&self, rules: Rules) -> SessionContext {
-        andiron_planner::context::context(self.options.partitions, self.memory(), rules)
+    /// The memory of the sessions of a job, or of those without one.
+    pub(super) fn memory_of<'a>(&'a self, job: Option<&'a Arc<dyn JobRun>>) -> &'a QueryMemory {
+        job.and_then(|job| job.memory()).unwrap_or_else(|| self.memory())
+    }
+
+    /// A new DataFusion context with the engine's cores.
+    pub(super) fn context(&self, memory: &QueryMemory, rules: Rules) -> SessionContext {
+        andiron_planner::context::context(self.options.partitions, memory, rules)
     }
 
     /// Lets the engine use workers and be one. Sessions that have run a query before stay without workers.
     pub fn join_cluster(&self, options: ClusterOptions) -> std::io::Result<&Node> {
-        let context = self.context(Rules::All);
+        let context = self.context(self.memory(), Rules::All);
         let decoder = andiron_ml::kernel_decoder(Arc::clone(self.memory().pool()));
         context.state_ref().write().config_mut().set_extension(Arc::new(decoder));
         let node = Node::new(options, context, &connectors::CODECS.concat())?;

@@ -15,7 +15,7 @@ use datafusion::physical_plan::ExecutionPlan;
 
 use super::Engine;
 use crate::command::catalog_command;
-use crate::job::JobRun;
+use crate::job::{JobRun, QueryMemory};
 
 pub(super) struct Runner {
     engine: Arc<Engine>,
@@ -36,12 +36,16 @@ impl Runner {
         let engine = Arc::clone(engine);
         Arc::new(Self { engine, user_code, job, context: OnceLock::new(), rules, without_optimizer: OnceLock::new() })
     }
+
+    fn memory(&self) -> &QueryMemory {
+        self.engine.memory_of(self.job.as_ref())
+    }
 }
 
 impl PlanRunner for Runner {
     fn context(&self) -> &SessionContext {
         self.context.get_or_init(|| {
-            let context = self.engine.context(self.rules);
+            let context = self.engine.context(self.memory(), self.rules);
             if let Some(node) = self.engine.node().filter(|_| self.job.as_ref().is_none_or(|job| job.uses_workers())) {
                 context.state_ref().write().config_mut().set_extension(Arc::new(node.cluster(self.user_code.clone())));
             }
@@ -60,11 +64,11 @@ impl PlanRunner for Runner {
     }
 
     fn physical_plan<'a>(&'a self, rows: &'a Resolved, reads: &'a ReadSet) -> Pending<'a, Arc<dyn ExecutionPlan>> {
-        run::physical_plan(self.context(), self.engine.memory(), rows, reads)
+        run::physical_plan(self.context(), self.memory(), rows, reads)
     }
 
     fn run<'a>(&'a self, rows: &'a Resolved, reads: &'a ReadSet) -> Pending<'a, BatchStream> {
-        run::batches(self.context(), self.engine.memory(), rows, reads)
+        run::batches(self.context(), self.memory(), rows, reads)
     }
 
     fn run_catalog_operation<'a>(
