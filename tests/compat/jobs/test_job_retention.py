@@ -103,6 +103,21 @@ def test_a_stopped_job_loses_nothing_on_any_replica_or_without_its_coordinator(n
     wait_for("the gauges", lambda: cluster.metric(HELD) == [0] * 3)
 
 
+@pytest.mark.wide
+def test_a_job_with_a_schedule_holds_its_records_between_runs(single):
+    single.create("daily", config={LIMIT: LARGE})
+    single.send("daily", [0])
+    single.jobs.ok("mirror", "--name", "daily", "daily", "daily", "--available-now", "--every", "1d")
+    single.jobs.wait("daily", state="done")
+    alter(single.bootstrap, "daily", **EXPIRED)
+    single.wait_for_log_start("daily", 1)
+    single.send("daily", [1])
+    single.wait_for_holds("daily")
+    single.jobs.ok("jobs", "start", "daily")
+    single.has_ids("daily", [0, 1])
+    single.jobs.ok("jobs", "remove", "daily")
+
+
 def test_without_the_setting_a_stopped_job_fails_with_lost_records(single):
     single.create("plain")
     single.send("plain", [0])
