@@ -256,6 +256,9 @@ export interface Job {
   submitted: number;
   started: number | null;
   error: Line | null;
+  schedule: string | null;
+  nextRun: number | null;
+  owner: string | null;
 }
 
 export interface JobQuery extends Pick<Query, "id" | "name" | "sources" | "sinks"> {

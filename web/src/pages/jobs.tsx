@@ -28,10 +28,11 @@ const isFailing = ({ state, error }: Job) =>
   state === "restarting" || state === "set-aside" || (state === "starting" && error != null);
 
 function Remarks({ job }: { job: Job }) {
-  if (!job.detail && !job.error) return <>{UNKNOWN}</>;
+  if (!job.detail && !job.error && job.nextRun == null) return <>{UNKNOWN}</>;
   return (
     <>
       {job.detail && <div>It {job.detail}</div>}
+      {job.nextRun != null && <div>Next run at {time(job.nextRun).slice(0, -4)}</div>}
       {job.error && (
         <div class={isFailing(job) ? "failure" : "muted"}>
           Failed at {time(job.error.time).slice(0, -4)}: {firstLine(job.error.text, 160)}
@@ -139,6 +140,9 @@ function Detail({ job, queries, retention }: GetRoutes["job"]) {
           Program: `${KINDS[job.kind]}: ${job.program}`,
           Submitted: time(job.submitted),
           Started: job.started != null && time(job.started),
+          Owner: job.owner ?? false,
+          Schedule: job.schedule ?? false,
+          "Next run": job.nextRun != null && time(job.nextRun),
           "Runs on": job.movable ? "Any node" : `Only node ${job.node}`,
         }}
       />
@@ -168,6 +172,7 @@ function JobView({ job }: { job: string }) {
   const [isRewinding, setRewinding] = useState(false);
   const start = useAction((signal) => post("job/start", { job }, signal).then(resource.reload));
   const state = resource.data?.job.state;
+  const isScheduled = resource.data?.job.nextRun != null;
 
   async function remove(signal: AbortSignal) {
     await post("job/remove", { job }, signal);
@@ -177,7 +182,7 @@ function JobView({ job }: { job: string }) {
   const actions = state && (
     <>
       {STARTABLE.includes(state) && <WriteButton onClick={() => start.run()}>Start job</WriteButton>}
-      {STOPPABLE.includes(state) && (
+      {(STOPPABLE.includes(state) || isScheduled) && (
         <ConfirmButton title="Stop job" work={(signal) => post("job/stop", { job }, signal).then(resource.reload)}>
           <strong>{job}</strong> stays stopped until it is started or submitted again, and then continues from its
           checkpoints. A version that has yet to run for the first time is given up.
