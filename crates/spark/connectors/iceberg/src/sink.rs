@@ -7,7 +7,7 @@ use andiron_connector_api::connector::{
     Batch, ConnectorSession, Endpoint, MicroBatchSink, OutputMode, Pending, StreamWrite, WriteInput,
 };
 use andiron_iceberg_metadata::catalog::Table;
-use andiron_iceberg_metadata::commit::{Change, Epoch, Removal, has_written};
+use andiron_iceberg_metadata::commit::{Change, Epoch, Removal, has_written, last_epoch};
 use andiron_iceberg_metadata::predicate::Predicate;
 use andiron_planner::Resolved;
 use andiron_tables::mirror::MirrorOptions;

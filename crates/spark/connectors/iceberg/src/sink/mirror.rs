@@ -8,7 +8,7 @@ use andiron_connector_api::connector::{
     Batch, ConnectorSession, OutputMode, Pending, SinkWrite, StreamWrite, TableWrite,
 };
 use andiron_iceberg_metadata::catalog::Table;
-use andiron_iceberg_metadata::commit::{Removal, has_written};
+use andiron_iceberg_metadata::commit::{Removal, has_written, last_epoch};
 use andiron_plan::spec::{CreateTable, MergeIntoTable, SaveMode, StructType, Transform};
 use andiron_plan::sql;
 use andiron_planner::Resolved;
