@@ -167,6 +167,8 @@ def test_no_commit_leaves_a_table_unreadable_and_stored_mistakes_can_be_correcte
     lake.sql("ALTER TABLE ice.db.t SET TBLPROPERTIES ('commit.retry.num-retries' = 3, 'format-version' = 3)", INSERT)
     assert uuid.UUID(metadata(lake.path)["table-uuid"]) and len(list(lake.folder.glob("old/*.parquet"))) == 1
     with pytest.raises(PySparkException, match="not supported: the type VOID"):
+        lake.sql("ALTER TABLE ice.db.t ADD COLUMN a VOID")
+    with pytest.raises(PySparkException, match="not supported: writing Iceberg's type unknown"):
         lake.sql("CREATE TABLE ice.db.void USING iceberg TBLPROPERTIES ('format-version' = 3) AS SELECT NULL AS a")
 
 
