@@ -63,7 +63,8 @@ class Table:
         self.connector = connector
         self.origins = origins
         self.server = 1
-        self.letters: list[dict[str, Any]] = []
+        self.letters: list[tuple[int, dict[str, Any]]] = []
+        self.end_offsets = [0] * PARTITIONS
         self.draw, self.encode, self.has_key = random.Random(seed), encode, has_key
         self.has_tombstones = seed % 3 > 0
         self.columns: Fields = {"id": "int32", "n": "int32", "note": "string", "tags": ["string"]}
@@ -95,9 +96,11 @@ class Table:
                  "source": source}
         values = [self.encode("value", fields, value), *([None] if event.op == "d" and self.has_tombstones else [])]
         records = [{"key": key, "value": it, "partition": partition, "headers": headers, "timestamp": self.now_ms} for it in values]
-        self.letters += records if event.op in "rcu" else []
+        self.letters += [(self.end_offsets[partition], records[0])] if event.op in "rcu" else []
         # Connect's producer is not idempotent.
-        self.records += records * (2 if self.draw.random() < 0.05 else 1)
+        records *= 2 if self.draw.random() < 0.05 else 1
+        self.records += records
+        self.end_offsets[partition] += len(records)
 
     def origin(self, row: Row) -> int:
         return int(row["id"]) % self.origins if self.origins > 1 else 0
@@ -142,11 +145,13 @@ class Table:
         self.lsn = last + 1
 
     def replay(self) -> None:
-        """Sends earlier records with their old times. Without placeholders the mirror need not have had them before."""
-        letters = self.draw.sample(self.letters, min(8, len(self.letters)))
-        if self.connector != "postgresql":
-            self.records = [record for record in self.records if record not in letters]
-        self.records += sorted(letters, key=lambda record: record["timestamp"])
+        """Sends earlier records as `dead-letters replay` does. Without placeholders the mirror need not have had them before."""
+        for offset, letter in self.draw.sample(self.letters, min(8, len(self.letters))):
+            partition = letter["partition"]
+            if self.connector != "postgresql":
+                self.records = [{**record, "key": None, "value": None} if record == letter else record for record in self.records]
+            self.records.append({**letter, "headers": [*letter["headers"], ("andiron.replayed.from", f"{partition}:{offset}")]})
+            self.end_offsets[partition] += 1
 
     def values(self) -> Row:
         number = self.draw.randrange(1000)

@@ -190,8 +190,8 @@ def test_letters_are_listed_by_reason_and_replayed_once(topic, andiron, spark, t
     assert topic.run(*replay, "--to", other.name) == f"Sent 2 records to {other.name}\n"
     assert topic.run(*replay).startswith("No dead letters") and topic.listed() == []
 
-    _, original, _, again = [(it.key(), it.value(), it.headers(), it.timestamp()) for it in topic.read(topic.name)]
-    assert again == original
+    _, original, _, again = [(it.key(), it.value(), it.timestamp(), *it.headers()) for it in topic.read(topic.name)]
+    assert again == (*original, ("andiron.replayed.from", b"0:1"))
     assert [it.value() for it in other.read(other.name)] == [b"\x1b[2J", b"\xff"]
 
 

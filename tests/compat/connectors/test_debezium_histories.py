@@ -4,6 +4,7 @@ import json
 import os
 import re
 import subprocess
+import time
 
 import pytest
 from debezium_changes import CONNECTORS, PARTITIONS, TYPES
@@ -70,9 +71,9 @@ def test_a_second_snapshot_of_a_table_without_a_key_needs_an_option(andiron, tmp
     assert is_in_one_batch or not mirror.run()
     mirror.table.snapshot(3)
     mirror.table.change(3)
-    [time] = set(re.findall(r"skipSnapshotsFrom=(\d+)", mirror.run()))
-    assert f"skipSnapshotsFrom={time}" in mirror.query_error()
-    assert not mirror.run(skipSnapshotsFrom=time)
+    [time_ms] = set(re.findall(r"skipSnapshotsFrom=(\d+)", mirror.run()))
+    assert f"skipSnapshotsFrom={time_ms}" in mirror.query_error()
+    assert not mirror.run(skipSnapshotsFrom=time_ms)
     mirror.check()
 
 
@@ -179,3 +180,27 @@ def test_a_batch_beyond_memory_keeps_the_values_that_updates_leave_out(start, tm
             table.update(row, {"n": n, **({"id": row["id"] + 1000} if row["id"] % 50 == 0 else {})})
         assert not mirror.run()
     assert mirror.select("id, n, right(note, 16) AS note") == ordered({"id": row["id"], "n": 2, "note": row["note"][-16:]} for row in table.rows)
+
+
+@pytest.mark.parametrize("format", sample(FORMATS, FORMATS[:1]))
+@pytest.mark.parametrize("is_unwrapped", sample([True, False], [True]))
+def test_a_clock_that_is_set_back_loses_no_change_and_lets_no_replay_win(andiron, tmp_path, format, is_unwrapped):
+    mirror = Mirror(andiron, tmp_path, format)
+    large = 2**40
+    changes = [("r", 1, 1), ("u", 1, 2), ("u", 1, 3), ("c", 2, large), ("u", 2, 4), ("c", 3, 5), ("u", 3, large), ("u", 3, large + 1),
+               ("c", 4, large), ("d", 4, 0)]
+    for lsn, (op, id, n) in enumerate(changes):
+        now_ms = int(time.time() * 1000) - lsn * 60_000
+        row = {"id": id, "n": n}
+        envelope = {"op": op, "after": row, "ts_ns": now_ms * 10**6, "source": {"connector": "postgresql", "lsn": lsn, "ts_ms": now_ms}}
+        value = {**row, "__deleted": op == "d"} if is_unwrapped else envelope
+        mirror.table.records.append({"key": str(id), "value": json.dumps(value), "partition": 1, "timestamp": now_ms})
+
+    # The letters are rejected a second time.
+    for _ in range(2):
+        assert not mirror.run(schemaHints="n INT", deadLetterTopic=mirror.topic.dead)
+        assert "Sent 4 records" in mirror.topic.run("dead-letters", "replay", mirror.topic.dead)
+    assert not mirror.run(schemaHints="n BIGINT", maxOffsetsPerTrigger=3)
+    mirror.table.rows = [{"id": 1, "n": 3}, {"id": 2, "n": 4}, {"id": 3, "n": large + 1}]
+    mirror.check()
+    mirror.check(table=mirror.current())

@@ -167,7 +167,7 @@ def test_letters_are_previewed_and_replayed_once_between_the_console_and_the_com
     assert replay(execute=True) == ([("origin", "2")], unsendable)
     assert replay(execute=True) == ([], unsendable)
     wait_for_values(api, "origin", 5, 1, 6)
-    assert column(api.read_all(topic="origin")[0]["headers"], "key") == ["own"]
+    assert column(api.read_all(topic="origin")[0]["headers"], "key") == ["own", "andiron.replayed.from"]
 
     # One of two replays at a time may fence the other.
     with concurrent.futures.ThreadPoolExecutor() as threads:

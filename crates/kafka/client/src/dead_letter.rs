@@ -17,6 +17,9 @@ pub const HEADERS: [&str; 9] = [
     "andiron.dead.letter.source",
 ];
 
+/// The header of a record that was replayed into its own topic: `PARTITION:OFFSET` of its first copy.
+pub const REPLAYED_FROM: &str = "andiron.replayed.from";
+
 /// The largest dead letter that is sent, and the `max.message.bytes` of a topic that is created for them. A letter is
 /// larger than its record, which may also have been compressed.
 pub const BYTES_MAX: usize = 16 << 20;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use andiron_client::dead_letter::{BYTES_MAX, DeadLetter, own_header_count};
+use andiron_client::dead_letter::{BYTES_MAX, DeadLetter, REPLAYED_FROM, own_header_count};
 use andiron_client::{
     Admin, Client, ClientConfig, Compression, ConsumerRecord, GroupMetadata, Header, ProduceError, Producer,
     ProducerRecord,
@@ -51,6 +51,8 @@ pub fn transactional_id(topic: &str) -> String {
 struct Letter {
     record: ConsumerRecord,
     origin: DeadLetter,
+    /// The value of [`REPLAYED_FROM`], unless the letter goes to another topic.
+    place: Option<String>,
     /// Why the letter cannot be sent.
     send_error: Option<Obstacle>,
 }
@@ -64,8 +66,14 @@ impl Letter {
             .collect()
     }
 
-    fn original_headers(&self) -> Vec<Header<'_>> {
-        self.headers(own_header_count(&self.record))
+    /// The record's own headers and its first place, which it has already if it was replayed before.
+    fn replayed_headers(&self) -> Vec<Header<'_>> {
+        let mut headers = self.headers(own_header_count(&self.record));
+        let earlier = headers.pop_if(|header| header.key == REPLAYED_FROM);
+        if let Some(place) = &self.place {
+            headers.push(earlier.unwrap_or(Header { key: REPLAYED_FROM, value: Some(place.as_bytes()) }));
+        }
+        headers
     }
 
     fn with_headers<'a>(&'a self, topic: &'a str, headers: &'a [Header<'a>]) -> ProducerRecord<'a> {
@@ -150,8 +158,9 @@ impl Replay {
             }
             let destination = destinations[topic].as_ref().map_err(Obstacle::clone);
 
-            let mut letter = Letter { record, origin, send_error: None };
-            let headers = letter.original_headers();
+            let place = (topic == origin.topic).then(|| format!("{}:{}", origin.partition, origin.offset));
+            let mut letter = Letter { record, origin, place, send_error: None };
+            let headers = letter.replayed_headers();
             match destination.and_then(|it| it.admit(&self.original(&letter, &headers), compression, self.force)) {
                 Ok(needed) if needed != compression && producer.is_some() => {
                     self.commit(producer, &mut letters, report).await?;
@@ -260,9 +269,9 @@ impl Replay {
         producer.begin_transaction()?;
         let mut offsets: BTreeMap<&str, BTreeMap<_, _>> = BTreeMap::new();
         for letter in letters {
-            let Letter { record, origin, send_error } = letter;
+            let Letter { record, origin, send_error, .. } = letter;
             let queued = if send_error.is_none() {
-                producer.send(&self.original(letter, &letter.original_headers())).await
+                producer.send(&self.original(letter, &letter.replayed_headers())).await
             } else if !self.caller.may_write(&self.selection.topic) {
                 bail!("keeping a letter that cannot be sent needs the permission Write on {}", self.selection.topic);
             } else {

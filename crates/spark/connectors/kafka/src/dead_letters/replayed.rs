@@ -1,15 +1,15 @@
 //! The records whose dead letters were replayed. After a rewind a query skips them as it did before, and reads their copies.
 //!
-//! A copy has no mark. It is in its record's partition, equals it also in the timestamp and the headers, and was written in a
-//! transaction of another producer. The first batch after a rewind searches for copies and stores the result, so that a batch
-//! which runs again has the same rows.
+//! A copy is in its record's partition, and was written in a transaction of another producer. It equals the record also in the
+//! timestamp and the headers, except for [`REPLAYED_FROM`], which earlier builds did not add. The first batch after a rewind
+//! searches for copies and stores the result, so that a batch which runs again has the same rows.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::error::Error;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
-use andiron_client::dead_letter::{DeadLetter, own_header_count};
+use andiron_client::dead_letter::{DeadLetter, REPLAYED_FROM, own_header_count};
 use andiron_client::{BatchRun, Client, ConsumerRecord, Isolation, ReadRange};
 use andiron_connector_api::checkpoint::{CheckpointStore, unreadable};
 use andiron_connector_api::connector::BoundedRows;
@@ -119,7 +119,8 @@ fn topic_id(table: &KafkaTable, topic: &str) -> Option<String> {
 
 fn digest(record: &ConsumerRecord, timestamp: i64, header_count: usize) -> u64 {
     let mut hasher = DefaultHasher::new();
-    (timestamp, &record.key, &record.value, &record.headers[..header_count]).hash(&mut hasher);
+    let headers = Vec::from_iter(record.headers[..header_count].iter().filter(|(key, _)| key != REPLAYED_FROM));
+    (timestamp, &record.key, &record.value, headers).hash(&mut hasher);
     hasher.finish()
 }
 

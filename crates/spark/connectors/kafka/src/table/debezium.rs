@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use andiron_client::ConsumerRecord;
+use andiron_client::dead_letter::REPLAYED_FROM;
 use andiron_codecs::debezium::{self, Columns, OWN_COLUMNS};
 use andiron_codecs::options::{avro_read, parsing};
 use andiron_connector_api::connector::{BoundedRows, ConnectorSession};
@@ -32,8 +33,10 @@ const ENVELOPE: [&str; 6] = ["before", "after", "source", "op", "schema", "paylo
 
 /// The expression of the column `_source`.
 fn source_column(options: &Options, has_several_origins: bool) -> Result<String, SparkError> {
+    let header = |name: &str| format!("CAST(get(filter(headers, it -> it.key = '{name}'), 0).value AS STRING)");
+    let place = header(REPLAYED_FROM);
     let run = RunParts {
-        id: "CAST(get(filter(headers, it -> it.key = '__debezium.context.runId'), 0).value AS STRING)",
+        id: &header("__debezium.context.runId"),
         origin: if options.value(topic_table::SINGLE_ORIGIN)? { "''" } else { "change._source.origin" },
         log: "change._source.log",
         key_form: "if(id IS NULL, '#', id.form)",
@@ -43,6 +46,7 @@ fn source_column(options: &Options, has_several_origins: bool) -> Result<String,
             (Flag::SeveralOrigins, &has_several_origins.to_string()),
             (Flag::WholeSnapshots, &options.value(topic_table::WHOLE_SNAPSHOTS)?.to_string()),
         ],
+        replayed_offset: &format!("if(startswith({place}, `partition` || ':'), split_part({place}, ':', 2), NULL)"),
     }
     .joined();
     Ok(format!(

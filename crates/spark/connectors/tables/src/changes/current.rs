@@ -6,10 +6,13 @@ use andiron_values::SparkError;
 
 use super::checks::{CHANGED_KEY, NEW_SNAPSHOT, SHARED_KEY};
 use super::horizon::{own_mark, replaced_by, truncated_by};
-use super::run::{Flag, ID, KEY_FORM, ORIGIN};
+use super::run::{FIRST_OFFSET, Flag, ID, KEY_FORM, ORIGIN};
 use super::{OP, UNAVAILABLE, captured_columns, filtered, literal, may_be_unavailable, projected, quoted};
 
-const IN_OFFSET_ORDER: &str = "PARTITION BY _key, _source.partition ORDER BY _source.offset";
+/// The window of a key's records so far, in which a replayed dead letter follows its first copy.
+fn in_offset_order() -> String {
+    format!("OVER (PARTITION BY _key, _source.partition ORDER BY {FIRST_OFFSET}, _source.offset)")
+}
 
 /// The rows that all changes of a topic leave. A large value is not followed through a change of its row's key.
 pub fn current_rows(changes: Relation, columns: &StructType) -> Result<Relation, SparkError> {
@@ -18,9 +21,10 @@ pub fn current_rows(changes: Relation, columns: &StructType) -> Result<Relation,
     let changes = without_replays(after_marks(changes, &unique)?, &unique)?;
 
     // Within a partition the offset decides, whatever the timestamps are.
-    let so_far = format!("OVER ({IN_OFFSET_ORDER})");
+    let so_far = in_offset_order();
     let order = format!(
-        "struct(max(_source.timestamp) {so_far}, max(_source.position) {so_far}, _source.partition, _source.offset)"
+        "struct(max(_source.timestamp) {so_far}, max(_source.position) {so_far}, _source.partition,
+            {FIRST_OFFSET}, _source.offset)"
     );
     let changes = with_columns(changes, [(&*place, order)])?;
 
@@ -78,16 +82,15 @@ fn after_marks(changes: Relation, unique: &str) -> Result<Relation, SparkError> 
     Ok(filtered(with_columns(changes, marks)?, expression(&remains)?))
 }
 
-/// Leaves out the replayed dead letters that are older than their row. Fails if a key does not name one row.
+/// Leaves out the older records that were replayed without a header. Fails if a key does not name one row.
 fn without_replays(changes: Relation, unique: &str) -> Result<Relation, SparkError> {
     let [is_replayed, holder, is_unmatched] = ["r", "h", "u"].map(|name| format!("{name}_{unique}"));
-    let so_far = format!("OVER ({IN_OFFSET_ORDER})");
+    let so_far = in_offset_order();
     let commit = "struct(_source.committed_at, _source.position)";
-    // Of equal commits the first is the greatest.
-    let first_commit = "struct(_source.committed_at, _source.position, -_source.offset)";
     let replayed = format!(
-        "{first_commit} < max({first_commit}) {so_far} AND coalesce(_source.captured_ns < max(_source.captured_ns) {so_far},
-            _source.timestamp < max(_source.timestamp) {so_far})"
+        "_source.position < (max({commit}) {so_far}).position
+            AND coalesce(_source.captured_ns < max(_source.captured_ns) {so_far},
+                _source.timestamp < max(_source.timestamp) {so_far})"
     );
     let earlier_row = format!(
         "lag(named_struct('origin', if(_op IN ('d', 'tombstone'), '', {ORIGIN}), 'committed', {commit})) {so_far}"

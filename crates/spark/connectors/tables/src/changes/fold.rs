@@ -36,6 +36,7 @@ pub(super) struct Source {
     pub(super) is_snapshot: bool,
     pub(super) run: Arc<Run>,
     pub(super) partition: i64,
+    /// A replayed dead letter has that of its first copy.
     pub(super) offset: i64,
     pub(super) timestamp_us: i64,
 }
@@ -106,15 +107,18 @@ impl Change {
     fn is_before(&self, state: &Source) -> bool {
         let own = &self.source;
         let is_comparable = !own.is_snapshot && !state.is_snapshot && !differ(&own.run.log, &state.run.log);
-        if is_comparable && less(own.position, state.position) {
-            !less(state.committed_us, own.committed_us)
+        let is_same_partition = own.partition == state.partition;
+        let is_earlier_in_log = less(own.position, state.position) && !less(state.committed_us, own.committed_us);
+        if is_same_partition && own.run.replayed_offset.is_some() && own.offset <= state.offset {
+            true
+        } else if is_comparable && less(own.position, state.position) {
+            is_earlier_in_log
+        } else if is_same_partition {
+            // Clocks can be set back, so times alone never overrule the offset. Another tool may have replayed the record.
+            is_earlier_in_log && own.is_sent_before(state)
         } else if is_comparable && less(state.position, own.position) {
             // Such a change is of a log that has begun again since.
             less(own.committed_us, state.committed_us) && own.is_sent_before(state)
-        } else if own.partition == state.partition {
-            // The offset decides, except against a replayed dead letter. A tombstone has no commit to compare.
-            let is_newer = state.committed_us.or(state.position).is_some() && own.is_committed_after(state);
-            self.op != Op::Tombstone && own.is_sent_before(state) && !is_newer
         } else {
             own.is_sent_before(state)
         }
@@ -183,8 +187,12 @@ impl Fold {
         if stored.is_keyless() {
             return self.copies(key, &stored.source).captured_ns.extend(stored.source.captured_ns);
         }
-        let order = |change: &Change| (!change.is_delete(), change.source.timestamp_us, change.source.offset);
-        if self.keys.get(&key).is_none_or(|state| order(&stored) > order(&state.last)) {
+        let follows = |last: &Change| {
+            let is_same_partition = stored.source.partition == last.source.partition;
+            let place = |source: &Source| if is_same_partition { source.offset } else { source.timestamp_us };
+            (!stored.is_delete(), place(&stored.source)) > (!last.is_delete(), place(&last.source))
+        };
+        if self.keys.get(&key).is_none_or(|state| follows(&state.last)) {
             self.keys.insert(key, State { last: stored, is_changed: false, skips_tombstone: false });
         }
     }

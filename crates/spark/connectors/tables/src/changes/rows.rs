@@ -121,14 +121,15 @@ impl<'a> Rows<'a> {
                 _ => Op::Update,
             };
             let run = if runs.is_valid(row) { runs.value(row) } else { "" };
+            let run = parsed_runs.entry(run).or_insert_with(|| Arc::new(Run::parse(run)));
             let source = Source {
                 position: number(&position),
                 committed_us: number(&committed),
                 captured_ns: number(&captured),
                 is_snapshot: number(&snapshot) == Some(1),
-                run: Arc::clone(parsed_runs.entry(run).or_insert_with(|| Arc::new(Run::parse(run)))),
+                run: Arc::clone(run),
                 partition: partition.value(row),
-                offset: offset.value(row),
+                offset: run.replayed_offset.unwrap_or(offset.value(row)),
                 timestamp_us: timestamp.value(row),
             };
             let names = unavailable.is_valid(row).then(|| texts(&unavailable.value(row))).transpose()?;

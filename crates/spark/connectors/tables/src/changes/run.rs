@@ -1,13 +1,16 @@
 //! The field `_source.run`: which task of Debezium has read a change, from where, and how.
 //!
-//! It is one text, `ID|ORIGIN|LOG|KEY FORM|FLAGS`, because tables, checkpoints and the statements of users depend on the type
-//! of `_source`. An unknown part is empty. Rows of earlier builds have only the id.
+//! It is one text, `ID|ORIGIN|LOG|KEY FORM|FLAGS|REPLAYED OFFSET`, because tables, checkpoints and the statements of
+//! users depend on the type of `_source`. An unknown part is empty. Rows of earlier builds have only the id.
 
 /// The parts in SQL.
 pub(super) const ID: &str = "split_part(coalesce(_source.run, ''), '|', 1)";
 pub(super) const ORIGIN: &str = "split_part(coalesce(_source.run, ''), '|', 2)";
 pub(super) const LOG: &str = "split_part(coalesce(_source.run, ''), '|', 3)";
 pub(super) const KEY_FORM: &str = "split_part(coalesce(_source.run, ''), '|', 4)";
+
+/// The offset at which a record was first in its partition.
+pub(super) const FIRST_OFFSET: &str = "coalesce(try_cast(split_part(_source.run, '|', 6) AS BIGINT), _source.offset)";
 
 #[derive(Debug, Clone, Copy)]
 pub enum Flag {
@@ -44,15 +47,17 @@ pub struct RunParts<'a> {
     pub key_form: &'a str,
     /// Each flag has the condition under which it is set.
     pub flags: &'a [(Flag, &'a str)],
+    pub replayed_offset: &'a str,
 }
 
 impl RunParts<'_> {
     /// The SQL of the whole field.
     pub fn joined(&self) -> String {
-        let texts = [self.id, self.origin, self.log, self.key_form];
-        let texts = texts.map(|sql| format!("replace(coalesce({sql}, ''), '|', '%7C'), '|'"));
         let flags = self.flags.iter().map(|(flag, condition)| format!("if({condition}, '{}', '')", flag.letter()));
-        format!("concat({})", Vec::from_iter(texts.into_iter().chain(flags)).join(", "))
+        let flags = format!("concat({})", Vec::from_iter(flags).join(", "));
+        let parts = [self.id, self.origin, self.log, self.key_form, &flags, self.replayed_offset];
+        let parts = parts.map(|sql| format!("replace(coalesce({sql}, ''), '|', '%7C')"));
+        format!("concat({})", parts.join(", '|', "))
     }
 }
 
@@ -65,6 +70,8 @@ pub(super) struct Run {
     /// A letter for the type of each value of the key, or `#` without a key.
     pub(super) key_form: String,
     flags: String,
+    /// For a replayed dead letter, the offset of its first copy in the same partition.
+    pub(super) replayed_offset: Option<i64>,
 }
 
 impl Run {
@@ -73,7 +80,8 @@ impl Run {
         let [id, origin, log, key_form] = std::array::from_fn(|_| parts.next().unwrap_or_default());
         // Earlier builds have taken every snapshot for a whole one.
         let flags = parts.next().unwrap_or_else(|| Flag::WholeSnapshots.letter().into());
-        Self { id, origin, log, key_form, flags }
+        let replayed_offset = parts.next().and_then(|offset| offset.parse().ok());
+        Self { id, origin, log, key_form, flags, replayed_offset }
     }
 
     pub(super) fn has(&self, flag: Flag) -> bool {
