@@ -204,3 +204,62 @@ def test_a_clock_that_is_set_back_loses_no_change_and_lets_no_replay_win(andiron
     mirror.table.rows = [{"id": 1, "n": 3}, {"id": 2, "n": 4}, {"id": 3, "n": large + 1}]
     mirror.check()
     mirror.check(table=mirror.current())
+
+
+def insert(mirror, run, n, **source):
+    """Adds the record of an insert without a key. Each has a later time of sending."""
+    mirror.table.now_ms += 1
+    value = {"op": "c", "after": {"n": n}, "source": {"table": "t", "ts_ms": 1000, **source}, "ts_ns": mirror.table.now_ms * 10**6}
+    mirror.table.records.append({"value": json.dumps(value), "partition": len(mirror.table.records) % PARTITIONS,
+                                 "timestamp": mirror.table.now_ms, "headers": {"__debezium.context.runId": run}})
+
+
+def check_inserts(mirror, *numbers):
+    assert not mirror.run()
+    assert mirror.select("n") == mirror.select("n", mirror.current()) == [{"n": n} for n in numbers]
+
+
+@pytest.mark.parametrize("format", sample(FORMATS, FORMATS[:1]))
+@pytest.mark.parametrize("connector", sample(CONNECTORS, ["mysql"]))
+def test_inserts_that_e9cffc57_has_stored_are_not_doubled_when_they_are_repeated(andiron, tmp_path, format, connector):
+    def statement(run, position, numbers):
+        for row, n in enumerate(numbers):
+            places = {"postgresql": {"lsn": position}, "mysql": {"server_id": 1, "file": "binlog.000001", "pos": position, "row": row},
+                      "sqlserver": {"commit_lsn": f"0:0:{position}", "change_lsn": f"0:0:{row}"}, "oracle": {"scn": str(position)}}
+            insert(mirror, run, n, connector=connector, ts_ms=position, **places[connector])
+
+    mirror = Mirror(andiron, tmp_path, format)
+    statement("first", 1, [7])
+    statement("first", 2, [6, 7, 7, 8])
+    assert not mirror.run()
+    mirror.forget_origins()
+    position = "_source.position" if connector in ("postgresql", "mysql") else "CAST(NULL AS BIGINT)"
+    mirror.jobs.ok("sql", f"""UPDATE {mirror.name} SET _source.position = {position},
+                              _key = '#' || sha2(concat_ws(' ', 'c', coalesce({position}, 0), to_json(struct(n))), 256)""")
+
+    # The first task has not sent the last row of its statement.
+    statement("second", 2, [6, 7, 7, 8, 7])
+    statement("second", 3, [8])
+    assert not mirror.run([1])
+    check_inserts(mirror, 6, 7, 7, 7, 7, 8, 8)
+
+
+@pytest.mark.parametrize("format", sample(FORMATS, FORMATS[:1]))
+def test_equal_inserts_of_two_servers_at_one_position_are_two_rows(andiron, tmp_path, format):
+    mirror = Mirror(andiron, tmp_path, format)
+    for name in ["east", "west"]:
+        insert(mirror, name, 7, connector="postgresql", name=name, lsn=1)
+    assert not mirror.run()
+    insert(mirror, "east again", 7, connector="postgresql", name="east", lsn=1)
+    check_inserts(mirror, 7, 7)
+
+
+@pytest.mark.parametrize("first", sample([[], [0], [1], [2]], [[1]]), ids=str)
+def test_a_transaction_that_another_server_of_mysql_repeats_is_inserted_once(andiron, tmp_path, first):
+    mirror = Mirror(andiron, tmp_path)
+    inserts = [("a:1", 6), ("a:2", 7), ("a:2", 7), ("a:3", 8), ("a:4", 7)]
+    for file, sent in [("binlog.000009", inserts[:4]), ("binlog.000002", inserts[1:])]:
+        for position, (gtid, n) in enumerate(sent):
+            insert(mirror, file, n, connector="mysql", server_id=1, gtid=gtid, file=file, pos=position, row=0)
+    assert not mirror.run(first)
+    check_inserts(mirror, 6, 7, 7, 7, 8)

@@ -8,6 +8,7 @@ mod checks;
 mod current;
 mod fold;
 mod horizon;
+mod keyless;
 mod retype;
 mod rows;
 mod run;
@@ -20,6 +21,7 @@ use andiron_planner::Resolved;
 use andiron_values::SparkError;
 
 pub use self::current::current_rows;
+pub use self::keyless::key_of_insert;
 pub(crate) use self::retype::conversion;
 pub use self::retype::retyped;
 pub use self::run::{Flag, RunParts};

@@ -45,7 +45,8 @@ pub enum Part {
     /// For a key, `text` with the JSON array of its values, and their `form`. Unlike its bytes, both stay the same when a
     /// number gets a wider type.
     Key,
-    /// For a value without a key, a text that identifies the inserted row. Updates and deletes are rejected.
+    /// For a value without a key, the texts that a repeated insert has in common with the first: `text` with the row, and its
+    /// `event`. With a GTID also the row in its `transaction`, and the log's `file`. Updates and deletes are rejected.
     Keyless,
     /// The row's columns, then `_op`, `_source` and `_unavailable`.
     Row,
@@ -94,12 +95,13 @@ impl Reader {
         };
         let columns = types::nullable_schema(row).fields;
         let positions = columns.iter().enumerate().map(|(at, column)| (column.name.to_lowercase(), at)).collect();
+        let texts = |names: &[&str]| {
+            let fields = names.iter().map(|name| StructField::new(*name, SparkType::String, true));
+            types::to_arrow(&SparkType::structure(fields))
+        };
         let returns = match part {
-            Part::Key => {
-                let fields = ["text", "form"].map(|name| StructField::new(name, SparkType::String, true));
-                types::to_arrow(&SparkType::structure(fields))?
-            }
-            Part::Keyless => DataType::Utf8View,
+            Part::Key => texts(&["text", "form"])?,
+            Part::Keyless => texts(&["text", "event", "transaction", "file"])?,
             Part::Row | Part::WholeRow => types::to_arrow(&SparkType::Struct(with_own_fields(&columns)))?,
         };
         let rules = Rules::parse(options)?;
@@ -124,7 +126,7 @@ impl Reader {
             let decoded = match (record, self.part) {
                 (None, _) => Ok(Value::Null),
                 (Some(record), Part::Key) => parser.key(record),
-                (Some(record), Part::Keyless) => parser.change(record).and_then(|change| change.identity()),
+                (Some(record), Part::Keyless) => parser.change(record).and_then(Change::identity),
                 (Some(record), Part::Row | Part::WholeRow) => parser.change(record).and_then(|it| self.row(it)),
             };
             values.push(match decoded {

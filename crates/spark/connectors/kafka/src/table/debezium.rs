@@ -175,7 +175,7 @@ pub(super) async fn table(
     let mut columns = Vec::from_iter(row.fields.iter().map(|it| Expr::attribute(["change", &it.name]).alias(&it.name)));
     for own in [
         "if(value IS NULL, 'tombstone', change._op) AS _op",
-        "coalesce(id.text, concat('#', sha2(keyless, 256))) AS _key",
+        &format!("coalesce(id.text, {}) AS _key", changes::key_of_insert("keyless")),
         &source_column(options, has_several_origins)?,
         "change._unavailable AS _unavailable",
     ] {

@@ -9,6 +9,7 @@ use futures::TryStreamExt as _;
 
 use super::fold::{Change, Fold, Op};
 use super::horizon::{Horizon, any_of, ended_by, may_be_of};
+use super::keyless::Keyless;
 use super::run::{Flag, KEY_FORM, ORIGIN, differ};
 use super::{KEY, literal, selected};
 
@@ -81,7 +82,7 @@ impl Checks<'_> {
     }
 
     /// A key must name one row, and a change that has found no row must not have one under a key of another form.
-    pub(super) async fn keys(&self, fold: &Fold) -> Result<(), SparkError> {
+    pub(super) async fn keys(&self, fold: &Fold, keyless: &Keyless) -> Result<(), SparkError> {
         if let Some([first, second]) = &fold.sharing_origins {
             return Err(refusal(format!("{SHARED_KEY}{first} and {second}")));
         }
@@ -89,7 +90,7 @@ impl Checks<'_> {
             return Ok(());
         }
         let mut forms = BTreeMap::<&str, BTreeSet<&str>>::new();
-        for run in fold.runs_of_rows() {
+        for run in fold.runs_of_rows().chain(keyless.runs()) {
             forms.entry(&run.origin).or_default().insert(&run.key_form);
         }
         let mut conditions = Vec::new();

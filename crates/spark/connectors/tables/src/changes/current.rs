@@ -6,6 +6,7 @@ use andiron_values::SparkError;
 
 use super::checks::{CHANGED_KEY, NEW_SNAPSHOT, SHARED_KEY};
 use super::horizon::{own_mark, replaced_by, truncated_by};
+use super::keyless::{FILE, TRANSACTION_OR_KEY};
 use super::run::{FIRST_OFFSET, Flag, ID, KEY_FORM, ORIGIN};
 use super::{OP, UNAVAILABLE, captured_columns, filtered, literal, may_be_unavailable, projected, quoted};
 
@@ -30,10 +31,12 @@ pub fn current_rows(changes: Relation, columns: &StructType) -> Result<Relation,
 
     let is_delete = "_op IN ('d', 'tombstone')";
     let of_key = "OVER (PARTITION BY _key)";
+    let of_copies = format!("OVER (PARTITION BY _key, {ORIGIN})");
     let is_inserted_once = format!(
-        "(_source.captured_ns IS NULL OR {place} = max({place}) OVER (PARTITION BY _key, _source.captured_ns)) \
-        AND (_source.snapshot OR _source.position IS NULL AND {ID} = '' OR {place} = max({place}) {of_key} \
-            OR nullif({ID}, '') = max_by({ID}, {place}) {of_key})"
+        "(_source.captured_ns IS NULL OR {place} = max({place}) OVER (PARTITION BY _key, {ORIGIN}, _source.captured_ns))
+        AND (_source.snapshot OR _source.position IS NULL AND {ID} = '' OR {place} = max({place}) {of_copies}
+            OR nullif({ID}, '') = max_by({ID}, {place}) {of_copies})
+        AND {FILE} = max_by({FILE}, {place}) OVER (PARTITION BY {TRANSACTION_OR_KEY}, {ORIGIN})"
     );
     let mut computed = vec![(
         &*is_kept,

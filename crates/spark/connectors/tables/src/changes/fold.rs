@@ -151,15 +151,6 @@ pub(super) struct State {
     skips_tombstone: bool,
 }
 
-/// The identical rows of a table without a key that one statement has inserted.
-pub(super) struct Copies {
-    last: Source,
-    captured_ns: HashSet<i64>,
-    pub(super) added: Vec<Row>,
-    /// Whether the added rows take the place of those in the table.
-    pub(super) replaces: bool,
-}
-
 /// The row that an old key had, and its delete.
 pub(super) struct Move {
     pub(super) row: Row,
@@ -171,7 +162,6 @@ pub(super) struct Move {
 #[derive(Default)]
 pub(super) struct Fold {
     pub(super) keys: IndexMap<String, State>,
-    pub(super) keyless: IndexMap<String, Copies>,
     /// By position.
     pub(super) moves: HashMap<i64, Move>,
     /// The runs of the changes, other than inserts, whose key had no state.
@@ -184,9 +174,6 @@ impl Fold {
     /// Adds what earlier batches have left: first the deletes, then the rows.
     pub(super) fn restore(&mut self, stored: Change) {
         let Some(key) = stored.key.clone() else { return };
-        if stored.is_keyless() {
-            return self.copies(key, &stored.source).captured_ns.extend(stored.source.captured_ns);
-        }
         let follows = |last: &Change| {
             let is_same_partition = stored.source.partition == last.source.partition;
             let place = |source: &Source| if is_same_partition { source.offset } else { source.timestamp_us };
@@ -206,16 +193,8 @@ impl Fold {
         true
     }
 
-    fn copies(&mut self, key: String, source: &Source) -> &mut Copies {
-        let new = || Copies { last: source.clone(), captured_ns: HashSet::new(), added: Vec::new(), replaces: false };
-        self.keyless.entry(key).or_insert_with(new)
-    }
-
     pub(super) fn apply(&mut self, mut change: Change, is_null: IsNull<'_>) {
         let Some(key) = change.key.clone().filter(|_| change.op != Op::Truncate) else { return };
-        if change.is_keyless() {
-            return self.insert(key, change);
-        }
         let mut earlier = None;
         if let Some(state) = self.keys.get_mut(&key) {
             if change.collides_with(&state.last) {
@@ -252,27 +231,9 @@ impl Fold {
         self.keys.insert(key, State { last: change, is_changed: true, skips_tombstone: false });
     }
 
-    /// A task sends each row once, but its producer may repeat the record. The next task sends all rows of a position again.
-    fn insert(&mut self, key: String, Change { source, row, .. }: Change) {
-        let is_first = !self.keyless.contains_key(&key);
-        let copies = self.copies(key, &source);
-        let is_same_run = !source.run.id.is_empty() && source.run.id == copies.last.run.id;
-        let is_unidentified = source.position.is_none() && source.run.id.is_empty();
-        if !(is_first || is_same_run || source.is_snapshot || is_unidentified) {
-            if source.timestamp_us < copies.last.timestamp_us {
-                return;
-            }
-            *copies = Copies { last: source.clone(), captured_ns: HashSet::new(), added: Vec::new(), replaces: true };
-        }
-        if source.captured_ns.is_none_or(|time| copies.captured_ns.insert(time)) {
-            copies.added.push(row);
-        }
-    }
-
     /// The runs of all rows that it has.
     pub(super) fn runs_of_rows(&self) -> impl Iterator<Item = &Run> {
-        let keyed = self.keys.values().filter(|state| !state.last.is_delete()).map(|state| &*state.last.source.run);
-        keyed.chain(self.keyless.values().map(|copies| &*copies.last.run))
+        self.keys.values().filter(|state| !state.last.is_delete()).map(|state| &*state.last.source.run)
     }
 
     /// Gives rows the values that their old keys had. Returns the range of the positions whose deletes are missing.

@@ -142,14 +142,14 @@ impl<'a> Rows<'a> {
         Ok(())
     }
 
-    /// A relation with the column `_key` of the changes.
-    pub(super) fn keys(&self, changes: &[Change]) -> Result<Resolved, SparkError> {
+    /// A relation with these values in the column `_key`.
+    pub(super) fn keys(&self, keys: &[&str]) -> Result<Resolved, SparkError> {
         let schema = Arc::new(self.schema.project(&[self.position(KEY)?])?);
-        let batch = |changes: &[Change]| {
-            let keys = StringViewArray::from_iter(changes.iter().map(|change| change.key.as_deref()));
+        let batch = |keys: &[&str]| {
+            let keys = StringViewArray::from_iter_values(keys);
             RecordBatch::try_new(Arc::clone(&schema), vec![Arc::new(keys)])
         };
-        let batches = changes.chunks(BATCH_ROWS).map(batch).collect::<Result<_, _>>()?;
+        let batches = keys.chunks(BATCH_ROWS).map(batch).collect::<Result<_, _>>()?;
         self.session.table(Arc::new(MemTable::try_new(schema, vec![batches])?), &[])
     }
 

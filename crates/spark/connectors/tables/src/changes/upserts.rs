@@ -18,6 +18,7 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use super::checks::Checks;
 use super::fold::{Change, Fold, Op};
 use super::horizon::{Horizon, ended_by};
+use super::keyless::{Keyless, TRANSACTION_OR_KEY, lookups, transaction_and_file};
 use super::rows::{Output, Rows};
 use super::{KEY, OP, SOURCE, literal, may_be_unavailable, quoted, selected};
 
@@ -48,7 +49,8 @@ impl Upserts {
         if changes.is_empty() {
             return Ok(None);
         }
-        let keys = rows.keys(&changes)?;
+        let keys = changes.iter().filter_map(|change| change.key.as_deref());
+        let keys = rows.keys(&Vec::from_iter(keys.flat_map(lookups)))?;
         let deleted = match deleted {
             Some(all) => Some(selected(session, all, &format!("batch <> {tag}"), &["*"]).await?),
             None => None,
@@ -64,12 +66,13 @@ impl Upserts {
         checks.snapshots(&changes, &horizon).await?;
         checks.origins(&changes).await?;
         changes.retain(|change| horizon.end_of(change).is_none());
-        let fold = stored.folded(changes, &horizon).await?;
-        checks.keys(&fold).await?;
+        let (fold, keyless) = stored.folded(changes, &horizon).await?;
+        checks.keys(&fold, &keyless).await?;
 
         let marks = Vec::from_iter(moved.marks().cloned());
         let rows = stored.rows;
-        let (merged, deleted) = outcome(fold, &marks, rows.position(SOURCE)?);
+        let (mut merged, deleted) = outcome(fold, &marks, rows.position(SOURCE)?);
+        merged.extend(keyless.into_outputs([rows.position(KEY)?, rows.position(SOURCE)?]));
         if merged.is_empty() && deleted.is_empty() {
             return Ok(None);
         }
@@ -95,7 +98,7 @@ struct Stored<'a> {
     session: &'a dyn ConnectorSession,
     table: Resolved,
     deleted: Option<Resolved>,
-    /// The column `_key` of the batch.
+    /// The column `_key`, with the [`lookups`] of the batch.
     keys: Resolved,
     rows: Rows<'a>,
 }
@@ -113,12 +116,18 @@ impl Stored<'_> {
         Ok(horizon)
     }
 
-    async fn folded(&mut self, mut changes: Vec<Change>, horizon: &Horizon) -> Result<Fold, SparkError> {
-        let has_large_values = changes.iter().any(|it| !it.row.unavailable.is_empty() || it.row.key_change.is_some());
+    async fn folded(&mut self, mut changes: Vec<Change>, horizon: &Horizon) -> Result<(Fold, Keyless), SparkError> {
         let mut fold = Fold::default();
-        for relation in self.states(has_large_values).await? {
+        let mut keyless = Keyless::default();
+        for relation in self.states(&changes).await? {
             let states = self.rows.read(relation).await?;
-            states.into_iter().filter(|state| horizon.end_of(state).is_none()).for_each(|state| fold.restore(state));
+            for state in states.into_iter().filter(|state| horizon.end_of(state).is_none()) {
+                if state.is_keyless() {
+                    keyless.restore(state);
+                } else {
+                    fold.restore(state);
+                }
+            }
         }
 
         // Within a partition the offset decides, whatever the timestamps are.
@@ -131,7 +140,11 @@ impl Stored<'_> {
         }));
         timed.sort_by_key(|(time, _)| *time);
         for (_, change) in timed {
-            fold.apply(change, &|place, column| self.rows.is_null(place, column));
+            if change.is_keyless() {
+                keyless.insert(change);
+            } else {
+                fold.apply(change, &|place, column| self.rows.is_null(place, column));
+            }
         }
 
         while let Some(missing) = fold.follow_key_changes(&|place, column| self.rows.is_null(place, column))
@@ -147,11 +160,14 @@ impl Stored<'_> {
                 break;
             }
         }
-        Ok(fold)
+        Ok((fold, keyless))
     }
 
     /// The deletes and rows of the batch's keys. With large values, also the rows that wait for those of their old key.
-    async fn states(&self, has_large_values: bool) -> Result<Vec<Resolved>, SparkError> {
+    async fn states(&self, changes: &[Change]) -> Result<Vec<Resolved>, SparkError> {
+        let has_large_values = changes.iter().any(|it| !it.row.unavailable.is_empty() || it.row.key_change.is_some());
+        let has_transactions = changes.iter().any(|it| it.key.as_deref().and_then(transaction_and_file).is_some());
+        let lookup = if has_transactions { TRANSACTION_OR_KEY } else { KEY };
         let session = self.session;
         let mut relations = Vec::new();
         if let Some(deleted) = self.deleted.clone() {
@@ -164,7 +180,7 @@ impl Stored<'_> {
             selected(session, self.table.clone(), "true", columns).await?,
             selected(session, self.keys.clone(), "true", &["_key AS _op"]).await?,
         ];
-        relations.push(join(session, sides, JoinKind::LeftSemi, "_key = _op").await?);
+        relations.push(join(session, sides, JoinKind::LeftSemi, &format!("{lookup} = _op")).await?);
         if has_large_values {
             let waits = "_source.key_change IS NOT NULL AND _unavailable IS NOT NULL";
             relations.push(selected(session, self.table.clone(), waits, columns).await?);
@@ -205,10 +221,6 @@ fn outcome(fold: Fold, marks: &[Change], source_column: usize) -> (Vec<Output>, 
         } else {
             merged.push(("u", row));
         }
-    }
-    for copies in fold.keyless.into_values() {
-        merged.extend(copies.added.first().filter(|_| copies.replaces).map(|row| ("d", row.clone())));
-        merged.extend(copies.added.into_iter().map(|row| ("c", row)));
     }
     for mut old in fold.moves.into_values().filter(|old| old.is_new) {
         old.row.others.push((source_column, old.delete));

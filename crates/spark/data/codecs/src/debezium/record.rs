@@ -193,16 +193,24 @@ impl Change {
         fields.into_iter().enumerate().map(field).collect()
     }
 
-    /// What a repeated record of a table without a key has in common with the first.
-    pub(super) fn identity(&self) -> Result<Value, Rejection> {
-        let position = self.source.position.unwrap_or_default();
-        let event = self.source.event.as_deref().unwrap_or_default();
-        match self.op {
-            "t" => Ok(Value::Null),
-            "r" | "c" => Ok(Value::Text(format!("{} {position} {}{event}", self.op, self.row.to_json()))),
-            _ => Err(malformed(
-                "an update, a delete or an unwrapped row needs a key; set Debezium's message.key.columns",
-            )),
+    /// The fields of [`super::Part::Keyless`]. Tables have hashes of these texts, which therefore must not change.
+    pub(super) fn identity(self) -> Result<Value, Rejection> {
+        let Self { op, row, source, .. } = self;
+        if op == "t" {
+            return Ok(Value::Null);
         }
+        if !matches!(op, "r" | "c") {
+            return Err(malformed(
+                "an update, a delete or an unwrapped row needs a key; set Debezium's message.key.columns",
+            ));
+        }
+        let row = row.to_json().to_string();
+        let position = source.position.filter(|_| !source.is_position_in_event).unwrap_or_default();
+        let [transaction, file] = match source.transaction {
+            Some([id, file]) if op == "c" && source.position.is_some() => [Some(format!("{id} {row}")), Some(file)],
+            _ => [None, None],
+        };
+        let texts = [Some(format!("{op} {position} {row}")), source.event, transaction, file];
+        Ok(Value::List(texts.map(|text| text.map_or(Value::Null, Value::Text)).into()))
     }
 }

@@ -13,6 +13,10 @@ pub(super) struct Source {
     pub(super) is_position_shared: bool,
     /// What tells the changes of one position apart, as far as the connector says.
     pub(super) event: Option<String>,
+    /// Whether `event` has the position, which the first hash of a row without a key then leaves out.
+    pub(super) is_position_in_event: bool,
+    /// The id that the transaction has on every server, and the file in which this server has it.
+    pub(super) transaction: Option<[String; 2]>,
     pub(super) committed_us: Option<i64>,
     pub(super) is_incremental: bool,
 }
@@ -33,6 +37,8 @@ impl Source {
             (Some("oracle"), ..) => {
                 own.position = source.integer("scn");
                 own.is_position_shared = true;
+                own.event = own.position.map(|scn| scn.to_string());
+                own.is_position_in_event = true;
             }
             _ => {}
         }
@@ -54,7 +60,9 @@ impl Source {
         self.position = start.and_then(|start| start.checked_add(source.integer("pos")?));
         // The rows of a snapshot have the id 0.
         self.log = source.integer("server_id").filter(|id| *id != 0).map(|id| format!("{id} {name}"));
-        self.event = source.integer("row").filter(|row| *row > 0).map(|row| row.to_string());
+        self.event = Some(source.integer("row").unwrap_or_default().to_string());
+        let gtid = source.text("gtid").filter(|gtid| !gtid.is_empty());
+        self.transaction = gtid.zip(self.log.as_ref()).map(|(gtid, log)| [gtid.to_owned(), format!("{log}.{number}")]);
     }
 
     /// The position is that of the commit. An LSN has 80 bits, of which those beyond a BIGINT name the log.
@@ -65,6 +73,8 @@ impl Source {
         self.log = Some((lsn >> 63).to_string());
         self.is_position_shared = true;
         let number = source.integer("event_serial_no").unwrap_or_default();
-        self.event = source.text("change_lsn").map(|change| format!("{change} {number}"));
+        let change = source.text("change_lsn").unwrap_or_default();
+        self.event = Some(format!("{lsn} {change} {number}"));
+        self.is_position_in_event = true;
     }
 }
