@@ -263,3 +263,30 @@ def test_a_transaction_that_another_server_of_mysql_repeats_is_inserted_once(and
             insert(mirror, file, n, connector="mysql", server_id=1, gtid=gtid, file=file, pos=position, row=0)
     assert not mirror.run(first)
     check_inserts(mirror, 6, 7, 7, 7, 8)
+
+
+# The row under the key `id`, its update under the key `code`, and whether the key has moved.
+NEW_KEYS = {"to a value of no row": ({"id": 1, "code": 5}, {"id": 1, "code": 5}, True),
+            "to the value of another row": ({"id": 1, "code": 2}, {"id": 2, "code": 1}, True),
+            "to a new column": ({"id": 1}, {"id": 1, "code": 5}, True),
+            "to equal values": ({"id": 1, "code": 1}, {"id": 1, "code": 1}, False),
+            "renamed": ({"id": 1}, {"code": 1}, False)}
+
+
+@pytest.mark.parametrize("is_in_one_batch", sample([False, True], [False]))
+@pytest.mark.parametrize("name", sample(list(NEW_KEYS), ["to a value of no row", "renamed"]))
+def test_a_key_that_moves_to_a_column_of_the_same_type_fails_the_mirror(andiron, tmp_path, name, is_in_one_batch):
+    def send(op, key, row, lsn):
+        value = {"op": op, "after": {**row, "n": lsn}, "source": {"connector": "postgresql", "table": "t", "lsn": lsn}}
+        mirror.topic.send([(json.dumps({key: row[key]}), json.dumps(value))], partition=0)
+
+    mirror = Mirror(andiron, tmp_path)
+    before, after, has_moved = NEW_KEYS[name]
+    send("c", "id", before, 1)
+    assert is_in_one_batch or not mirror.run()
+    send("u", "code", after, 2)
+    if has_moved:
+        assert "key have changed" in mirror.run()
+    else:
+        assert not mirror.run()
+        assert mirror.select("code, n") == [{"code": 1, "n": 2}]

@@ -42,8 +42,8 @@ pub const OWN_COLUMNS: [&str; 4] = ["_op", "_key", "_source", "_unavailable"];
 /// What the decoder returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
-    /// For a key, `text` with the JSON array of its values, and their `form`. Unlike its bytes, both stay the same when a
-    /// number gets a wider type.
+    /// For a key, `text` with the JSON array of its values, their `form`, and their `columns` with commas between them.
+    /// Unlike its bytes, these stay the same when a number gets a wider type.
     Key,
     /// For a value without a key, the texts that a repeated insert has in common with the first: `text` with the row, and its
     /// `event`. With a GTID also the row in its `transaction`, and the log's `file`. Updates and deletes are rejected.
@@ -100,7 +100,7 @@ impl Reader {
             types::to_arrow(&SparkType::structure(fields))
         };
         let returns = match part {
-            Part::Key => texts(&["text", "form"])?,
+            Part::Key => texts(&["text", "form", "columns"])?,
             Part::Keyless => texts(&["text", "event", "transaction", "file"])?,
             Part::Row | Part::WholeRow => types::to_arrow(&SparkType::Struct(with_own_fields(&columns)))?,
         };

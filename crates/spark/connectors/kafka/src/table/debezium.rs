@@ -47,6 +47,7 @@ fn source_column(options: &Options, has_several_origins: bool) -> Result<String,
             (Flag::WholeSnapshots, &options.value(topic_table::WHOLE_SNAPSHOTS)?.to_string()),
         ],
         replayed_offset: &format!("if(startswith({place}, `partition` || ':'), split_part({place}, ':', 2), NULL)"),
+        key_columns: "id.columns",
     }
     .joined();
     Ok(format!(

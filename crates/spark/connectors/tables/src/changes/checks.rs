@@ -5,13 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use andiron_connector_api::connector::ConnectorSession;
 use andiron_planner::Resolved;
 use andiron_values::{Exception, SparkError};
+use arrow::array::AsArray as _;
+use arrow::compute::cast;
+use arrow::datatypes::DataType;
 use futures::TryStreamExt as _;
 
 use super::fold::{Change, Fold, Op};
 use super::horizon::{Horizon, any_of, ended_by, may_be_of};
 use super::keyless::Keyless;
-use super::run::{Flag, KEY_FORM, ORIGIN, differ};
-use super::{KEY, literal, selected};
+use super::run::{Flag, KEY_COLUMNS, KEY_FORM, ORIGIN, differ};
+use super::{KEY, literal, quoted, selected};
+use crate::same_name;
 
 /// The time of the snapshot follows.
 pub(super) const NEW_SNAPSHOT: &str = "A table without a key has a new snapshot, which may have only some of its rows. \
@@ -107,8 +111,61 @@ impl Checks<'_> {
         Ok(())
     }
 
+    /// The columns of an earlier key and of a later one, wherever a change may have missed its row or found another.
+    pub(super) async fn renamed_keys(&self, fold: &Fold) -> Result<BTreeSet<[String; 2]>, SparkError> {
+        let mut pairs = fold.renamed_keys.clone();
+        let mut origins = BTreeMap::<&str, BTreeSet<&str>>::new();
+        for run in fold.unmatched.iter().filter(|run| !run.key_columns.is_empty()) {
+            origins.entry(&run.key_columns).or_default().insert(&run.origin);
+        }
+        for (later, origins) in origins {
+            let pair = |earlier: &str| [earlier, later].map(str::to_owned);
+            let runs = fold.runs_of_rows().filter(|run| differ(&run.key_columns, later));
+            pairs.extend(runs.filter(|run| origins.contains(&*run.origin)).map(|run| pair(&run.key_columns)));
+
+            let has_origin = any_of(&Vec::from_iter(origins.into_iter().map(may_be_of)));
+            let is_ended = ended_by(self.moved.marks());
+            let condition =
+                format!("{KEY_COLUMNS} NOT IN ('', {}) AND {has_origin} AND NOT {is_ended}", literal(later));
+            let rows = selected(self.session, self.table.clone(), &condition, &[KEY_COLUMNS]).await?;
+            let mut batches = self.session.run(&rows).await?;
+            while let Some(batch) = batches.try_next().await? {
+                pairs.extend(cast(batch.column(0), &DataType::Utf8View)?.as_string_view().iter().flatten().map(pair));
+            }
+        }
+        Ok(pairs)
+    }
+
+    /// A key has moved, and was not just renamed, if a row has different values in an earlier and a later column of it.
+    /// `merged` is the source of the batch's MERGE.
+    pub(super) async fn moved_keys(
+        &self,
+        renamed: &BTreeSet<[String; 2]>,
+        merged: &Resolved,
+    ) -> Result<(), SparkError> {
+        let text = |name: &str| {
+            let column = self.table.columns.iter().find(|column| same_name(&column.name, name))?;
+            Some(format!("CAST({} AS STRING)", quoted(&column.name)))
+        };
+        let names = renamed.iter().flat_map(|[earlier, later]| earlier.split(',').zip(later.split(',')));
+        let conditions =
+            Vec::from_iter(names.filter_map(|(earlier, later)| Some([text(earlier)?, text(later)?].join(" <> "))));
+        if conditions.is_empty() {
+            return Ok(());
+        }
+        let differs = any_of(&conditions);
+        if self.has_row(&differs).await? || self.is_in(merged, &format!("_op <> 'd' AND {differs}")).await? {
+            return Err(refusal(CHANGED_KEY));
+        }
+        Ok(())
+    }
+
     async fn has_row(&self, condition: &str) -> Result<bool, SparkError> {
-        let rows = selected(self.session, self.table.clone(), condition, &[KEY]).await?;
+        self.is_in(self.table, condition).await
+    }
+
+    async fn is_in(&self, rows: &Resolved, condition: &str) -> Result<bool, SparkError> {
+        let rows = selected(self.session, rows.clone(), condition, &[KEY]).await?;
         let mut batches = self.session.run(&rows).await?;
         while let Some(batch) = batches.try_next().await? {
             if batch.num_rows() > 0 {

@@ -3,7 +3,7 @@
 //! Debezium repeats records after a restart, and leaves out large values that did not change. When a key changes, those
 //! are in the row of the old key, whose delete has the same position but another partition, and so maybe another batch.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -166,6 +166,8 @@ pub(super) struct Fold {
     pub(super) moves: HashMap<i64, Move>,
     /// The runs of the changes, other than inserts, whose key had no state.
     pub(super) unmatched: Vec<Arc<Run>>,
+    /// The columns of the keys of a row and of its change, where they have other names.
+    pub(super) renamed_keys: BTreeSet<[String; 2]>,
     /// Two origins that have a row with the same key.
     pub(super) sharing_origins: Option<[String; 2]>,
 }
@@ -207,6 +209,10 @@ impl Fold {
                 return;
             }
             earlier = Some(&state.last).filter(|last| !last.is_delete());
+            let columns = [&state.last, &change].map(|it| &it.source.run.key_columns);
+            if earlier.is_some() && differ(columns[0], columns[1]) {
+                self.renamed_keys.insert(columns.map(String::clone));
+            }
         } else if !matches!(change.op, Op::Create | Op::Tombstone) && !change.source.run.key_form.is_empty() {
             self.unmatched.push(Arc::clone(&change.source.run));
         }

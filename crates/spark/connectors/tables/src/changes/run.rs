@@ -1,13 +1,14 @@
 //! The field `_source.run`: which task of Debezium has read a change, from where, and how.
 //!
-//! It is one text, `ID|ORIGIN|LOG|KEY FORM|FLAGS|REPLAYED OFFSET`, because tables, checkpoints and the statements of
-//! users depend on the type of `_source`. An unknown part is empty. Rows of earlier builds have only the id.
+//! It is one text, `ID|ORIGIN|LOG|KEY FORM|FLAGS|REPLAYED OFFSET|KEY COLUMNS`, because tables, checkpoints and the
+//! statements of users depend on the type of `_source`. An unknown part is empty. Rows of earlier builds have only the id.
 
 /// The parts in SQL.
 pub(super) const ID: &str = "split_part(coalesce(_source.run, ''), '|', 1)";
 pub(super) const ORIGIN: &str = "split_part(coalesce(_source.run, ''), '|', 2)";
 pub(super) const LOG: &str = "split_part(coalesce(_source.run, ''), '|', 3)";
 pub(super) const KEY_FORM: &str = "split_part(coalesce(_source.run, ''), '|', 4)";
+pub(super) const KEY_COLUMNS: &str = "split_part(coalesce(_source.run, ''), '|', 7)";
 
 /// The offset at which a record was first in its partition.
 pub(super) const FIRST_OFFSET: &str = "coalesce(try_cast(split_part(_source.run, '|', 6) AS BIGINT), _source.offset)";
@@ -48,6 +49,7 @@ pub struct RunParts<'a> {
     /// Each flag has the condition under which it is set.
     pub flags: &'a [(Flag, &'a str)],
     pub replayed_offset: &'a str,
+    pub key_columns: &'a str,
 }
 
 impl RunParts<'_> {
@@ -55,7 +57,7 @@ impl RunParts<'_> {
     pub fn joined(&self) -> String {
         let flags = self.flags.iter().map(|(flag, condition)| format!("if({condition}, '{}', '')", flag.letter()));
         let flags = format!("concat({})", Vec::from_iter(flags).join(", "));
-        let parts = [self.id, self.origin, self.log, self.key_form, &flags, self.replayed_offset];
+        let parts = [self.id, self.origin, self.log, self.key_form, &flags, self.replayed_offset, self.key_columns];
         let parts = parts.map(|sql| format!("replace(coalesce({sql}, ''), '|', '%7C')"));
         format!("concat({})", parts.join(", '|', "))
     }
@@ -72,6 +74,8 @@ pub(super) struct Run {
     flags: String,
     /// For a replayed dead letter, the offset of its first copy in the same partition.
     pub(super) replayed_offset: Option<i64>,
+    /// Their names, with commas between them.
+    pub(super) key_columns: String,
 }
 
 impl Run {
@@ -81,7 +85,8 @@ impl Run {
         // Earlier builds have taken every snapshot for a whole one.
         let flags = parts.next().unwrap_or_else(|| Flag::WholeSnapshots.letter().into());
         let replayed_offset = parts.next().and_then(|offset| offset.parse().ok());
-        Self { id, origin, log, key_form, flags, replayed_offset }
+        let key_columns = parts.next().unwrap_or_default();
+        Self { id, origin, log, key_form, flags, replayed_offset, key_columns }
     }
 
     pub(super) fn has(&self, flag: Flag) -> bool {

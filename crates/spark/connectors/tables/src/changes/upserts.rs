@@ -68,6 +68,7 @@ impl Upserts {
         changes.retain(|change| horizon.end_of(change).is_none());
         let (fold, keyless) = stored.folded(changes, &horizon).await?;
         checks.keys(&fold, &keyless).await?;
+        let renamed_keys = checks.renamed_keys(&fold).await?;
 
         let marks = Vec::from_iter(moved.marks().cloned());
         let rows = stored.rows;
@@ -88,6 +89,7 @@ impl Upserts {
         };
         let statement = statement(&rows.columns, &marks)?;
         let mut source = rows.assembled(&merged).await?;
+        checks.moved_keys(&renamed_keys, &source).await?;
         source.columns.iter_mut().for_each(|column| column.qualifiers = vec!["s".to_owned()]);
         Ok(Some(Self { statement, rows: source, deleted, _memory: rows.into_memory() }))
     }

@@ -7,10 +7,10 @@ use andiron_registry_client::dead_letter::Reason;
 use andiron_schemas::avro::DataSchema;
 use andiron_values::SparkError;
 
-use super::avro;
 use super::schema::Schema;
 use super::source::Source;
 use super::value::Value;
+use super::{avro, column_name};
 use crate::input::{DecodeError, Input};
 use crate::registry::{SchemaRegistry, framed_id};
 
@@ -58,7 +58,7 @@ impl Parser {
         Self { registry, by_id: HashMap::new(), last: None }
     }
 
-    /// A list of the key's text and its form.
+    /// A list of the key's text, its form and its columns.
     pub(super) fn key(&mut self, record: &[u8]) -> Result<Value, Rejection> {
         let (key, schema) = match (self.payload(record), str::from_utf8(record)) {
             // Connect's converter of strings writes `Struct{id=1}`.
@@ -69,13 +69,14 @@ impl Parser {
             Some(schema) => schema.meaning(key).ok_or_else(|| malformed("the key does not match its schema"))?,
             None => key,
         };
-        let values: Vec<_> = match key {
+        let (columns, values): (Vec<_>, Vec<_>) = match key {
             Value::Null => return Ok(Value::Null),
-            Value::Object(fields) => fields.into_iter().map(|(_, value)| value).collect(),
-            single => vec![single],
+            Value::Object(fields) => fields.into_iter().map(|(name, value)| (column_name(&name), value)).unzip(),
+            single => (Vec::new(), vec![single]),
         };
         let form = values.iter().map(key_letter).collect::<Option<String>>().map_or(Value::Null, Value::Text);
-        Ok(Value::List(vec![Value::Text(Value::List(values).to_json().to_string()), form]))
+        let text = Value::List(values).to_json().to_string();
+        Ok(Value::List(vec![Value::Text(text), form, Value::Text(columns.join(","))]))
     }
 
     pub(super) fn change(&mut self, record: &[u8]) -> Result<Change, Rejection> {
