@@ -290,3 +290,18 @@ def test_a_key_that_moves_to_a_column_of_the_same_type_fails_the_mirror(andiron,
     else:
         assert not mirror.run()
         assert mirror.select("code, n") == [{"code": 1, "n": 2}]
+
+
+def test_a_job_reports_the_dead_letters_that_none_of_its_runs_has_reported(andiron, tmp_path):
+    mirror = Mirror(andiron, tmp_path)
+    mirror.table.put("c", {"id": 1, "v": 1})
+    flush(mirror.topic, mirror.table)
+    mirror.jobs.ok(*mirror.words, "--name", "stopped", "--dead-letter-topic", mirror.topic.dead)
+    mirror.jobs.ok("jobs", "stop", "stopped")
+
+    # As if the job had been killed after this batch.
+    mirror.table.put("u", {"id": 1, "v": "01"}, v="string")
+    assert not mirror.run(deadLetterTopic=mirror.topic.dead)
+    mirror.jobs.run("jobs", "start", "stopped")
+    mirror.jobs.wait("stopped", lambda job: "differs from its database" in str(job["error"]), state="running")
+    mirror.jobs.remove_all()

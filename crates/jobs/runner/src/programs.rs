@@ -30,6 +30,7 @@ pub(crate) async fn run(shared: Arc<Shared>, id: RunId, task: Task, stopped: one
         Ok(run) => {
             let action = if rewind.is_some() { "Rewinding" } else { "Starting" };
             run.print(&format!("{action} version {version} on node {}", shared.options.member.node));
+            *run.lossless_since_ms.lock() = task.lossless_since_ms;
             if let Program::Python(_) = run.definition.program {
                 let checkpoints = Checkpoints::inspect([&queries[..], &unused].concat()).await;
                 *run.checkpoints.lock() = Some(checkpoints);
@@ -134,13 +135,14 @@ async fn execute_mirror(run: &Arc<Run>, mirror: &Mirror) -> anyhow::Result<()> {
         run.report_ready();
     };
     let Some(planned) = mirror::plan(mirror, &client.admin(), &session, &on_empty).await? else { return Ok(()) };
-    drop(client);
 
-    mirror::start(&session, planned.query).await?;
+    let query = mirror::start(&session, planned.query).await?;
     run.print(&planned.summary);
-    if planned.may_lose_changes {
+    if let Some(topic) = &planned.lost_changes_topic {
+        crate::lost_changes::check_earlier_runs(run, client, topic, &query.id).await?;
         return crate::lost_changes::watch(run).await;
     }
+    drop(client);
     QueryWatch::new(run).until_all_end().await
 }
 

@@ -41,6 +41,8 @@ pub(crate) struct Run {
     pub(crate) started: Mutex<StartedQueries>,
     /// Set for a script.
     pub(crate) checkpoints: Mutex<Option<Checkpoints>>,
+    /// The time from which the dead letters of a mirror are not yet the error of its job.
+    pub(crate) lossless_since_ms: Mutex<Option<i64>>,
     /// With its references replaced.
     pub(crate) definition: Definition,
     /// Where the files of a script are.
@@ -77,6 +79,7 @@ impl Run {
             user,
             started,
             checkpoints,
+            lossless_since_ms: Mutex::default(),
             definition,
             folder,
             limits,

@@ -96,6 +96,9 @@ pub struct Assignment {
 pub struct Task {
     pub definition: Definition,
     pub version: u32,
+    /// When the version was submitted, unless the job's error says already that it has lost changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lossless_since_ms: Option<i64>,
     /// Set if the run rewinds the queries instead of starting the program.
     pub rewind: Option<Rewind>,
     /// Those of earlier runs.

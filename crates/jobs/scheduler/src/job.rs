@@ -189,6 +189,10 @@ pub struct Line {
 }
 
 impl Job {
+    pub(crate) fn has_lost_changes(&self) -> bool {
+        self.error.as_ref().is_some_and(|error| error.text.starts_with(crate::definition::Mirror::LOST_CHANGES))
+    }
+
     /// Whether another node could continue it. Without a query that is unknown. A version on trial may not have started all
     /// its queries, and may give way to the earlier one, so that must be movable too.
     pub fn is_movable(&self) -> bool {

@@ -47,6 +47,7 @@ impl Draft<'_> {
                 Box::new(Task {
                     definition: definition.as_ref().clone(),
                     version: job.version.number,
+                    lossless_since_ms: (!job.has_lost_changes()).then_some(job.version.submitted_ms),
                     rewind: job.rewind.clone(),
                     queries: job.queries.values().cloned().collect(),
                     unused: job.unused.values().cloned().collect(),

@@ -26,10 +26,14 @@ use futures::TryStreamExt as _;
 pub(crate) use self::checks::Check;
 pub(crate) use self::replayed::Replayed;
 use self::topic::failed;
+pub use self::topic::read_dead_letters;
 use crate::scan::{KafkaTable, Skipped};
 
 /// How long a query that stops waits for the letters that it has sent, so that its next run finds them.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How much earlier than its batch a letter's timestamp may be, because of another clock.
+const CLOCK_SKEW_MS_MAX: i64 = 3_600_000;
 
 /// The dead letters of one source of a running query.
 pub(crate) struct DeadLetters {
@@ -102,7 +106,7 @@ impl DeadLetters {
                         .insert(letter.offset);
                 }
             };
-            topic::read_since(&self.client, name, since_ms, add).await?;
+            read_dead_letters(&self.client, name, since_ms - CLOCK_SKEW_MS_MAX, add).await?;
         }
         self.written = written;
         Ok(())

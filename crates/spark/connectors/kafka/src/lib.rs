@@ -28,6 +28,8 @@ use andiron_values::{Options, SparkError};
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
 
+pub use self::dead_letters::read_dead_letters;
+
 pub const CODECS: &[Codec] = &[Codec::of::<scan::KafkaScan>(), Codec::of::<WriteCodec<sink::KafkaWriter>>()];
 
 /// Reads and writes topics, in batches and as streams.

@@ -36,8 +36,8 @@ pub struct Planned {
     pub query: WriteStreamOperationStart,
     /// The line for the user once it has started.
     pub summary: String,
-    /// Whether the table has the rows of a database, and goes on without the changes that become dead letters.
-    pub may_lose_changes: bool,
+    /// The topic of dead letters, if the table has the rows of a database and goes on without such changes.
+    pub lost_changes_topic: Option<String>,
 }
 
 /// Waits for the first record of an empty topic, after a call of `on_empty`. None if the mirror is to stop at the topic's end
@@ -72,8 +72,8 @@ pub async fn plan(
     let is_captured = is_captured(mirror, session, &existing).await?;
     let upserts = if is_captured && existing.is_empty() { mirror.upsert != Some(false) } else { upserts };
     let options = read_options(mirror, &existing, upserts, is_captured);
-    let may_lose_changes =
-        is_captured && upserts && options.keys().any(|key| key.eq_ignore_ascii_case(DEAD_LETTER_TOPIC));
+    let letters = options.iter().find(|(key, _)| key.eq_ignore_ascii_case(DEAD_LETTER_TOPIC));
+    let lost_changes_topic = letters.filter(|_| is_captured && upserts).map(|(_, topic)| topic.clone());
     let query = query(mirror, options, upserts, checkpoint);
     let what = match (is_captured, upserts) {
         (true, true) => ", the rows of the table that Debezium captures",
@@ -82,7 +82,7 @@ pub async fn plan(
         (false, false) => "",
     };
     let summary = format!("Mirroring {topic} to {path}{what}");
-    Ok(Some(Planned { query, summary, may_lose_changes }))
+    Ok(Some(Planned { query, summary, lost_changes_topic }))
 }
 
 pub async fn start(

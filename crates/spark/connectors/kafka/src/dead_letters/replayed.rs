@@ -21,7 +21,7 @@ use andiron_values::{Exception, SparkError};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::topic::read_since;
+use super::topic::read_dead_letters;
 use crate::scan::{KafkaTable, Skipped};
 
 /// In the folder of a source, followed by the batch with which a rewind has closed the logs.
@@ -92,7 +92,7 @@ impl Replayed {
                 let of_partition = rejected.entry(TopicPartition::new(letter.topic, letter.partition)).or_default();
                 of_partition.entry(digest).or_default().rejected.insert(letter.offset);
             };
-            read_since(&network.client, name, 0, add).await?;
+            read_dead_letters(&network.client, name, 0, add).await?;
         }
 
         let mut found = Vec::new();

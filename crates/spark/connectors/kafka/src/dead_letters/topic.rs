@@ -9,9 +9,6 @@ use andiron_values::{Exception, SparkError};
 
 use crate::create::OwnTopic;
 
-/// How much earlier than its batch a letter's timestamp may be, because of another clock.
-const CLOCK_SKEW_MS_MAX: i64 = 3_600_000;
-
 /// The largest `max.message.bytes` that all clusters of Confluent Cloud allow.
 const HOSTED_BYTES_MAX: &str = "8388608";
 
@@ -45,7 +42,7 @@ pub(super) async fn create(client: &Client, name: &str) -> Result<(), SparkError
 }
 
 /// Visits at least the letters that were written since a time.
-pub(super) async fn read_since(
+pub async fn read_dead_letters(
     client: &Client,
     name: &str,
     since_ms: i64,
@@ -58,8 +55,7 @@ pub(super) async fn read_since(
             topic => topic?,
         };
         let partitions: Vec<_> = topic.partitions.iter().map(|it| TopicPartition::new(name, it.partition)).collect();
-        let (isolation, since) =
-            (Isolation::ReadUncommitted, OffsetSpec::Timestamp((since_ms - CLOCK_SKEW_MS_MAX).max(0)));
+        let (isolation, since) = (Isolation::ReadUncommitted, OffsetSpec::Timestamp(since_ms.max(0)));
         let starts = client.offsets_or_ends(&partitions, since, isolation).await?;
         let ends = client.offsets_or_ends(&partitions, OffsetSpec::Latest, isolation).await?;
 
