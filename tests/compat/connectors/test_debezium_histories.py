@@ -206,10 +206,10 @@ def test_a_clock_that_is_set_back_loses_no_change_and_lets_no_replay_win(andiron
     mirror.check(table=mirror.current())
 
 
-def insert(mirror, run, n, **source):
-    """Adds the record of an insert without a key. Each has a later time of sending."""
+def insert(mirror, run, n, op="c", **source):
+    """Adds a record without a key. Each has a later time of sending."""
     mirror.table.now_ms += 1
-    value = {"op": "c", "after": {"n": n}, "source": {"table": "t", "ts_ms": 1000, **source}, "ts_ns": mirror.table.now_ms * 10**6}
+    value = {"op": op, "after": {"n": n}, "source": {"table": "t", "ts_ms": 1000, **source}, "ts_ns": mirror.table.now_ms * 10**6}
     mirror.table.records.append({"value": json.dumps(value), "partition": len(mirror.table.records) % PARTITIONS,
                                  "timestamp": mirror.table.now_ms, "headers": {"__debezium.context.runId": run}})
 
@@ -305,3 +305,28 @@ def test_a_job_reports_the_dead_letters_that_none_of_its_runs_has_reported(andir
     mirror.jobs.run("jobs", "start", "stopped")
     mirror.jobs.wait("stopped", lambda job: "differs from its database" in str(job["error"]), state="running")
     mirror.jobs.remove_all()
+
+
+# Each record has the task, the operation, the position, which is also the row, and the second. Only the row 9 remains.
+MYSQL_TIMES = {"snapshot in the second of an insert": ["a c 1 5", "b r 9 5"],
+               "repeated truncation that has waited for a lock": ["a c 1 6", "a t 2 5", "b c 1 6", "b t 2 5", "b c 9 6"],
+               "truncation after the clock was set back": ["a t 1 6", "a c 2 6", "a t 3 1", "a c 9 1"]}
+
+
+@pytest.mark.parametrize("batch_size", sample([3, 100], [3]))
+@pytest.mark.parametrize("name", sample(list(MYSQL_TIMES), list(MYSQL_TIMES)[:1]))
+def test_snapshots_and_truncations_of_mysql_end_rows_whose_time_is_not_earlier(andiron, tmp_path, name, batch_size):
+    mirror = Mirror(andiron, tmp_path)
+    for run, op, position, second in map(str.split, MYSQL_TIMES[name]):
+        insert(mirror, run, int(position), op, connector="mysql", server_id=1, file="binlog.000001", pos=int(position), ts_ms=int(second) * 1000)
+    assert not mirror.run(wholeSnapshots=True, maxOffsetsPerTrigger=batch_size)
+    assert mirror.select("n") == mirror.select("n", mirror.current(", wholeSnapshots = true")) == [{"n": 9}]
+
+
+def test_a_truncation_ends_the_rows_of_an_incremental_snapshot_in_its_second(andiron, tmp_path):
+    mirror = Mirror(andiron, tmp_path)
+    insert(mirror, "a", 1, "r", connector="mysql", file="", pos=0, snapshot="incremental", ts_ms=5100)
+    mirror.table.records[0]["key"] = "1"
+    assert not mirror.run()
+    insert(mirror, "a", 1, "t", connector="mysql", file="binlog.000001", pos=4, ts_ms=5000)
+    check_inserts(mirror)

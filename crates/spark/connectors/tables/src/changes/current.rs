@@ -63,17 +63,18 @@ pub fn current_rows(changes: Relation, columns: &StructType) -> Result<Relation,
 
 /// Leaves out the changes that a mark of their origin ends.
 fn after_marks(changes: Relation, unique: &str) -> Result<Relation, SparkError> {
-    let [truncation, snapshot, incremental] = ["t", "s", "i"].map(|name| format!("{name}_{unique}"));
+    let [truncation, last_sent, snapshot, incremental] = ["t", "l", "s", "i"].map(|name| format!("{name}_{unique}"));
     let of_origin = format!("OVER (PARTITION BY {ORIGIN})");
     let is_snapshot = "_op = 'r' AND startswith(_key, '#')";
     let time = format!("if({is_snapshot} AND {}, _source.committed_at, NULL)", Flag::Incremental.condition());
     let mark = own_mark();
     let marks = [
         (&*truncation, format!("max(if(_op = 't', {mark}, NULL)) {of_origin}")),
+        (&*last_sent, format!("max_by({mark}, if(_op = 't', _source.captured_ns, NULL)) {of_origin}")),
         (&*snapshot, format!("max(if({is_snapshot}, {mark}, NULL)) {of_origin}")),
         (&*incremental, format!("named_struct('first', min({time}) {of_origin}, 'last', max({time}) {of_origin})")),
     ];
-    let is_truncated = truncated_by(&truncation);
+    let is_truncated = [&truncation, &last_sent].map(|mark| truncated_by(mark)).join(" OR ");
     let is_replaced = replaced_by(&snapshot);
     let is_whole = Flag::WholeSnapshots.condition();
     let message = literal(NEW_SNAPSHOT);

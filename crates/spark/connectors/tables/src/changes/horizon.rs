@@ -2,13 +2,14 @@
 //!
 //! A position alone does not tell that a row is earlier, since a log can begin again without a new name. Nor does the time of
 //! the commit, since clocks step, or the time of sending, since Debezium repeats records. So two of them must agree.
+//! MySQL's time of a snapshot is a whole second, and so is that of a change without GTIDs, which is the start of its statement.
 //! Each rule is here twice: for changes in memory, and in SQL for tables.
 
 use std::collections::BTreeMap;
 
 use super::fold::{Change, Op, Source, at_most, less};
 use super::literal;
-use super::run::{LOG, ORIGIN, differ};
+use super::run::{Flag, LOG, ORIGIN, differ};
 
 /// The latest mark of each origin. One without an origin applies to all rows, and all apply to a row without one.
 #[derive(Default)]
@@ -43,7 +44,7 @@ impl Horizon {
             _ => return false,
         };
         let origin = &change.source.run.origin;
-        let is_later = marks.get(origin).is_none_or(|latest| change.source.is_committed_after(&latest.source));
+        let is_later = marks.get(origin).is_none_or(|latest| supersedes(change, &latest.source));
         if is_later {
             marks.insert(origin.clone(), change.clone());
         }
@@ -64,10 +65,22 @@ impl Horizon {
     }
 }
 
+/// A truncation that Debezium repeats also ends the rows that it has repeated before it.
+fn supersedes(Change { op, source, .. }: &Change, latest: &Source) -> bool {
+    match op {
+        Op::Truncate if source.position == latest.position => latest.is_sent_before(source),
+        Op::Truncate => is_truncated(latest, source),
+        _ => source.is_committed_after(latest),
+    }
+}
+
+/// A row of an incremental snapshot has no place in the log, and its time is not of the database's clock.
 fn is_truncated(own: &Source, mark: &Source) -> bool {
     let is_earlier = less(own.committed_us, mark.committed_us);
     let is_not_later = at_most(own.committed_us, mark.committed_us);
-    if own.position.is_none() || differ(&own.run.log, &mark.run.log) {
+    if own.run.has(Flag::Incremental) {
+        own.is_sent_before(mark)
+    } else if own.position.is_none() || differ(&own.run.log, &mark.run.log) {
         is_earlier || is_not_later && own.is_sent_before(mark)
     } else if less(own.position, mark.position) {
         is_not_later || !mark.is_sent_before(own)
@@ -81,9 +94,11 @@ pub(super) fn truncated_by(mark: &str) -> String {
     let is_earlier = format!("_source.committed_at < {mark}.committed_at");
     let is_not_later = format!("_source.committed_at <= {mark}.committed_at");
     let is_sent_before = sent_before("_source", mark);
+    let is_incremental = Flag::Incremental.condition();
     let is_sent_after = sent_before(mark, "_source");
     format!(
-        "coalesce(CASE WHEN _source.position IS NULL OR {LOG} <> '' AND {mark}.log <> '' AND {LOG} <> {mark}.log
+        "coalesce(CASE WHEN {is_incremental} THEN {is_sent_before}
+            WHEN _source.position IS NULL OR {LOG} <> '' AND {mark}.log <> '' AND {LOG} <> {mark}.log
                 THEN {is_earlier} OR {is_not_later} AND {is_sent_before}
             WHEN _source.position < {mark}.position THEN {is_not_later} OR NOT {is_sent_after}
             ELSE {is_earlier} AND {is_sent_before} END, false)"
@@ -96,7 +111,7 @@ fn is_replaced(own: &Source, mark: &Source) -> bool {
     if own.is_snapshot {
         return is_earlier;
     }
-    is_earlier && own.is_sent_before(mark)
+    (is_earlier || at_most(own.position, mark.position)) && own.is_sent_before(mark)
         || less(Some(own.timestamp_us), mark.committed_us) && !less(mark.position, own.position)
 }
 
@@ -104,7 +119,8 @@ pub(super) fn replaced_by(mark: &str) -> String {
     let is_earlier = format!("_source.committed_at < {mark}.committed_at");
     let is_sent_before = sent_before("_source", mark);
     format!(
-        "coalesce(startswith(_key, '#') AND if(_source.snapshot, {is_earlier}, {is_earlier} AND {is_sent_before}
+        "coalesce(startswith(_key, '#') AND if(_source.snapshot, {is_earlier},
+            ({is_earlier} OR _source.position <= {mark}.position) AND {is_sent_before}
             OR _source.timestamp < {mark}.committed_at AND coalesce(_source.position <= {mark}.position, true)), false)"
     )
 }
