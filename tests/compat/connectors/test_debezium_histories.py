@@ -7,7 +7,7 @@ import subprocess
 import time
 
 import pytest
-from debezium_changes import CONNECTORS, PARTITIONS, TYPES
+from debezium_changes import CONNECTORS, PARTITIONS, PLACEHOLDER, TYPES
 from debezium_topics import flush, generated, ordered
 from job_commands import Jobs
 from samples import sample
@@ -330,3 +330,14 @@ def test_a_truncation_ends_the_rows_of_an_incremental_snapshot_in_its_second(and
     assert not mirror.run()
     insert(mirror, "a", 1, "t", connector="mysql", file="binlog.000001", pos=4, ts_ms=5000)
     check_inserts(mirror)
+
+
+def test_keys_that_one_statement_of_mysql_changes_get_no_large_value_of_another_row(andiron, tmp_path):
+    mirror = Mirror(andiron, tmp_path)
+    changes = [("c", 1, "one", 1, 0), ("c", 2, "two", 1, 1),
+               ("d", 1, None, 2, 0), ("c", 11, PLACEHOLDER, 2, 0), ("d", 2, None, 2, 1), ("c", 12, PLACEHOLDER, 2, 1)]
+    source = {"connector": "mysql", "file": "binlog.000001"}
+    mirror.topic.send((str(id), json.dumps({"op": op, "after": {"id": id, "note": note}, "source": {**source, "pos": position, "row": row}}))
+                      for op, id, note, position, row in changes)
+    assert not mirror.run()
+    assert mirror.select("id, coalesce(note, 'no ' || _unavailable[0]) AS note") == [{"id": 11, "note": "one"}, {"id": 12, "note": "no note"}]

@@ -9,7 +9,7 @@ pub(super) struct Source {
     /// Positions of different logs cannot be compared. Most connectors do not name their log.
     pub(super) log: Option<String>,
     pub(super) position: Option<i64>,
-    /// Whether the changes of a whole transaction can have this position.
+    /// Whether the position does not identify the row: it is that of a whole transaction, or of the first row of a statement.
     pub(super) is_position_shared: bool,
     /// What tells the changes of one position apart, as far as the connector says.
     pub(super) event: Option<String>,
@@ -60,7 +60,9 @@ impl Source {
         self.position = start.and_then(|start| start.checked_add(source.integer("pos")?));
         // The rows of a snapshot have the id 0.
         self.log = source.integer("server_id").filter(|id| *id != 0).map(|id| format!("{id} {name}"));
-        self.event = Some(source.integer("row").unwrap_or_default().to_string());
+        let row = source.integer("row").unwrap_or_default();
+        self.event = Some(row.to_string());
+        self.is_position_shared = row > 0;
         let gtid = source.text("gtid").filter(|gtid| !gtid.is_empty());
         self.transaction = gtid.zip(self.log.as_ref()).map(|(gtid, log)| [gtid.to_owned(), format!("{log}.{number}")]);
     }
