@@ -243,3 +243,12 @@ def test_a_merge_of_a_thousand_scattered_keys_into_ten_million_rows_writes_under
     print(f"{size() - before} bytes were added to {before}")
     assert size() - before < 1_000_000
     assert table.sql("SELECT count(*), sum(k), count_if(n < 0) FROM {}") == [(10**7, sum(range(10**7)), 1000)]
+
+
+@pytest.mark.parametrize("properties", [(), (VECTORS, TRACKING)])
+def test_a_star_in_a_function_has_only_the_columns_of_the_statement(spark, tmp_path, properties):
+    table = Table(spark, tmp_path).create(*properties, query="SELECT id k, '' j FROM range(0, 3, 1, 1)")
+    table.sql("DELETE FROM {} WHERE hash(*) = hash(0L, '')",
+              "UPDATE {} SET j = to_json(struct(*)) WHERE k = 1",
+              "MERGE INTO {} t USING VALUES (2) s(m) ON k = m WHEN MATCHED THEN UPDATE SET j = to_json(struct(*))")
+    assert [(k, json.loads(j)) for k, j in table.rows()] == [(1, {"k": 1, "j": ""}), (2, {"k": 2, "j": "", "m": 2})]

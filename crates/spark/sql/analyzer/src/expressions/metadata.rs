@@ -132,7 +132,7 @@ impl Scope<'_> {
         for member in members {
             match member {
                 Expr::Star { .. } | Expr::Regex { .. } => {
-                    all.extend(self.star_items(member)?.into_iter().map(|item| Arc::unwrap_or_clone(item.metadata)))
+                    all.extend(self.star_arguments(member)?.into_iter().map(|item| Arc::unwrap_or_clone(item.metadata)))
                 }
                 _ => all.push(self.metadata_of(member)?),
             }

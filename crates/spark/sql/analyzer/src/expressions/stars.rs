@@ -11,13 +11,23 @@ use super::items::Item;
 use super::metadata;
 use super::scope::{Scope, Typed, is_visible, not_in_frame};
 
+/// Begins the names of the columns that DELETE, UPDATE and MERGE add to a table's rows.
+const INTERNAL_PREFIX: &str = "__andiron_";
+
 /// What a star selects, and the input column if it is one.
 type Selected<'c> = (Item, Option<&'c OutputColumn>);
 
 impl Scope<'_> {
-    /// Expands a star to names and values.
+    /// Expands a star among the arguments of a function to names and values.
     pub(crate) fn star(&self, star: &spec::Expr) -> Result<Vec<(String, Typed)>, SparkError> {
-        Ok(self.star_items(star)?.into_iter().map(|item| (item.name, item.value)).collect())
+        Ok(self.star_arguments(star)?.into_iter().map(|item| (item.name, item.value)).collect())
+    }
+
+    /// A select list passes internal columns on, but a function must not see them.
+    pub(super) fn star_arguments(&self, star: &spec::Expr) -> Result<Vec<Item>, SparkError> {
+        let mut items = self.star_items(star)?;
+        items.retain(|item| !item.name.starts_with(INTERNAL_PREFIX));
+        Ok(items)
     }
 
     /// Expands a star to columns with their attributes.
