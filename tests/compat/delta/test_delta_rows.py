@@ -252,3 +252,10 @@ def test_a_star_in_a_function_has_only_the_columns_of_the_statement(spark, tmp_p
               "UPDATE {} SET j = to_json(struct(*)) WHERE k = 1",
               "MERGE INTO {} t USING VALUES (2) s(m) ON k = m WHEN MATCHED THEN UPDATE SET j = to_json(struct(*))")
     assert [(k, json.loads(j)) for k, j in table.rows()] == [(1, {"k": 1, "j": ""}), (2, {"k": 2, "j": "", "m": 2})]
+
+
+def test_a_table_like_a_tracked_one_tracks_its_own_rows(spark, tmp_path):
+    source = Table(spark, tmp_path / "source").create(TRACKING)
+    copy = Table(spark, tmp_path / "copy")
+    source.sql(f"CREATE TABLE like_tracked LIKE {{}} LOCATION '{copy.path}'", "INSERT INTO like_tracked VALUES (7, 0)", "DROP TABLE like_tracked")
+    assert copy.tracked() == {7: (0, 1)}

@@ -180,8 +180,8 @@ async fn like(session: &ResolverSession, create: &CreateTable, source: &NamePart
     } else if table.format(session).is_some() {
         (copy.comment, copy.properties) = (details.comment, details.properties);
         // The copy gets the features that its columns and properties need, and ids of its own.
-        copy.properties
-            .retain(|(key, _)| !key.starts_with("delta.feature.") && key != "delta.columnMapping.maxColumnId");
+        let derived = ["delta.feature.", "delta.columnMapping.maxColumnId", "delta.rowTracking.materialized"];
+        copy.properties.retain(|(key, _)| !derived.iter().any(|prefix| key.starts_with(prefix)));
         set_pairs(&mut copy.properties, &create.properties);
     }
     if let Some(buckets) = table.buckets {
