@@ -213,7 +213,9 @@ class History:
             self.check_feed()
         if self.spark:
             expect("Spark's rows", self.read(self.spark), list(self.last.rows.values()))
-        expect("the rows of delta-rs", DeltaRs().read(self.table), self.modelled())
+        # delta-rs refuses a table with type widening.
+        if WIDENING not in self.table.properties:
+            expect("the rows of delta-rs", DeltaRs().read(self.table), self.modelled())
         expect("DuckDB's rows", sorted(duck.sql(f"SELECT k, n, p FROM delta_scan('{self.table.path}')").fetchall()), self.modelled())
 
 
@@ -240,7 +242,7 @@ def compare(seeds: range, andiron: Sql, spark: Spark | None) -> int:
                 failures += 1
                 print(f"seed {seed}:", *history.steps, str(error)[:2000], sep="\n  ", flush=True)
             steps.update(step.split()[0] for step in history.steps)
-        if done % 10 == 0 or done == len(seeds):
+        if done % 5 == 0 or done == len(seeds):
             print(f"{done} histories in {time.monotonic() - began:.0f} s, {failures} unexplained; steps: {dict(steps)}", flush=True)
     return failures
 
