@@ -22,14 +22,16 @@ EVERYWHERE = """
         import rates
         return f"{rates.VERSION} {open(SparkFiles.get('data/note')).read()} {'environment' in sys.prefix}"
 
+    def in_worker(_):
+        return f"{found()} {open('data/note').read()}"
+
     spark = SparkSession.builder.getOrCreate()
     print("script", found())
-    in_worker = functions.udf(lambda _: f"{found()} {open('data/note').read()}")
-    print("udf", spark.range(1).select(in_worker("id")).first()[0])
+    print("udf", spark.range(1).select(functions.udf(in_worker)("id")).first()[0])
     spark.addArtifact(sys.argv[0], file=True)
     told = pathlib.Path(sys.argv[1])
     rows = spark.readStream.format("rate-micro-batch").load(rowsPerBatch=1)
-    rows.writeStream.trigger(once=True).foreach(lambda _: told.write_text(in_worker.func(0))).start().awaitTermination()
+    rows.writeStream.trigger(once=True).foreach(lambda _: told.write_text(in_worker(0))).start().awaitTermination()
     print("foreach", told.read_text())
     rows.writeStream.trigger(once=True).foreachBatch(lambda *_: print("batch", found())).start().awaitTermination()
 """
