@@ -7,8 +7,8 @@ use std::sync::Arc;
 use andiron_store::{Location, Remote, Router, Store};
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
+use futures::future::BoxFuture;
 
-use crate::catalog::Pending;
 use crate::errors::damaged;
 
 /// The credentials that a catalog vends for the files of a table.
@@ -17,7 +17,7 @@ pub(crate) trait CredentialProvider: Send + Sync {
     fn settings(&self, path: &str) -> Arc<Conf>;
 
     /// Fetches new credentials if that is due.
-    fn renew(&self) -> Pending<'_, ()>;
+    fn renew(&self) -> BoxFuture<'_, Result<(), SparkError>>;
 }
 
 /// The access to a table's stores.
@@ -28,7 +28,7 @@ pub struct FileIo {
 }
 
 impl Router for FileIo {
-    fn route(&self, object: Remote) -> Pending<'_, Remote> {
+    fn route(&self, object: Remote) -> BoxFuture<'_, Result<Remote, SparkError>> {
         Box::pin(async move {
             self.renew().await?;
             Ok(self.with_present_credentials(&object.to_string())?.remote().cloned().unwrap_or(object))
@@ -123,4 +123,8 @@ impl FileIo {
 
 fn split(path: &str) -> (&str, &str) {
     path.rsplit_once('/').unwrap_or((".", path))
+}
+
+pub fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or_default()
 }

@@ -13,6 +13,7 @@ use crate::catalog::{Pending, Table};
 use crate::commit::{record_epochs, update};
 use crate::draft::Draft;
 use crate::errors::validation;
+use crate::io::file_name;
 use crate::limits::REQUESTS_CONCURRENT_MAX;
 use crate::manifest::{DataFile, Manifest, read_entries, read_list};
 use crate::metadata::TableMetadata;
@@ -181,10 +182,6 @@ pub fn free<'a>(table: &'a Table, expiry: &'a Expiry) -> Pending<'a, (Table, Exp
         };
         Ok((latest, freed))
     })
-}
-
-pub fn file_name(path: &str) -> &str {
-    path.rsplit('/').next().unwrap_or_default()
 }
 
 /// The paths of the files below `folder` that were written in a period and that the latest version does not refer to.

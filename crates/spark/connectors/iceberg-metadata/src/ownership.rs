@@ -7,7 +7,7 @@ use andiron_store::{Location, local};
 use andiron_values::SparkError;
 
 use crate::catalog::Table;
-use crate::maintenance::file_name;
+use crate::io::file_name;
 use crate::metadata::TableMetadata;
 
 /// The property with the time at which a mirror has created the table.

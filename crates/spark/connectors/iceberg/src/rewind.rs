@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use andiron_connector_api::connector::rewind::{
     FoundTable, RewindableFormat, TableChange, TableRewind, Versions, obstacle,
 };
-use andiron_connector_api::connector::{Connector, ConnectorSession, Endpoint, Pending, WrittenTable};
+use andiron_connector_api::connector::{ConnectorSession, Endpoint, Pending};
 use andiron_iceberg_metadata::Properties;
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::commit::Change;
@@ -86,21 +86,6 @@ impl RewindableFormat for Iceberg {
             Ok(Versions::new())
         })
     }
-}
-
-/// Lets a later rewind tell the table of a job's sink from another one that has taken its name.
-pub(crate) async fn note_sink(session: &dyn ConnectorSession, table: &Table) -> Result<(), SparkError> {
-    let id = table.metadata.table_uuid.clone();
-    let Some(writes) = session.statement().writes().filter(|_| !id.is_empty()) else { return Ok(()) };
-    let written = WrittenTable {
-        format: Iceberg.name().to_owned(),
-        path: table.name(),
-        id,
-        batch: writes.batch(),
-        version: table.metadata.last_sequence_number.saturating_add(1).cast_unsigned(),
-        definition: None,
-    };
-    writes.note(written).await
 }
 
 /// The table of a stopped query, with the name or path that opens it. The query's program may have defined the catalog itself.

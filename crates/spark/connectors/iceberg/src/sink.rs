@@ -4,7 +4,8 @@
 mod mirror;
 
 use andiron_connector_api::connector::{
-    Batch, ConnectorSession, Endpoint, MicroBatchSink, OutputMode, Pending, StreamWrite, WriteInput,
+    Batch, Connector, ConnectorSession, Endpoint, MicroBatchSink, OutputMode, Pending, StreamWrite, WriteInput,
+    WrittenTable,
 };
 use andiron_iceberg_metadata::catalog::Table;
 use andiron_iceberg_metadata::commit::{Change, Epoch, Removal, has_written, last_epoch};
@@ -15,7 +16,7 @@ use andiron_values::{Options, SparkError};
 
 pub(crate) use self::mirror::deleted_keys;
 use crate::files::settings::Settings;
-use crate::{files, reference, rewind, write};
+use crate::{Iceberg, files, reference, write};
 
 /// The sink of one query; `request.path` is the reference.
 pub(crate) async fn open(
@@ -75,7 +76,7 @@ impl MicroBatchSink for IcebergSink {
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
             self.table = self.table.refresh().await?;
-            rewind::note_sink(batch.session, &self.table).await?;
+            note_sink(batch.session, &self.table).await?;
             if is_written(batch, &self.table) {
                 return Ok(None);
             }
@@ -126,4 +127,19 @@ async fn write_batch(
         ..Change::default()
     };
     Ok((files::commit(table, &change).await?, change.added.iter().map(|file| file.record_count).sum()))
+}
+
+/// Lets a later rewind tell the table of a job's sink from another one that has taken its name.
+async fn note_sink(session: &dyn ConnectorSession, table: &Table) -> Result<(), SparkError> {
+    let id = table.metadata.table_uuid.clone();
+    let Some(writes) = session.statement().writes().filter(|_| !id.is_empty()) else { return Ok(()) };
+    let written = WrittenTable {
+        format: Iceberg.name().to_owned(),
+        path: table.name(),
+        id,
+        batch: writes.batch(),
+        version: table.metadata.last_sequence_number.saturating_add(1).cast_unsigned(),
+        definition: None,
+    };
+    writes.note(written).await
 }

@@ -7,6 +7,7 @@ pub mod decode;
 mod decoded;
 mod errors;
 mod group;
+mod lookup;
 mod rewind;
 pub mod scan;
 mod sink;

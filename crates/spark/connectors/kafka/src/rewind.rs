@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use andiron_client::{Client, Isolation, MetadataError, ReadRange, TopicInfo, TopicPartition};
+use andiron_client::{Client, Isolation, ReadRange, TopicInfo, TopicPartition};
 use andiron_connector_api::checkpoint::unreadable;
 use andiron_connector_api::connector::rewind::{
     REFRESH_ADVICE, RewindableSource, SourceChange, SourceRewind, StartedSource, counted, obstacle, restart_offset,
@@ -18,7 +18,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::Kafka;
-use crate::errors::{fetch_failed, offsets_failed, reach, topics_failed};
+use crate::errors::{fetch_failed, offsets_failed, reach};
+use crate::lookup::find;
 use crate::table::client_properties;
 
 /// The properties of a connection that are no secrets.
@@ -193,13 +194,6 @@ fn is_pattern(endpoint: &Endpoint) -> bool {
 
 fn deleted(topic: &str) -> SparkError {
     obstacle(format!("the topic {topic} was deleted"))
-}
-
-pub(crate) async fn find(client: &Client, topic: &str) -> Result<Option<Arc<TopicInfo>>, SparkError> {
-    match client.topics(&andiron_client::Topics::Names(vec![topic.to_owned()])).await {
-        Err(MetadataError::UnknownTopic { .. }) => Ok(None),
-        found => Ok(found.map_err(|error| topics_failed(client, &error))?.pop()),
-    }
 }
 
 /// The offsets that each partition has, in the order of their numbers.

@@ -13,7 +13,6 @@ mod location;
 mod remote;
 mod removal;
 pub mod replacement;
-mod routed;
 mod serialized;
 mod settings;
 
@@ -30,11 +29,10 @@ use self::durable::io_error;
 pub use self::large::{NewFile, Reader};
 pub use self::listing::{Listing, StoredFile};
 pub use self::location::Location;
-pub use self::remote::Remote;
 #[cfg(feature = "tested")]
 pub use self::remote::TEST_CLIENTS;
+pub use self::remote::{Remote, Router};
 pub use self::removal::SUCCESS_MARKER;
-pub use self::routed::Router;
 pub use self::serialized::Locations;
 
 /// The files below a location, with only the operations that an object store has too: files appear and are

@@ -1,5 +1,7 @@
 //! A key in a bucket of an object store.
 
+mod routed;
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -9,8 +11,9 @@ use object_store::ObjectStore;
 use object_store::path::{Path, PathPart};
 use url::Url;
 
+use self::routed::Routed;
+pub use self::routed::Router;
 use crate::aliases::unaliased;
-use crate::routed::{Routed, Router};
 use crate::settings::{self, ClientSettings, Service};
 
 /// Returns the client for the URL of a bucket; none for the real client.

@@ -24,7 +24,7 @@ pub(crate) use self::deleted::deleted_keys;
 use self::upkeep::Upkeep;
 use super::{epoch, is_written, write_batch};
 use crate::files::settings::Settings;
-use crate::{create, dml, reference, rewind, scan, types, write};
+use crate::{create, dml, reference, scan, types, write};
 
 pub(super) async fn open(
     session: &dyn ConnectorSession,
@@ -148,7 +148,7 @@ impl MirrorTable for IcebergMirror {
         Box::pin(async move {
             let latest = self.latest(batch, columns).await?;
             let table = self.table.insert(latest);
-            rewind::note_sink(batch.session, table).await?;
+            super::note_sink(batch.session, table).await?;
             if is_written(batch, table) {
                 return Ok(false);
             }

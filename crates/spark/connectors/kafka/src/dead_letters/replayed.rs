@@ -158,7 +158,7 @@ async fn find_copied(
     let rejected = BTreeSet::from_iter(groups.values().flat_map(|group| &group.rejected).copied());
     let Some(&first) = rejected.first() else { return Ok(copied) };
     // The letters may be of an earlier topic of this name.
-    let Some(topic) = crate::rewind::find(client, &at.topic).await? else { return Ok(copied) };
+    let Some(topic) = crate::lookup::find(client, &at.topic).await? else { return Ok(copied) };
     if topic.partitions.iter().all(|it| it.partition != at.partition) {
         return Ok(copied);
     }

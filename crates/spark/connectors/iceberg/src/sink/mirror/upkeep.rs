@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, HashSet};
 
 use andiron_connector_api::connector::{ConnectorSession, Pending};
 use andiron_iceberg_metadata::catalog::Table;
-use andiron_iceberg_metadata::maintenance::{self, Expiry, file_name};
+use andiron_iceberg_metadata::io::file_name;
+use andiron_iceberg_metadata::maintenance::{self, Expiry};
 use andiron_iceberg_metadata::metadata::TableMetadata;
 use andiron_iceberg_metadata::ownership::{MIRROR_CREATED, Ownership};
 use andiron_iceberg_metadata::predicate::Predicate;
