@@ -11,6 +11,7 @@ use delta_kernel::{DeltaResult, Engine, Snapshot};
 use super::commit::TableState;
 use super::log::Table;
 use super::properties::{DELETED_FILE_RETENTION, Properties, TRANSACTION_RETENTION};
+use super::widening;
 
 const DAY_MS: i64 = 86_400_000;
 /// A checkpoint is postponed while it would rewrite more actions than this for each new commit.
@@ -32,13 +33,13 @@ pub async fn after_commit(table: &Table, state: &TableState, version: u64) {
         return;
     }
 
-    let mut written = write(table, &properties, version).await;
+    let mut written = write(table, state, version).await;
     // Only loading the table finds a replacement for a damaged checkpoint.
     if written.is_err()
         && table.is_cached()
         && let Ok(Some(loaded)) = table.log.open().await
     {
-        written = write(&loaded, &properties, version).await;
+        written = write(&loaded, state, version).await;
     }
     if let Err(error) = written {
         tracing::warn!(%error, version, table = %table.table_url(), "checkpoint not written");
@@ -55,9 +56,18 @@ async fn is_postponed(table: &Table, version: u64) -> Result<bool, SparkError> {
     Ok(version.saturating_sub(last.version) < commits_min && now_ms().saturating_sub(written_ms) < POSTPONED_MS_MAX)
 }
 
-async fn write(table: &Table, properties: &Properties, version: u64) -> Result<(), SparkError> {
+async fn write(table: &Table, state: &TableState, version: u64) -> Result<(), SparkError> {
     let log = table.log.clone();
-    with_snapshot(table, properties, version, move |snapshot, engine| log.write_checkpoint(snapshot, engine)).await
+    let mut overrides = Vec::new();
+    // With statistics as structs the kernel also parses partition values, and fails at a decimal of an earlier scale.
+    if widening::has_widened_decimal(&state.schema()?, &state.partition_by()) {
+        overrides.push(("delta.checkpoint.writeStatsAsStruct", "false".to_owned()));
+        overrides.push(("delta.checkpoint.writeStatsAsJson", "true".to_owned()));
+    }
+    with_snapshot(table, &Properties::of(state), version, move |snapshot, engine| {
+        log.write_checkpoint(with_properties(snapshot, &overrides)?, engine)
+    })
+    .await
 }
 
 async fn remove_expired(table: &Table, properties: &Properties, version: u64) -> Result<(), SparkError> {
@@ -87,18 +97,19 @@ async fn with_snapshot<T: Send + 'static>(
     let now_ms = now_ms();
     // Nothing expires under an invalid period.
     let period = |key: &'static str| Some((key, properties.interval_ms(key).unwrap_or(Some(now_ms))?.min(now_ms)));
-    let periods: Vec<_> = [DELETED_FILE_RETENTION, TRANSACTION_RETENTION].into_iter().filter_map(period).collect();
-    table.with_snapshot(version, move |stored, engine| work(with_periods(stored, &periods)?, engine)).await
+    let periods = [DELETED_FILE_RETENTION, TRANSACTION_RETENTION].into_iter().filter_map(period);
+    let periods = Vec::from_iter(periods.map(|(key, period_ms)| (key, format!("interval {period_ms} milliseconds"))));
+    table.with_snapshot(version, move |stored, engine| work(with_properties(stored, &periods)?, engine)).await
 }
 
-fn with_periods(stored: Arc<Snapshot>, periods: &[(&str, i64)]) -> DeltaResult<Arc<Snapshot>> {
-    if periods.is_empty() {
+fn with_properties(stored: Arc<Snapshot>, properties: &[(&str, String)]) -> DeltaResult<Arc<Snapshot>> {
+    if properties.is_empty() {
         return Ok(stored);
     }
     let definition = stored.table_configuration();
     let mut metadata = serde_json::to_value(definition.metadata())?;
-    for (key, period_ms) in periods {
-        metadata["configuration"][*key] = format!("interval {period_ms} milliseconds").into();
+    for (key, value) in properties {
+        metadata["configuration"][*key] = value.as_str().into();
     }
 
     let (metadata, protocol) = (serde_json::from_value(metadata)?, definition.protocol().clone());

@@ -169,6 +169,12 @@ pub fn had_floats(schema: &StructType) -> bool {
     any_field(schema, &|field| recorded(field).iter().any(|entry| entry["fromType"] == "float"))
 }
 
+/// Whether one of these columns is a DECIMAL that had another type.
+pub fn has_widened_decimal(schema: &StructType, names: &[String]) -> bool {
+    let mut columns = names.iter().filter_map(|name| schema.field(name));
+    columns.any(|column| matches!(column.data_type, DataType::Decimal { .. }) && !recorded(column).is_empty())
+}
+
 /// Refuses a table that records a change which the protocol does not list.
 pub fn check_recorded(protocol: &Value, schema: &StructType) -> Result<(), SparkError> {
     if !features::has(protocol, FEATURE) {
