@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 import delta_histories
 import duckdb
 import harness
-from delta_origins import FEED, PARTITIONS, TRACKING, VECTORS, WIDENING, DeltaRs, Spark, Sql, Table
+from delta_origins import FEED, MAPPING, PARTITIONS, TRACKING, VECTORS, WIDENING, DeltaRs, Spark, Sql, Table
 
 STEPS = 10
 # Spark takes far longer for a step than the others.
@@ -216,7 +216,9 @@ class History:
         # delta-rs refuses a table with type widening.
         if WIDENING not in self.table.properties:
             expect("the rows of delta-rs", DeltaRs().read(self.table), self.modelled())
-        expect("DuckDB's rows", sorted(duck.sql(f"SELECT k, n, p FROM delta_scan('{self.table.path}')").fetchall()), self.modelled())
+        # DuckDB reads the partition columns of a mapped table as nulls, also if Spark has written it.
+        p = f"k % {PARTITIONS}" if MAPPING in self.table.properties and self.table.layout == "PARTITIONED" else "p"
+        expect("DuckDB's rows", sorted(duck.sql(f"SELECT k, n, {p} FROM delta_scan('{self.table.path}')").fetchall()), self.modelled())
 
 
 def duckdb_with_delta() -> Any:
