@@ -5,7 +5,12 @@ use andiron_values::SparkError;
 use serde_json::{Map, Value, json};
 
 use super::data_file::DataFile;
-use super::row_tracking;
+
+/// The metadata domain with the highest row id.
+pub const ROW_TRACKING_DOMAIN: &str = "delta.rowTracking";
+
+/// The operation that gives ids to existing rows.
+pub const BACKFILL: &str = "ROW TRACKING BACKFILL";
 
 /// Identifies the writer in `commitInfo`.
 const ENGINE_INFO: &str = concat!("Andiron/", env!("CARGO_PKG_VERSION"));
@@ -61,7 +66,7 @@ impl TableState {
 
 /// Whether a commit leaves the protocol, the metadata and the clustering columns as they are.
 pub fn keeps_definition(actions: &[Value]) -> bool {
-    let keeps_domains = |domain: &Value| domain.is_null() || domain["domain"] == row_tracking::DOMAIN;
+    let keeps_domains = |domain: &Value| domain.is_null() || domain["domain"] == ROW_TRACKING_DOMAIN;
     actions
         .iter()
         .all(|it| it["protocol"].is_null() && it["metaData"].is_null() && keeps_domains(&it["domainMetadata"]))
@@ -107,7 +112,7 @@ impl Operation {
 
     /// Whether it changes neither rows nor metadata, so that new rows cannot invalidate it.
     pub fn is_maintenance(&self) -> bool {
-        ["OPTIMIZE", "REORG", row_tracking::backfill::OPERATION].contains(&self.name) || self.name.starts_with("VACUUM")
+        ["OPTIMIZE", "REORG", BACKFILL].contains(&self.name) || self.name.starts_with("VACUUM")
     }
 
     /// The action `commitInfo`, without the fields that the transaction adds.

@@ -12,7 +12,7 @@ use super::log::Log;
 use super::plan::WritePlan;
 use super::properties::IsolationLevel;
 use super::reads::{LoggedFile, PartitionMatcher, Read, ReadFiles};
-use super::row_tracking::{RowIds, high_water_mark};
+use super::row_tracking::high_water_mark;
 use super::{features, mapping, schema};
 
 pub(super) const PROTOCOL_CHANGED: &str = "DELTA_PROTOCOL_CHANGED";
@@ -123,7 +123,6 @@ pub(super) struct ConflictChecker<'a> {
     pub(super) app_id: Option<&'a str>,
     /// The table must not exist.
     pub(super) must_create: bool,
-    pub(super) row_ids: RowIds,
 }
 
 impl ConflictChecker<'_> {
@@ -135,7 +134,6 @@ impl ConflictChecker<'_> {
     /// Checks a commit that came after the transaction's version.
     pub(super) async fn check(&mut self, winner: &WinningCommit) -> Result<(), SparkError> {
         self.check_protocol_and_metadata(winner)?;
-        self.row_ids.follow(winner)?;
 
         if winner.app_ids.iter().any(|app_id| Some(app_id.as_str()) == self.app_id) {
             let message = "ConcurrentTransactionException: This error occurs when multiple streaming queries are using \

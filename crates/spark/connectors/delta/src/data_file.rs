@@ -8,18 +8,15 @@ use std::sync::Arc;
 use andiron_connector_api::folders::unescaped;
 use andiron_store::{Location, remote_error};
 use andiron_values::{Exception, SparkError};
-use datafusion::datasource::physical_plan::parquet::metadata::DFParquetMetadata;
+use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as Key;
-use object_store::{ObjectStore, ObjectStoreExt};
-use parquet::file::metadata::ParquetMetaData;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use url::Url;
 
 pub use self::vector::{DeletionVector, VectorWriter};
-use crate::log::Table;
 
 /// The ASCII characters that are escaped in a path of the log.
 #[rustfmt::skip]
@@ -81,22 +78,6 @@ impl DataFile {
         // Most writers put it first, which saves parsing the rest.
         let first = || stats.strip_prefix(r#"{"numRecords":"#)?.split([',', '}']).next()?.parse().ok();
         first().or_else(|| Some(serde_json::from_str::<RecordCount>(stats).ok()?.num_records))
-    }
-
-    /// [`DataFile::num_records`], which is first taken from the footer if the statistics lack it.
-    pub async fn count_records(&mut self, table: &Table) -> Result<u64, SparkError> {
-        if let Some(count) = self.num_records() {
-            return Ok(count);
-        }
-        let count = self.footer(table).await?.row_groups().iter().map(|group| group.num_rows().unsigned_abs()).sum();
-        self.stats = Some(format!(r#"{{"numRecords":{count}}}"#));
-        Ok(count)
-    }
-
-    pub async fn footer(&self, table: &Table) -> Result<Arc<ParquetMetaData>, SparkError> {
-        let (store, key) = object(&self.resolved_location(&table.log.root(), table.table_url())?)?;
-        let found = store.head(&key).await.map_err(remote_error)?;
-        Ok(DFParquetMetadata::new(&*store, &found).fetch_metadata().await?)
     }
 
     pub fn has_row_ids(&self) -> bool {

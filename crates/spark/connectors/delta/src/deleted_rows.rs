@@ -15,6 +15,7 @@ use roaring::RoaringTreemap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::data_file::{DataFile, VectorWriter};
+use crate::footers;
 use crate::log::Table;
 use crate::scan::RowColumn;
 
@@ -82,7 +83,7 @@ impl DeletedRows {
         let mut marked = MarkedFiles::default();
         while let Some((before, deleted)) = vectors.try_next().await? {
             let mut after = DataFile::clone(&before);
-            let count = after.count_records(table).await?;
+            let count = footers::count_records(&mut after, table).await?;
             if deleted.len() >= count {
                 marked.emptied.push(before);
                 continue;

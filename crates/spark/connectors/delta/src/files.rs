@@ -11,9 +11,10 @@ use andiron_files::table_files::{
 };
 use andiron_operators::codec::{Decoder, Encoder};
 use andiron_planner::resolved::BatchStream;
+use andiron_tables::assignments::Action;
 use andiron_values::SparkError;
-use arrow::array::{RecordBatch, StringViewArray, UInt32Array};
-use arrow::datatypes::SchemaRef;
+use arrow::array::{ArrayRef, AsArray, Int64Array, RecordBatch, StringViewArray, UInt32Array, new_null_array};
+use arrow::datatypes::{DataType, Int64Type, SchemaRef};
 use datafusion::common::Result as DataFusionResult;
 use futures::StreamExt;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
@@ -21,10 +22,12 @@ use serde::{Deserialize, Serialize};
 
 use super::assign::cast_to_schema;
 use super::change_feed;
-use super::clause::{Clauses, ClausesSpec};
+use super::clause::{Clauses, ClausesSpec, Outcome};
 use super::data_file::DataFile;
 use super::deleted_rows::DeletedRows;
 use super::partition_values::{PartitionText, partition_texts};
+use super::row_tracking::MaterializedColumns;
+use super::scan::RowColumn;
 use super::stats::{self, FloatStats};
 use super::target::{Target, TargetSpec};
 
@@ -146,7 +149,7 @@ impl DeltaWriter {
             let batch = target.rules.apply(cast_to_schema(&batch, &target.schema, target.rules.casts())?)?;
             written.rows += batch.num_rows() as u64;
             match &target.materialized {
-                Some(columns) => data.write(&columns.preserved(&batch, &input, self.clauses.as_ref())?).await?,
+                Some(columns) => data.write(&with_tracking(columns, &batch, &input, self.clauses.as_ref())?).await?,
                 None => data.write(&batch).await?,
             }
 
@@ -165,6 +168,31 @@ impl DeltaWriter {
         }
         Ok(written)
     }
+}
+
+/// Appends the columns of row tracking to the rows that were made of `input`, by these clauses or as copies.
+fn with_tracking(
+    names: &MaterializedColumns,
+    rows: &RecordBatch,
+    input: &RecordBatch,
+    clauses: Option<&Clauses>,
+) -> Result<RecordBatch, SparkError> {
+    let kept = RowColumn::TRACKED.map(|column| -> ArrayRef {
+        let Some(values) = input.column_by_name(column.name()).and_then(|it| it.as_primitive_opt::<Int64Type>()) else {
+            return new_null_array(&DataType::Int64, rows.num_rows());
+        };
+        let Some(clauses) = clauses else { return Arc::new(values.clone()) };
+        let outcomes = clauses.outcomes(input).zip(values);
+        let written = outcomes.filter_map(|(outcome, value)| match outcome {
+            Outcome::Copied => Some(value),
+            Outcome::Changed(Action::Update) if column == RowColumn::Id => Some(value),
+            Outcome::Changed(Action::Update | Action::Insert) => Some(None),
+            Outcome::Changed(Action::Delete) | Outcome::Skipped => None,
+        });
+        Arc::new(Int64Array::from_iter(written))
+    });
+    let columns = rows.columns().iter().cloned().chain(kept).collect();
+    Ok(RecordBatch::try_new(names.appended_to(rows.schema_ref()), columns)?)
 }
 
 /// The files of a target. They lack the partition columns.

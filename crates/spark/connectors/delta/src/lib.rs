@@ -22,6 +22,7 @@ mod evolution;
 mod features;
 mod feed_reader;
 mod files;
+mod footers;
 mod history;
 mod identity;
 mod insert;

@@ -1,6 +1,7 @@
 //! Delta's own statements, and ALTER TABLE.
 
 mod alter;
+mod backfill;
 mod convert;
 mod describe;
 pub(crate) mod manifest;
@@ -17,7 +18,6 @@ use andiron_values::SparkError;
 use tokio::sync::RwLock;
 
 use crate::compaction::Cause;
-use crate::row_tracking::backfill;
 
 /// Keeps VACUUM, which holds it for reading, from deleting the files that a RESTORE of this process brings back.
 pub(crate) static REMOVED_FILES: RwLock<()> = RwLock::const_new(());

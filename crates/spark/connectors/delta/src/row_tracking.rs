@@ -3,28 +3,21 @@
 //! By default both follow from the `add` action of the row's file. A statement that copies or updates a row stores
 //! them in two hidden columns of the new file.
 
-mod assignment;
-pub(crate) mod backfill;
-
 use std::sync::Arc;
 
-use andiron_tables::assignments::Action;
+use andiron_plan::spec::StructType;
 use andiron_values::{Exception, SparkError};
-use arrow::array::{ArrayRef, AsArray, Int64Array, RecordBatch, new_null_array};
-use arrow::datatypes::{DataType, Field, Int64Type, Schema, SchemaRef};
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
-pub(crate) use self::assignment::{DOMAIN, RowIds, high_water_mark};
-use crate::clause::{Clauses, Outcome};
-use crate::commit::TableState;
+use crate::commit::{ROW_TRACKING_DOMAIN, TableState};
 use crate::features;
-use crate::plan::WritePlan;
-use crate::scan::RowColumn;
 
-const FEATURE: &str = "rowTracking";
-const ENABLED: &str = "delta.enableRowTracking";
+pub(crate) const HIGH_WATER_MARK: &str = "rowIdHighWaterMark";
+pub(crate) const FEATURE: &str = "rowTracking";
+pub(crate) const ENABLED: &str = "delta.enableRowTracking";
 pub(crate) const SUSPENDED: &str = "delta.rowTrackingSuspended";
 const ID_COLUMN: &str = "delta.rowTracking.materializedRowIdColumnName";
 const VERSION_COLUMN: &str = "delta.rowTracking.materializedRowCommitVersionColumnName";
@@ -32,11 +25,11 @@ const VERSION_COLUMN: &str = "delta.rowTracking.materializedRowCommitVersionColu
 /// The tag of a commit that has kept the ids and versions of all rows that it has copied or updated.
 pub(crate) const PRESERVED: &str = "delta.rowTracking.preserved";
 
-fn is_supported(state: &TableState) -> bool {
+pub(crate) fn is_supported(state: &TableState) -> bool {
     features::supported(&state.protocol).contains(&FEATURE)
 }
 
-fn is_suspended(state: &TableState) -> bool {
+pub(crate) fn is_suspended(state: &TableState) -> bool {
     features::is_on(&state.configuration(), SUSPENDED)
 }
 
@@ -50,26 +43,47 @@ pub(crate) fn is_enabled(state: &TableState) -> bool {
     is_supported(state) && features::is_on(&state.configuration(), ENABLED)
 }
 
-fn enabled_while_suspended() -> SparkError {
+pub(crate) fn enabled_while_suspended() -> SparkError {
     let message = format!("The table properties `{ENABLED}` and `{SUSPENDED}` cannot both be true. Unset one first.");
     SparkError::new(Exception::Spark, "DELTA_ROW_TRACKING_ILLEGAL_PROPERTY_COMBINATION", "55000", message)
 }
 
+/// The high-water mark that a commit sets.
+pub(crate) fn high_water_mark(actions: &[Value]) -> Result<Option<i64>, SparkError> {
+    let mut domains = actions.iter().map(|action| &action["domainMetadata"]);
+    let own = domains.find(|domain| domain["domain"] == ROW_TRACKING_DOMAIN && domain["removed"] != true);
+    own.map(|domain| parse_mark(domain["configuration"].as_str().unwrap_or_default())).transpose()
+}
+
+pub(crate) fn parse_mark(configuration: &str) -> Result<i64, SparkError> {
+    let parsed: Value = serde_json::from_str(configuration).unwrap_or_default();
+    parsed[HIGH_WATER_MARK].as_i64().ok_or_else(|| {
+        SparkError::plain(
+            Exception::Spark,
+            format!("The domain {ROW_TRACKING_DOMAIN} of a Delta table is invalid: {configuration}"),
+        )
+    })
+}
+
 /// Names the materialized columns in the metadata that a commit sets. The names outlast REPLACE and RESTORE.
-pub(crate) fn name_columns(plan: &mut WritePlan) -> Result<(), SparkError> {
-    if !is_supported(&plan.after) || plan.before.as_ref().is_some_and(|before| before.metadata == plan.after.metadata) {
+pub(crate) fn name_columns(
+    before: Option<&TableState>,
+    after: &mut TableState,
+    schema: &StructType,
+) -> Result<(), SparkError> {
+    if !is_supported(after) || before.is_some_and(|before| before.metadata == after.metadata) {
         return Ok(());
     }
-    let before = plan.before.as_ref().map(TableState::configuration).unwrap_or_default();
+    let before = before.map(TableState::configuration).unwrap_or_default();
     for (key, prefix) in [(ID_COLUMN, "_row-id-col-"), (VERSION_COLUMN, "_row-commit-version-col-")] {
         let kept = before.get(key).and_then(Value::as_str).map(str::to_owned);
         let name = kept.unwrap_or_else(|| format!("{prefix}{}", Uuid::new_v4()));
-        if crate::schema::field(&plan.schema, &name).is_some() {
+        if crate::schema::field(schema, &name).is_some() {
             let message = format!("Row tracking has reserved the name of the column {name}.");
             let class = "DELTA_ADDING_COLUMN_WITH_INTERNAL_NAME_FAILED";
             return Err(SparkError::new(Exception::Runtime, class, "42000", message));
         }
-        plan.after.metadata["configuration"][key] = name.into();
+        after.metadata["configuration"][key] = name.into();
     }
     Ok(())
 }
@@ -100,31 +114,5 @@ impl MaterializedColumns {
         let own = [&self.id, &self.commit_version].map(|name| Arc::new(Field::new(name, DataType::Int64, true)));
         let fields = Vec::from_iter(schema.fields().iter().cloned().chain(own));
         Arc::new(Schema::new_with_metadata(fields, schema.metadata().clone()))
-    }
-
-    /// Appends the columns to the rows that were made of `input`, by these clauses or as copies.
-    pub(crate) fn preserved(
-        &self,
-        rows: &RecordBatch,
-        input: &RecordBatch,
-        clauses: Option<&Clauses>,
-    ) -> Result<RecordBatch, SparkError> {
-        let kept = RowColumn::TRACKED.map(|column| -> ArrayRef {
-            let Some(values) = input.column_by_name(column.name()).and_then(|it| it.as_primitive_opt::<Int64Type>())
-            else {
-                return new_null_array(&DataType::Int64, rows.num_rows());
-            };
-            let Some(clauses) = clauses else { return Arc::new(values.clone()) };
-            let outcomes = clauses.outcomes(input).zip(values);
-            let written = outcomes.filter_map(|(outcome, value)| match outcome {
-                Outcome::Copied => Some(value),
-                Outcome::Changed(Action::Update) if column == RowColumn::Id => Some(value),
-                Outcome::Changed(Action::Update | Action::Insert) => Some(None),
-                Outcome::Changed(Action::Delete) | Outcome::Skipped => None,
-            });
-            Arc::new(Int64Array::from_iter(written))
-        });
-        let columns = rows.columns().iter().cloned().chain(kept).collect();
-        Ok(RecordBatch::try_new(self.appended_to(rows.schema_ref()), columns)?)
     }
 }

@@ -4,6 +4,8 @@
 //! version, it checks that writer's commit for conflicts and tries the version after it. A commit is durable when it
 //! returns. A transaction that is dropped removes its data files, unless its commit may have succeeded.
 
+mod row_ids;
+
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
@@ -20,6 +22,7 @@ use andiron_values::{Exception, Options, SparkError};
 use serde_json::{Value, json};
 use tokio::sync::broadcast;
 
+use self::row_ids::RowIds;
 use super::cached::Committed;
 use super::commit::{self, Operation};
 use super::conflicts::{ConflictChecker, WinningCommit, concurrent_write, is_transient};
@@ -32,7 +35,7 @@ use super::properties::{
     IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION, IsolationLevel, Properties,
 };
 use super::reads::{self, Predicate, Read, ReadFiles};
-use super::row_tracking::{self, RowIds};
+use super::row_tracking;
 use super::{NAME, Txn, checkpoint, clustering, features, options};
 
 /// The field of `commitInfo` with the query and the batch.
@@ -267,7 +270,6 @@ impl<'a> Transaction<'a> {
             removed: changes.removed.iter().map(|file| file.unescaped_path()).collect(),
             app_id: self.txn.as_ref().map(|txn| txn.app_id.as_str()),
             must_create: operation.must_create,
-            row_ids: RowIds::read(&self.table, plan, changes).await?,
         };
         self.check_earlier_commits(&checker).await?;
         let committed = self.write_commit(&mut checker, operation, changes).await?;
@@ -283,12 +285,12 @@ impl<'a> Transaction<'a> {
     /// The actions other than `commitInfo`, `protocol` and `metaData`.
     async fn actions(
         &self,
-        checker: &ConflictChecker<'_>,
+        plan: &WritePlan,
+        row_ids: &RowIds,
         changes: &FileChanges,
         version: u64,
     ) -> Result<Vec<Value>, SparkError> {
-        let (added, high_water_mark) =
-            checker.row_ids.assign(&self.table, &checker.plan.after, changes, version).await?;
+        let (added, high_water_mark) = row_ids.assign(&self.table, &plan.after, changes, version).await?;
         let now_ms = now_ms();
         let is_data_change = !changes.keeps_rows;
         let txn = |txn: &Txn| json!({"txn": {"appId": txn.app_id, "version": txn.version, "lastUpdated": now_ms}});
@@ -317,6 +319,7 @@ impl<'a> Transaction<'a> {
         operation: &Operation,
         changes: &FileChanges,
     ) -> Result<Committed, SparkError> {
+        let mut row_ids = RowIds::read(&self.table, &checker.plan, changes).await?;
         let first = self.table.version().map_or(0, |version| version + 1);
         let start_ms = now_ms();
         let retries_max = options::commit_retries_max(self.session);
@@ -328,7 +331,7 @@ impl<'a> Transaction<'a> {
         }
 
         let mut version = first;
-        let mut entry = self.stage(checker, operation, changes, version, self.files.unsynced()).await?;
+        let mut entry = self.stage(checker, &row_ids, operation, changes, version, self.files.unsynced()).await?;
 
         for attempt in 0..=retries_max {
             self.check_table_exists().await?;
@@ -357,6 +360,7 @@ impl<'a> Transaction<'a> {
                     return Err(concurrent_write());
                 }
                 checker.check(&winner).await?;
+                row_ids.follow(&winner)?;
                 is_stale |= winner.changes_metadata();
                 version += 1;
             }
@@ -364,7 +368,7 @@ impl<'a> Transaction<'a> {
                 return Err(concurrent_write());
             }
             if is_stale {
-                entry = self.stage(checker, operation, changes, version, BTreeSet::new()).await?;
+                entry = self.stage(checker, &row_ids, operation, changes, version, BTreeSet::new()).await?;
             }
         }
         Err(retries_exceeded(retries_max + 1, [first, version], entry.actions.len() + 1, now_ms() - start_ms))
@@ -416,6 +420,7 @@ impl<'a> Transaction<'a> {
     async fn stage(
         &self,
         checker: &ConflictChecker<'_>,
+        row_ids: &RowIds,
         operation: &Operation,
         changes: &FileChanges,
         version: u64,
@@ -423,7 +428,7 @@ impl<'a> Transaction<'a> {
     ) -> Result<Entry, SparkError> {
         let mut plan = checker.plan.clone();
         plan.set_version(version);
-        row_tracking::name_columns(&mut plan)?;
+        row_tracking::name_columns(plan.before.as_ref(), &mut plan.after, &plan.schema)?;
         let mut info = operation.info(self.table.version(), now_ms());
         info["isolationLevel"] = checker.isolation.name().into();
         info["isBlindAppend"] = checker.is_blind_append().into();
@@ -455,7 +460,7 @@ impl<'a> Transaction<'a> {
         }
 
         let mut actions = plan.actions();
-        actions.extend(self.actions(checker, changes, version).await?);
+        actions.extend(self.actions(&plan, row_ids, changes, version).await?);
         // The protocol requires `commitInfo` to be first if it has an in-commit timestamp.
         let head = [json!({ "commitInfo": info })];
         let text: String = head.iter().chain(&actions).map(|action| action.to_string() + "\n").collect();

@@ -9,6 +9,7 @@ use futures::{StreamExt, TryStreamExt};
 use parquet::arrow::parquet_to_arrow_schema;
 
 use crate::data_file::DataFile;
+use crate::footers;
 use crate::log::Table;
 use crate::schema::same_name;
 use crate::target::Target;
@@ -30,7 +31,7 @@ async fn has_removed_data(table: &Table, file: &DataFile, columns: &Fields) -> R
     if file.deletion_vector.is_some() {
         return Ok(true);
     }
-    let footer = file.footer(table).await?;
+    let footer = footers::read(file, table).await?;
     let stored = parquet_to_arrow_schema(footer.file_metadata().schema_descr(), None);
     Ok(has_other_field(stored.map_err(SparkError::unexpected)?.fields(), columns))
 }

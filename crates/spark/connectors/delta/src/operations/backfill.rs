@@ -7,14 +7,11 @@ use andiron_plan::spec::TableChange;
 use andiron_values::SparkError;
 use serde_json::Map;
 
-use super::{ENABLED, FEATURE, SUSPENDED, enabled_while_suspended, is_supported, is_suspended};
-use crate::commit::Operation;
+use crate::commit::{BACKFILL, Operation};
 use crate::reads::{Predicate, ReadFiles};
+use crate::row_tracking::{ENABLED, FEATURE, SUSPENDED, enabled_while_suspended, is_supported, is_suspended};
 use crate::transaction::{FileChanges, Transaction, rerun_after_conflict};
 use crate::{dml, features, properties};
-
-/// The name of its commit in the history of a table.
-pub(crate) const OPERATION: &str = "ROW TRACKING BACKFILL";
 
 /// Does nothing unless the change enables row tracking.
 pub(crate) async fn prepare(
@@ -62,7 +59,7 @@ async fn add_files_again(session: &dyn ConnectorSession, target: &TargetTable) -
     let mut transaction = Transaction::begin_plain(session, &table).await?;
     // A file that another writer removes must not come back.
     transaction.record_read(Predicate::All, ReadFiles::Selected);
-    let operation = Operation::new(OPERATION, [("batchId", "0".to_owned())], []);
+    let operation = Operation::new(BACKFILL, [("batchId", "0".to_owned())], []);
     let changes = FileChanges { added, keeps_rows: true, ..FileChanges::default() };
     transaction.commit(&plan, &operation, &changes).await.map(drop)
 }

@@ -6,30 +6,17 @@ use std::collections::{HashMap, HashSet};
 use andiron_values::{Exception, SparkError};
 use serde_json::{Value, json};
 
-use super::{assigns_ids, enabled_while_suspended, is_enabled, is_supported, is_suspended};
-use crate::commit::TableState;
+use super::FileChanges;
+use crate::commit::{ROW_TRACKING_DOMAIN, TableState};
 use crate::conflicts::{WinningCommit, concurrent_write};
 use crate::data_file::DataFile;
+use crate::footers;
 use crate::log::Table;
 use crate::plan::WritePlan;
-use crate::transaction::FileChanges;
-
-pub(crate) const DOMAIN: &str = "delta.rowTracking";
-const HIGH_WATER_MARK: &str = "rowIdHighWaterMark";
-
-/// The high-water mark that a commit sets.
-pub(crate) fn high_water_mark(actions: &[Value]) -> Result<Option<i64>, SparkError> {
-    let mut domains = actions.iter().map(|action| &action["domainMetadata"]);
-    let own = domains.find(|domain| domain["domain"] == DOMAIN && domain["removed"] != true);
-    own.map(|domain| parse_mark(domain["configuration"].as_str().unwrap_or_default())).transpose()
-}
-
-fn parse_mark(configuration: &str) -> Result<i64, SparkError> {
-    let parsed: Value = serde_json::from_str(configuration).unwrap_or_default();
-    parsed[HIGH_WATER_MARK].as_i64().ok_or_else(|| {
-        SparkError::plain(Exception::Spark, format!("The domain {DOMAIN} of a Delta table is invalid: {configuration}"))
-    })
-}
+use crate::row_tracking::{
+    HIGH_WATER_MARK, assigns_ids, enabled_while_suspended, high_water_mark, is_enabled, is_supported, is_suspended,
+    parse_mark,
+};
 
 /// The row ids that a table has used.
 pub(crate) struct RowIds {
@@ -86,7 +73,7 @@ impl RowIds {
             }
             file.default_row_commit_version.get_or_insert(version.cast_signed());
             if file.base_row_id.is_none() {
-                let count = file.count_records(table).await?;
+                let count = footers::count_records(file, table).await?;
                 let last = mark.unwrap_or(-1);
                 file.base_row_id = Some(last.checked_add(1).ok_or_else(exhausted)?);
                 mark = Some(last.checked_add_unsigned(count).ok_or_else(exhausted)?);
@@ -94,7 +81,7 @@ impl RowIds {
         }
 
         let configuration = json!({ HIGH_WATER_MARK: mark }).to_string();
-        let action = json!({"domainMetadata": {"domain": DOMAIN, "configuration": configuration, "removed": false}});
+        let action = json!({"domainMetadata": {"domain": ROW_TRACKING_DOMAIN, "configuration": configuration, "removed": false}});
         Ok((Cow::Owned(added), (mark != self.mark).then_some(action)))
     }
 }
@@ -107,6 +94,7 @@ async fn stored_mark(table: &Table) -> Result<Option<i64>, SparkError> {
     {
         return Ok(Some(mark));
     }
-    let stored = table.with_snapshot(version, |snapshot, engine| snapshot.get_domain_metadata_internal(DOMAIN, engine));
+    let stored = table
+        .with_snapshot(version, |snapshot, engine| snapshot.get_domain_metadata_internal(ROW_TRACKING_DOMAIN, engine));
     stored.await?.as_deref().map(parse_mark).transpose()
 }
