@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 use super::assign::cast_to_schema;
 use super::dialect::DeltaDialect;
 use super::plan::WritePlan;
-use super::rules::{self, Rules, RulesSpec};
-use super::{conversion, identity};
+use super::rules::{Rules, RulesSpec};
+use super::{conversion, identity, schema};
 
 type Origin = assignments::Origin<Conversion>;
 
@@ -64,7 +64,7 @@ impl Clause {
 
         // Generated columns that are not assigned are computed, and so are defaults in new rows.
         let provided = plan.schema.fields.iter().zip(&origins).filter(|(field, origin)| {
-            !matches!(origin, Origin::Unchanged) || (action != Action::Insert && rules::generated(field).is_none())
+            !matches!(origin, Origin::Unchanged) || (action != Action::Insert && schema::generated(field).is_none())
         });
         let provided: Vec<String> = provided.map(|(field, _)| field.name.clone()).collect();
         let mut rules =

@@ -13,15 +13,15 @@ use serde_json::json;
 
 pub(super) use self::auto::AutoCompaction;
 use crate::commit::Operation;
-use crate::data_file::DataFile;
+use crate::data_file::{DataFile, vector_count};
 use crate::files::{Written, write_files};
 use crate::log::Table;
 use crate::plan::WritePlan;
 use crate::reads::{Predicate, ReadFiles};
+use crate::replace;
 use crate::scan::Scan;
 use crate::target::Target;
 use crate::transaction::{FileChanges, Transaction};
-use crate::{dml, replace};
 
 /// In bytes.
 pub(super) struct FileSizes {
@@ -119,7 +119,7 @@ impl Compaction<'_> {
             ("numAddedFiles", added.len() as u64),
             ("numRemovedBytes", removed.iter().map(|file| file.size).sum()),
             ("numAddedBytes", added.iter().map(|file| file.size).sum()),
-            ("numDeletionVectorsRemoved", dml::vector_count(&removed)),
+            ("numDeletionVectorsRemoved", vector_count(&removed)),
         ];
         let changes = FileChanges { removed, added, change_data: Vec::new(), keeps_rows: true };
         transaction.commit(plan, &Operation::new(name, parameters, metrics), &changes).await?;

@@ -152,6 +152,28 @@ fn locate(root: &Location, url: &str) -> Result<Location, SparkError> {
     found.ok_or_else(|| SparkError::unsupported(format!("the file {path} of a Delta table that is stored elsewhere")))
 }
 
+/// The files that a commit adds and removes.
+#[derive(Debug, Default)]
+pub(super) struct FileChanges {
+    pub(super) removed: Vec<Arc<DataFile>>,
+    pub(super) added: Vec<DataFile>,
+    /// Files of the change data feed.
+    pub(super) change_data: Vec<DataFile>,
+    /// The added files hold the same rows as the removed ones, so streams and the change feed skip them.
+    pub(super) keeps_rows: bool,
+}
+
+impl FileChanges {
+    pub(super) fn is_empty(&self) -> bool {
+        self.removed.is_empty() && self.added.is_empty() && self.change_data.is_empty()
+    }
+}
+
+/// The number of these files that have a deletion vector.
+pub(super) fn vector_count(files: &[Arc<DataFile>]) -> u64 {
+    files.iter().filter(|file| file.deletion_vector.is_some()).count() as u64
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::commit::Operation;
 use super::compaction::AutoCompaction;
-use super::data_file::DataFile;
+use super::data_file::{DataFile, vector_count};
 use super::files::{Written, write_files};
 use super::log::{self, Table};
 use super::plan::WritePlan;
@@ -59,11 +59,6 @@ pub(super) async fn open(
 /// The size of these files.
 pub(super) fn bytes(files: &[Arc<DataFile>]) -> u64 {
     files.iter().map(|file| file.size).sum()
-}
-
-/// The number of these files that have a deletion vector.
-pub(super) fn vector_count(files: &[Arc<DataFile>]) -> u64 {
-    files.iter().filter(|file| file.deletion_vector.is_some()).count() as u64
 }
 
 /// Writes the rows as deleted ones to change data files.

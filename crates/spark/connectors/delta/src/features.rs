@@ -1,12 +1,17 @@
 //! Table features: which ones are supported, and which ones a schema or property requires.
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
+use andiron_plan::types::from_ddl;
+use andiron_values::lengths::as_strings;
 use andiron_values::{Exception, SparkError, units};
 use serde_json::{Map, Value, json};
 
-use super::rules::generated;
-use super::schema::any_field;
-use super::{identity, mapping, widening};
+use super::mapping;
+use super::schema::type_changes::{Widening, recorded};
+use super::schema::{any_field, for_each_field, generated};
+
+pub const IDENTITY: &str = "identityColumns";
+pub const TYPE_WIDENING: &str = "typeWidening";
 
 /// Whether tables with a feature can be written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,7 +107,7 @@ pub fn check_writable(path: &str, protocol: &Value, schema: &StructType) -> Resu
         return Err(unsupported(path, "write", "writer", &[&format!("writer version {version}")]));
     }
 
-    widening::check_recorded(protocol, schema)?;
+    check_type_changes(protocol, schema)?;
     let mut missing = supported(protocol);
     missing.retain(|name| !FEATURES.contains(&(*name, Support::Yes)));
     if missing.is_empty() { Ok(()) } else { Err(unsupported(path, "write", "writer", &missing)) }
@@ -142,7 +147,7 @@ pub fn required_protocol(current: &Value, schema: &StructType, configuration: &M
         required.push(("variantType", None));
     }
     if schema.fields.iter().any(|column| column.is_identity()) {
-        required.push((identity::FEATURE, None));
+        required.push((IDENTITY, None));
     }
     if any_field(schema, &|field| !field.nullable) {
         required.push(("invariants", Some((1, 2))));
@@ -274,6 +279,30 @@ fn with_features(current: &Value, required: &[(&str, LegacyVersions)], configura
         protocol["readerFeatures"] = readers.into();
     }
     protocol
+}
+
+/// Refuses a table that records a change which the protocol does not list.
+pub fn check_type_changes(protocol: &Value, schema: &StructType) -> Result<(), SparkError> {
+    if !has(protocol, TYPE_WIDENING) {
+        return Ok(());
+    }
+    let is_known = |entry: &Value| {
+        let parsed = |key: &str| Some(as_strings(&from_ddl(entry[key].as_str()?).ok()?));
+        let types = parsed("fromType").zip(parsed("toType"));
+        types.is_some_and(|(from, to)| from == to || Widening::Always.allows(&from, &to))
+    };
+    let mut result = Ok(());
+    for_each_field(&mut schema.clone(), &mut |field| {
+        if let Some(entry) = recorded(field).iter().find(|entry| !is_known(entry)) {
+            let message = format!(
+                "The field {} was changed from {} to {}, which is not supported.",
+                field.name, entry["fromType"], entry["toType"]
+            );
+            result =
+                Err(SparkError::new(Exception::Spark, "DELTA_UNSUPPORTED_TYPE_CHANGE_IN_SCHEMA", "0AKDC", message));
+        }
+    });
+    result
 }
 
 #[cfg(test)]

@@ -13,9 +13,7 @@ use serde_json::Value;
 
 use super::features;
 use super::mapping::physical_name;
-
-pub const FEATURE: &str = "identityColumns";
-pub const HIGH_WATER_MARK: &str = "delta.identity.highWaterMark";
+use super::schema::HIGH_WATER_MARK;
 
 /// The definition of an identity column.
 #[derive(Debug, Clone, Copy)]
@@ -100,7 +98,9 @@ fn overflow() -> SparkError {
 
 /// Makes identity columns plain ones if the protocol lacks their feature, as in a copy of another table.
 pub fn apply_protocol(schema: &mut StructType, protocol: &Value) {
-    for column in schema.fields.iter_mut().filter(|column| column.is_identity() && !features::has(protocol, FEATURE)) {
+    for column in
+        schema.fields.iter_mut().filter(|column| column.is_identity() && !features::has(protocol, features::IDENTITY))
+    {
         column.metadata.retain(|key, _| !key.starts_with("delta.identity."));
     }
 }

@@ -28,6 +28,7 @@ mod identity;
 mod insert;
 mod limits;
 mod log;
+mod manifest;
 mod mapping;
 mod merge;
 mod operations;

@@ -15,9 +15,8 @@ use arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef};
 use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
 use serde_json::{Map, Value};
 
-use super::identity::HIGH_WATER_MARK;
-use super::schema::for_each_field;
-use super::widening::TYPE_CHANGES;
+use super::schema::type_changes::TYPE_CHANGES;
+use super::schema::{HIGH_WATER_MARK, for_each_field};
 
 const PREFIX: &str = "delta.columnMapping.";
 const MODE: &str = "delta.columnMapping.mode";

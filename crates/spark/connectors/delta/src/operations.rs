@@ -4,7 +4,7 @@ mod alter;
 mod backfill;
 mod convert;
 mod describe;
-pub(crate) mod manifest;
+mod generate;
 mod optimize;
 mod purge;
 pub(crate) mod restore;
@@ -46,7 +46,7 @@ pub(super) async fn run(
         TableOperation::Convert { partition_columns } => {
             return convert::convert(session, target, partition_columns).await.map(|()| None);
         }
-        TableOperation::Generate { mode } => return manifest::generate(session, target, mode).await.map(|()| None),
+        TableOperation::Generate { mode } => return generate::generate(session, target, mode).await.map(|()| None),
         TableOperation::Alter(change) => {
             backfill::prepare(session, target, change).await?;
             return alter::alter(session, target, change).await.map(|()| None);

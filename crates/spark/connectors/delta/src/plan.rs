@@ -12,14 +12,14 @@ use arrow::datatypes::SchemaRef;
 use serde_json::{Map, Value, json};
 
 use super::commit::TableState;
+use super::data_file::FileChanges;
 use super::identity::{self, UsedValues};
-use super::operations::manifest;
+use super::manifest;
 use super::options::writing;
 use super::properties::{self, IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
 use super::row_tracking::MaterializedColumns;
 use super::rules::{self, Rules};
 use super::target::Target;
-use super::transaction::FileChanges;
 use super::widening::{self, Widening};
 use super::{DeltaWrite, change_feed, clustering, features, log, mapping, options, schema};
 

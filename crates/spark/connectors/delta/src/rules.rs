@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::identity::{Generator, UsedValues};
-use super::schema::{declared, same_name};
+use super::schema::{declared, generated, same_name};
 
 const INVARIANT: &str = "delta.invariants";
 pub const CONSTRAINTS: &str = "delta.constraints.";
@@ -148,11 +148,6 @@ fn uses(expression: &Expr, names: &[String]) -> bool {
         Expr::Attribute { name, .. } => name.iter().zip(names).all(|(used, name)| same_name(used, name)),
         other => walk::parts(other).into_iter().any(|part| uses(part, names)),
     }
-}
-
-/// The SQL expression of a generated column.
-pub fn generated(field: &StructField) -> Option<&str> {
-    field.metadata.get(StructField::GENERATED).and_then(Value::as_str)
 }
 
 fn default(field: &StructField) -> Option<&str> {

@@ -1,5 +1,7 @@
 //! The schema of a table as the log stores it, and how the schema of written rows is merged into it.
 
+pub mod type_changes;
+
 use std::collections::HashSet;
 
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
@@ -9,11 +11,14 @@ use andiron_values::SparkError;
 pub use andiron_values::lengths::stored;
 use andiron_values::lengths::{as_strings, noted};
 use andiron_values::types::nullable;
+use serde_json::Value;
 
+use self::type_changes::Widening;
 use super::assign::Assignment;
 pub use super::assign::same_name;
-use super::rules::generated;
-use super::widening::Widening;
+
+/// The metadata of an identity column that has its last value.
+pub const HIGH_WATER_MARK: &str = "delta.identity.highWaterMark";
 
 /// Finds a field, ignoring case unless there is an exact match.
 pub fn field<'a>(schema: &'a StructType, name: &str) -> Option<&'a StructField> {
@@ -198,4 +203,9 @@ pub fn partition_columns(schema: &StructType, requested: &[String]) -> Result<Ve
         ));
     }
     Ok(columns)
+}
+
+/// The SQL expression of a generated column.
+pub fn generated(field: &StructField) -> Option<&str> {
+    field.metadata.get(StructField::GENERATED).and_then(Value::as_str)
 }

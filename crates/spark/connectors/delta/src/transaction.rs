@@ -26,10 +26,10 @@ use self::row_ids::RowIds;
 use super::cached::Committed;
 use super::commit::{self, Operation};
 use super::conflicts::{ConflictChecker, WinningCommit, concurrent_write, is_transient};
-use super::data_file::DataFile;
+pub(super) use super::data_file::FileChanges;
 use super::limits::RERUNS_MAX;
 use super::log::{self, CommitDigest, Log, LogIdentity, Table};
-use super::operations::manifest;
+use super::manifest;
 use super::plan::WritePlan;
 use super::properties::{
     IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION, IsolationLevel, Properties,
@@ -46,23 +46,6 @@ pub(super) const REWIND: &str = "REWIND";
 
 /// Announces each commit of this process by the id of its table.
 pub(super) static COMMITS: LazyLock<broadcast::Sender<Arc<str>>> = LazyLock::new(|| broadcast::Sender::new(64));
-
-/// The files that a commit adds and removes.
-#[derive(Debug, Default)]
-pub(super) struct FileChanges {
-    pub(super) removed: Vec<Arc<DataFile>>,
-    pub(super) added: Vec<DataFile>,
-    /// Files of the change data feed.
-    pub(super) change_data: Vec<DataFile>,
-    /// The added files hold the same rows as the removed ones, so streams and the change feed skip them.
-    pub(super) keeps_rows: bool,
-}
-
-impl FileChanges {
-    fn is_empty(&self) -> bool {
-        self.removed.is_empty() && self.added.is_empty() && self.change_data.is_empty()
-    }
-}
 
 /// A log entry that is ready to be committed.
 struct Entry {
@@ -278,7 +261,7 @@ impl<'a> Transaction<'a> {
         // Fails only if no stream reads a Delta table.
         let _ = COMMITS.send(checker.plan.after.id().into());
         checkpoint::after_commit(&self.table, &checker.plan.after, committed.commit.version).await;
-        manifest::after_commit(&self.table.log, plan, changes).await?;
+        manifest::after_commit(&self.table.log, plan.before.as_ref(), &plan.after, changes).await?;
         Ok(Some(committed))
     }
 

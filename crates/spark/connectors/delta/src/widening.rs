@@ -4,31 +4,20 @@ use std::convert::Infallible;
 
 use andiron_connector_api::connector::ConnectorSession;
 use andiron_plan::spec::{DataType, StructField, StructType};
-use andiron_plan::types::{from_ddl, simple_string, to_json};
+use andiron_plan::types::{simple_string, to_json};
 use andiron_tables::schema_merge::{Leaves, SchemaMerge};
-use andiron_values::lengths::as_strings;
-use andiron_values::{Exception, SparkError, settings};
+use andiron_values::{SparkError, settings};
 use serde_json::{Value, json};
 
 use super::commit::TableState;
+pub use super::schema::type_changes::Widening;
+use super::schema::type_changes::{TYPE_CHANGES, recorded};
 use super::schema::{self, any_field, for_each_field};
 use super::{features, rules};
 
-pub const FEATURE: &str = "typeWidening";
-pub const TYPE_CHANGES: &str = "delta.typeChanges";
-
 pub fn is_enabled(state: &TableState) -> bool {
-    features::has(&state.protocol, FEATURE) && features::is_on(&state.configuration(), "delta.enableTypeWidening")
-}
-
-/// The changes of type that a statement may make.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Widening {
-    Never,
-    /// Integers become neither doubles nor decimals.
-    SameFamily,
-    /// All that the protocol lists.
-    Always,
+    features::has(&state.protocol, features::TYPE_WIDENING)
+        && features::is_on(&state.configuration(), "delta.enableTypeWidening")
 }
 
 impl Widening {
@@ -41,44 +30,6 @@ impl Widening {
             "ALWAYS" => Self::Always,
             "SAME_FAMILY_TYPE" => Self::SameFamily,
             _ => Self::Never,
-        }
-    }
-
-    pub fn allows(self, from: &DataType, to: &DataType) -> bool {
-        use DataType::{Byte, Date, Decimal, Double, Float, Integer, Long, Short, TimestampNtz};
-        match (from, to) {
-            _ if self == Self::Never => false,
-            (Byte, Short) | (Byte | Short, Integer) | (Byte | Short | Integer, Long) => true,
-            (Float, Double) | (Date, TimestampNtz) => true,
-            (Decimal { .. }, Decimal { .. }) => super::Assignment::Lossless.allows(from, to),
-            _ if self == Self::SameFamily => false,
-            (Byte | Short | Integer, Double) => true,
-            (Byte | Short | Integer, Decimal { .. }) => self.allows(&Decimal { precision: 10, scale: 0 }, to),
-            (Long, Decimal { .. }) => self.allows(&Decimal { precision: 20, scale: 0 }, to),
-            _ => false,
-        }
-    }
-
-    /// A column whose values writers generate keeps its type.
-    pub fn of_column(self, column: &StructField) -> Self {
-        if rules::generated(column).is_some() || column.is_identity() { Self::Never } else { self }
-    }
-
-    /// Widens a type for the values of an INSERT, which matches fields by position.
-    pub fn by_position(self, held: &mut DataType, incoming: &DataType) {
-        match (held, incoming) {
-            (DataType::Struct(held), DataType::Struct(incoming)) => {
-                for (held, incoming) in held.fields.iter_mut().zip(&incoming.fields) {
-                    self.by_position(&mut held.data_type, &incoming.data_type);
-                }
-            }
-            (DataType::Array { element, .. }, DataType::Array { element: new, .. }) => self.by_position(element, new),
-            (DataType::Map { key, value, .. }, DataType::Map { key: new_key, value: new_value, .. }) => {
-                self.by_position(key, new_key);
-                self.by_position(value, new_value);
-            }
-            (held, incoming) if self.allows(held, incoming) => held.clone_from(incoming),
-            _ => {}
         }
     }
 }
@@ -150,10 +101,6 @@ fn renew_declared_type(field: &mut StructField) {
     field.metadata = schema::stored(&renewed).fields.remove(0).metadata;
 }
 
-fn recorded(field: &StructField) -> &[Value] {
-    field.metadata.get(TYPE_CHANGES).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
-}
-
 /// Gives new changes the version of their commit, which readers of the feature's preview require.
 pub fn set_version(schema: &mut StructType, version: u64) {
     for_each_field(schema, &mut |field| {
@@ -173,30 +120,6 @@ pub fn had_floats(schema: &StructType) -> bool {
 pub fn has_widened_decimal(schema: &StructType, names: &[String]) -> bool {
     let mut columns = names.iter().filter_map(|name| schema.field(name));
     columns.any(|column| matches!(column.data_type, DataType::Decimal { .. }) && !recorded(column).is_empty())
-}
-
-/// Refuses a table that records a change which the protocol does not list.
-pub fn check_recorded(protocol: &Value, schema: &StructType) -> Result<(), SparkError> {
-    if !features::has(protocol, FEATURE) {
-        return Ok(());
-    }
-    let is_known = |entry: &Value| {
-        let parsed = |key: &str| Some(as_strings(&from_ddl(entry[key].as_str()?).ok()?));
-        let types = parsed("fromType").zip(parsed("toType"));
-        types.is_some_and(|(from, to)| from == to || Widening::Always.allows(&from, &to))
-    };
-    let mut result = Ok(());
-    for_each_field(&mut schema.clone(), &mut |field| {
-        if let Some(entry) = recorded(field).iter().find(|entry| !is_known(entry)) {
-            let message = format!(
-                "The field {} was changed from {} to {}, which is not supported.",
-                field.name, entry["fromType"], entry["toType"]
-            );
-            result =
-                Err(SparkError::new(Exception::Spark, "DELTA_UNSUPPORTED_TYPE_CHANGE_IN_SCHEMA", "0AKDC", message));
-        }
-    });
-    result
 }
 
 /// Fails if a constraint or a generated column uses a changed field, because its value may depend on the type.

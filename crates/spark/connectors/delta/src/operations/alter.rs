@@ -93,7 +93,7 @@ pub(super) async fn alter(
     plan.set_schema(schema)?;
     Properties::of(&plan.after).check_stats_columns(&plan.schema, &plan.partition_by)?;
     features::check_writable(&target.path, &plan.after.protocol, &plan.schema)?;
-    super::manifest::check(&plan.after, table.files()?)?;
+    crate::manifest::check(&plan.after, table.files()?)?;
     transaction.commit(&plan, &Operation::new(name, parameters, []), &FileChanges::default()).await.map(drop)
 }
 

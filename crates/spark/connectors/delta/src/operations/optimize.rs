@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::compaction::{Cause, Compaction, FileSizes};
 use crate::conflicts::WinningCommit;
-use crate::data_file::DataFile;
+use crate::data_file::{DataFile, vector_count};
 use crate::log::Table;
 use crate::plan::WritePlan;
 use crate::reads::PartitionMatcher;
@@ -167,7 +167,7 @@ fn file_sizes(session: &dyn ConnectorSession) -> FileSizes {
 }
 
 fn vector_stats(removed: &[Arc<DataFile>]) -> Option<Value> {
-    let vectors = dml::vector_count(removed);
+    let vectors = vector_count(removed);
     let rows: u64 = removed.iter().map(|file| file.deleted_records()).sum();
     (vectors > 0).then(|| json!({"numDeletionVectorsRemoved": vectors, "numDeletionVectorRowsRemoved": rows}))
 }

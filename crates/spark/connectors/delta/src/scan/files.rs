@@ -62,7 +62,7 @@ impl Reader {
         features::check_readable(url.as_str(), &state.protocol)?;
 
         let columns = state.schema()?;
-        widening::check_recorded(&state.protocol, &columns)?;
+        features::check_type_changes(&state.protocol, &columns)?;
         let had_floats = widening::had_floats(&columns);
         let matching = mapping::matching(&columns, &state.configuration());
         let mut physical = HashMap::new();

@@ -12,7 +12,7 @@ use crate::commit::TableState;
 use crate::evolution::{has_fields_of, has_widened_fields_of, keeps_mapping};
 use crate::log::Table;
 use crate::options::reading;
-use crate::{features, mapping, widening};
+use crate::{features, mapping};
 
 const SKIPS_MAPPING_CHECK: &str = DELTA_STREAM_UNSAFE_MAPPING_CHANGES.key;
 
@@ -70,7 +70,7 @@ impl Expected {
         }
 
         let may_have_lost_columns = self.is_mapped && !self.checks_mapping && is_earlier;
-        let may_be_narrower = is_earlier && features::has(&self.state.protocol, widening::FEATURE);
+        let may_be_narrower = is_earlier && features::has(&self.state.protocol, features::TYPE_WIDENING);
         let has_fields = if may_be_narrower { has_widened_fields_of } else { has_fields_of };
         if may_have_lost_columns
             || (has_fields(&self.schema, &found) && self.state.partition_by() == state.partition_by())

@@ -264,7 +264,7 @@ impl Altered<'_> {
             .schema
             .fields
             .iter()
-            .filter_map(|field| Some(("GENERATED_COLUMNS", &field.name, rules::generated(field)?)));
+            .filter_map(|field| Some(("GENERATED_COLUMNS", &field.name, schema::generated(field)?)));
 
         let rows = self.session.table(Arc::new(EmptyTable::new(types::arrow_schema(&self.schema)?)), &[])?;
         for (kind, name, text) in constraints.chain(generated).collect::<Vec<_>>() {

@@ -1,36 +1,20 @@
-//! GENERATE and automatic manifests: lists of the data files for engines that do not read the log, one for each partition.
+//! Manifests: lists of the data files for engines that do not read the log, one for each partition.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use andiron_connector_api::connector::{ConnectorSession, TargetTable};
 use andiron_connector_api::folders::{NULL_PARTITION, escaped};
 use andiron_store::{Listing, Store, catalog};
 use andiron_values::{Exception, SparkError};
 
 use crate::commit::TableState;
-use crate::data_file::DataFile;
+use crate::data_file::{DataFile, FileChanges};
 use crate::limits::MANIFEST_WRITES_MAX;
 use crate::log::{Log, Table};
-use crate::plan::WritePlan;
 use crate::properties::MANIFESTS;
-use crate::transaction::FileChanges;
-use crate::{dml, features, mapping};
+use crate::{features, mapping};
 
-const MODE: &str = "symlink_format_manifest";
-
-pub(super) async fn generate(
-    session: &dyn ConnectorSession,
-    target: &TargetTable,
-    mode: &str,
-) -> Result<(), SparkError> {
-    if !mode.eq_ignore_ascii_case(MODE) {
-        let message = format!("Specified mode '{mode}' is not supported. Supported modes are: {MODE}");
-        return Err(SparkError::new(Exception::IllegalArgument, "DELTA_MODE_NOT_SUPPORTED", "0AKDC", message));
-    }
-    let (table, _) = dml::open(session, target).await?;
-    write(&table, None).await
-}
+pub(crate) const MODE: &str = "symlink_format_manifest";
 
 fn is_automatic(state: &TableState) -> bool {
     features::is_on(&state.configuration(), MANIFESTS)
@@ -66,13 +50,19 @@ fn has_vectors(files: &[Arc<DataFile>]) -> bool {
 }
 
 /// Renews the manifests of the partitions that a commit has changed, if the table asks for that.
-pub(crate) async fn after_commit(log: &Log, plan: &WritePlan, changes: &FileChanges) -> Result<(), SparkError> {
-    if !is_automatic(&plan.after) || changes.added.is_empty() && changes.removed.is_empty() {
+pub(crate) async fn after_commit(
+    log: &Log,
+    before: Option<&TableState>,
+    after: &TableState,
+    changes: &FileChanges,
+) -> Result<(), SparkError> {
+    if !is_automatic(after) || changes.added.is_empty() && changes.removed.is_empty() {
         return Ok(());
     }
+    let partition_by = after.partition_by();
     let files = changes.added.iter().chain(changes.removed.iter().map(|file| &**file));
-    let folders: HashSet<String> = files.map(|file| folder(file, &plan.partition_by)).collect();
-    let keeps_partitioning = plan.before.as_ref().is_some_and(|before| before.partition_by() == plan.partition_by);
+    let folders: HashSet<String> = files.map(|file| folder(file, &partition_by)).collect();
+    let keeps_partitioning = before.is_some_and(|before| before.partition_by() == partition_by);
     Box::pin(renew(log, keeps_partitioning.then_some(&folders))).await.map_err(|error| {
         let message = format!("The commit succeeded, but the manifests were not renewed: {}", error.message());
         SparkError::new(Exception::Runtime, "DELTA_POST_COMMIT_HOOK_FAILED", "2DKD0", message)
@@ -101,7 +91,7 @@ fn folder(file: &DataFile, partition_by: &[String]) -> String {
 }
 
 /// Writes the manifests of some folders, or all. A table without manifests gets all.
-async fn write(table: &Table, folders: Option<&HashSet<String>>) -> Result<(), SparkError> {
+pub(crate) async fn write(table: &Table, folders: Option<&HashSet<String>>) -> Result<(), SparkError> {
     let state = table.state()?;
     let files = table.files()?;
     if mapping::is_mapped(&state.configuration())? || has_vectors(files) {
