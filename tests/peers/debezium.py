@@ -1,4 +1,4 @@
-"""Debezium for PostgreSQL in a worker of Kafka Connect, on loopback."""
+"""Debezium for PostgreSQL or MySQL in a worker of Kafka Connect, on loopback."""
 from __future__ import annotations
 
 import json
@@ -9,6 +9,7 @@ import sys
 import urllib.error
 import urllib.request
 import zipfile
+import zlib
 from collections.abc import Iterator
 from typing import Any
 
@@ -50,11 +51,15 @@ def converters(name: str, **settings: str) -> dict[str, str]:
 class Connect:
     """One worker that keeps its connectors and their positions in topics."""
 
-    def __init__(self, folder: pathlib.Path, bootstrap: str, avro: bool = False) -> None:
+    def __init__(self, folder: pathlib.Path, bootstrap: str, avro: bool = False, database: str = "postgresql") -> None:
         self.folder, self.url = folder, f"http://127.0.0.1:{free_port()}"
         (folder / "plugins").mkdir(parents=True)
-        [archive] = (jars("debezium") / "jars").iterdir()
-        shutil.unpack_archive(archive, folder / "plugins")
+        self.bootstrap = bootstrap
+        if database == "mysql":
+            shutil.copytree(jars("debezium-mysql") / "jars", folder / "plugins/mysql")
+        else:
+            [archive] = (jars("debezium") / "jars").iterdir()
+            shutil.unpack_archive(archive, folder / "plugins")
         self.class_path = [f"{jars('kafka')}/jars/*"]
         self.class_path += [str(jar) for jar in confluent_jars().iterdir() if jar.name.startswith(AVRO_JARS)] if avro else []
         topics = {f"{name}.storage.{key}": value for name in ("config", "offset", "status")
@@ -82,14 +87,14 @@ class Connect:
     def __exit__(self, *_: object) -> None:
         self.kill()
 
-    def request(self, path: str, body: Any = None) -> Any:
+    def request(self, path: str, body: Any = None, method: str = "GET") -> Any:
         """None until the worker is ready."""
         assert self.process.poll() is None, (self.folder / "connect.log").read_text()[-3000:]
         data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(self.url + path, data, {"Content-Type": "application/json"}, method="PUT" if data else "GET")
+        request = urllib.request.Request(self.url + path, data, {"Content-Type": "application/json"}, method="PUT" if data else method)
         try:
             with urllib.request.urlopen(request, timeout=120) as response:
-                return json.load(response)
+                return json.loads(response.read() or "true")
         except urllib.error.HTTPError as error:
             assert error.code != 400, error.read()
             return None
@@ -97,10 +102,29 @@ class Connect:
             return None
 
     def capture(self, name: str, database: sql_servers.SqlServer, settings: dict[str, Any]) -> None:
-        """Adds a connector for the publication `captured`, whose topics are `name`.SCHEMA.TABLE."""
+        """Adds a connector whose topics are `name`.SCHEMA.TABLE. PostgreSQL needs the publication `captured`, and MySQL a binlog."""
         config = {
-            "connector.class": "io.debezium.connector.postgresql.PostgresConnector", "plugin.name": "pgoutput", "topic.prefix": name,
-            "database.hostname": "127.0.0.1", "database.port": database.port, "database.dbname": "shop", "database.user": sql_servers.USER,
-            "database.password": sql_servers.PASSWORD, "slot.name": name, "publication.name": "captured", "skipped.operations": "none",
-            "publication.autocreate.mode": "disabled", "topic.creation.default.partitions": 3, "topic.creation.default.replication.factor": 1}
+            "topic.prefix": name, "database.hostname": "127.0.0.1", "database.port": database.port, "database.user": sql_servers.USER,
+            "database.password": sql_servers.PASSWORD, "skipped.operations": "none",
+            "topic.creation.default.partitions": 3, "topic.creation.default.replication.factor": 1}
+        if database.name == "mysql":
+            database.sql(f"GRANT RELOAD, SHOW DATABASES, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO {sql_servers.USER}@'127.0.0.1'")
+            config |= {"connector.class": "io.debezium.connector.mysql.MySqlConnector", "database.include.list": "shop",
+                       "database.server.id": zlib.crc32(name.encode()), "schema.history.internal.kafka.topic": f"{name}-history",
+                       "schema.history.internal.kafka.bootstrap.servers": self.bootstrap}
+        else:
+            config |= {"connector.class": "io.debezium.connector.postgresql.PostgresConnector", "plugin.name": "pgoutput", "slot.name": name,
+                       "database.dbname": "shop", "publication.name": "captured", "publication.autocreate.mode": "disabled"}
         wait_for(f"the connector {name}", lambda: self.request(f"/connectors/{name}/config", {**config, **settings}), 600)
+
+    def stop(self, name: str) -> None:
+        wait_for("the request to stop", lambda: self.request(f"/connectors/{name}/stop", method="PUT"), 600)
+        wait_for("the end of the task", lambda: (self.request(f"/connectors/{name}/status") or {}).get("tasks") == [], 600)
+
+    def begin_again(self, name: str, database: sql_servers.SqlServer) -> None:
+        """Makes a stopped connector forget its position, so that it takes a new snapshot."""
+        wait_for("the removal of the position", lambda: self.request(f"/connectors/{name}/offsets", method="DELETE"), 600)
+        if database.name == "postgresql":
+            drop = f"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = '{name}' AND NOT active"
+            wait_for("the removal of the slot", lambda: database.sql(drop), 600)
+        wait_for("the request to resume", lambda: self.request(f"/connectors/{name}/resume", method="PUT"), 600)

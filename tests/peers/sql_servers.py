@@ -138,7 +138,7 @@ class MySql(SqlServer):
 
     def initialize(self) -> None:
         self.set_commands(conda_package("mysql-server", MYSQL_VERSION) / "bin/mysqld", conda_package("mysql-client", MYSQL_VERSION) / "bin/mysql")
-        self.server += ["--mysqlx=OFF", "--skip-log-bin"]
+        self.server += ["--mysqlx=OFF", *([] if "log-bin" in self.settings else ["--skip-log-bin"])]
         self.run([*self.server, "--initialize-insecure"])
 
     def set_commands(self, server: pathlib.Path, client: pathlib.Path) -> None:
