@@ -70,4 +70,4 @@ def test_no_row_is_lost_or_twice_between_writers_compaction_and_kills(start, tmp
     assert set(counted.values()) == {1}
     for row in rows:
         own = f"by_{row['who']}"
-        assert row[own] == (row["id"] * 2 if row["id"] // 10 % 3 == 2 else None), row
+        assert row.get(own) == (row["id"] * 2 if row["id"] // 10 % 3 == 2 else None), row
