@@ -28,7 +28,9 @@ fn constants_have_the_types_of_their_rows() {
 
         let is_flag = definition.check_type(key, "true").is_ok() && definition.check_type(key, "x").is_err();
         let is_number = definition.value_type.number("1").is_some();
-        let expected = [(is_flag, "bool"), (is_number, "i64"), (true, "String")].into_iter().find(|(holds, _)| *holds);
+        let is_fraction = definition.check_type(key, "0.5").is_ok() && definition.check_type(key, "x").is_err();
+        let types = [(is_flag, "bool"), (is_number, "i64"), (is_fraction, "f64"), (true, "String")];
+        let expected = types.into_iter().find(|(holds, _)| *holds);
         assert_eq!(expected.unwrap().1, inner.unwrap_or(rust_type), "{key}");
     }
 }
