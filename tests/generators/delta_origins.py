@@ -95,6 +95,15 @@ class Sql:
     def append(self, table: Table, rows: dict[int, int]) -> None:
         self.session.sql(self.source(table, rows)).write.save(str(table.path), "delta", "append")
 
+    def replace(self, table: Table, condition: str, rows: dict[int, int]) -> None:
+        self.session.sql(self.source(table, rows)).write.save(str(table.path), "delta", "overwrite", replaceWhere=condition)
+
+    def rearrange(self, table: Table, partition: int | None) -> None:
+        """Writes the rows of a partition, or all, again."""
+        condition = "true" if partition is None else f"p = {partition}"
+        rows = self.session.sql(f"SELECT * FROM {table} WHERE {condition}").repartition(1)
+        rows.write.save(str(table.path), "delta", "overwrite", replaceWhere=condition, dataChange="false")
+
     def delete(self, table: Table, condition: str) -> None:
         self.sql(f"DELETE FROM {table} WHERE {condition}")
 

@@ -113,6 +113,21 @@ class History:
         self.writer(f"merges {rows}").merge(self.table, rows)
         self.numbers = {key: number for key, number in (self.numbers | rows).items() if number >= 0}
 
+    def replace(self) -> None:
+        text, keys = self.condition()
+        text = f"{text} OR k >= {self.next_key}"
+        rows = self.new_rows(5)
+        self.writer(f"replaces {text} by {rows}", needs_sql=True).replace(self.table, text, rows)
+        self.numbers = {key: number for key, number in self.numbers.items() if key not in keys} | rows
+
+    def rearrange(self) -> None:
+        """The rows get new ids. A write cannot give the values of an identity column."""
+        if self.table.has_identity:
+            return
+        partition = self.rng.randrange(PARTITIONS) if self.table.layout == "PARTITIONED" else None
+        self.writer(f"rearranges the partition {partition}", needs_sql=True).rearrange(self.table, partition)
+        self.last = self.last._replace(rows={key: row for key, row in self.last.rows.items() if partition not in (None, row.p)})
+
     def conflict(self) -> None:
         """Appends and an update that try the same version. With an identity column each append changes the metadata, and may fail."""
         if self.table.has_identity:
@@ -204,6 +219,7 @@ class History:
         self.origin.create(self.table)
         kinds = [self.append, self.delete, self.update, self.merge] * 3
         kinds += [self.conflict, self.conflict, self.optimize, self.purge, self.alter, self.alter, self.restore, self.vacuum]
+        kinds += [self.replace, self.replace, self.rearrange]
         for step in [self.append, *self.rng.choices(kinds, k=STEPS - 1)]:
             step()
             self.check_step()

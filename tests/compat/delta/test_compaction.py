@@ -1,4 +1,7 @@
-"""Delta's optimized writes and auto compaction, and the compaction of a file sink's log. `compat --full` expects the same of Apache Spark."""
+"""Delta's optimized writes, auto compaction and `dataChange=false`, and the compaction of a file sink's log.
+
+`compat --full` expects the same of Apache Spark.
+"""
 import json
 import shutil
 
@@ -177,3 +180,55 @@ def test_files_beyond_the_retention_leave_the_log_of_a_file_sink(spark, tmp_path
 
     stream(spark, tmp_path, "json", [1, 2], retention="1h")
     assert ids(spark, "json", tmp_path / "out") == [1, 2]
+
+
+def rearrange(spark, table, condition=None, rows=None, **options):
+    rows = rows or spark.read.format("delta").load(str(table)).where(condition or "true")
+    options |= {"replaceWhere": condition} if condition else {}
+    rows.repartition(1).write.save(str(table), "delta", "overwrite", dataChange="false", **options)
+
+
+@pytest.mark.parametrize("condition, commit", [(None, "WRITE +2 -4"), ("p = 1", "WRITE +1 -2")])
+def test_a_write_without_data_change_is_hidden_from_streams_and_the_feed(spark, tmp_path, condition, commit):
+    def copy():
+        writer = spark.readStream.format("delta").load(str(table)).writeStream.trigger(availableNow=True)
+        writer.start(str(tmp_path / "copy"), "json", checkpointLocation=str(tmp_path / "checkpoint")).awaitTermination()
+
+    table = tmp_path / "t"
+    rows = spark.range(0, 4, 1, 2).selectExpr("id", "id % 2 p")
+    rows.write.option("delta.enableChangeDataFeed", "true").save(str(table), "delta", partitionBy="p")
+    copy()
+    rearrange(spark, table, condition)
+    copy()
+
+    info, *actions = commits(table)[1]
+    assert (history(table)[1], info["commitInfo"]["isolationLevel"]) == (commit, "SnapshotIsolation")
+    assert {(kind, file["dataChange"]) for action in actions for kind, file in action.items()} == {("add", False), ("remove", False)}
+    assert ids(spark, "delta", table) == ids(spark, "json", tmp_path / "copy") == [0, 1, 2, 3]
+    assert spark.read.load(str(table), "delta", readChangeFeed="true", startingVersion=1).count() == 0
+
+
+def test_a_write_without_data_change_keeps_the_definition_and_replaces_whole_partitions(spark, tmp_path):
+    rows = spark.range(0, 2, 1, 1).selectExpr("id", "id p")
+    with pytest.raises(PySparkException, match="DELTA_DATA_CHANGE_FALSE.*Create a Delta table"):
+        rearrange(spark, tmp_path, rows=rows)
+    rows.write.save(str(tmp_path), "delta", partitionBy="p")
+    for option, operation in [("mergeSchema", "Change the Delta table schema"), ("overwriteSchema", "Overwrite the Delta table schema")]:
+        with pytest.raises(PySparkException, match=f"DELTA_DATA_CHANGE_FALSE.*{operation}"):
+            rearrange(spark, tmp_path, rows=rows.selectExpr("*", "1 more"), **{option: "true"})
+    with pytest.raises(PySparkException, match="DELTA_REPLACE_WHERE_WITH_FILTER_DATA_CHANGE_UNSET"):
+        rearrange(spark, tmp_path, "p = 1 AND id = 1")
+    assert history(tmp_path) == ["WRITE +2 -0"]
+
+
+def test_a_stream_ignores_the_option_data_change(spark, tmp_path):
+    stream(spark, tmp_path, "delta", [0], dataChange="false")
+    assert [action["add"]["dataChange"] for action in commits(tmp_path / "out")[0] if "add" in action] == [True]
+
+
+@pytest.mark.parametrize("way", ["saveAsTable", "insertInto"])
+def test_a_table_is_rearranged_by_its_name(spark, tmp_path, way):
+    name = f"rearranged_{way}"
+    spark.range(0, 2, 1, 2).write.saveAsTable(name, "delta", path=str(tmp_path))
+    getattr(spark.table(name).repartition(1).write.format("delta").mode("overwrite").option("dataChange", "false"), way)(name)
+    assert [file["dataChange"] for action in commits(tmp_path)[1][1:] for file in action.values()] == [False] * 3

@@ -89,6 +89,8 @@ pub struct Operation {
     pub is_always_committed: bool,
     /// The commit fails if another writer creates the table first.
     pub must_create: bool,
+    /// A write with `dataChange=false`. It copies rows without their ids.
+    pub rearranges: bool,
     /// The option `userMetadata`, which overrides the session's setting.
     pub user_metadata: Option<String>,
 }
@@ -106,13 +108,14 @@ impl Operation {
             metrics: metrics.into_iter().map(|(name, value)| (name, value.to_string())).collect(),
             is_always_committed: true,
             must_create: false,
+            rearranges: false,
             user_metadata: None,
         }
     }
 
     /// Whether it changes neither rows nor metadata, so that new rows cannot invalidate it.
     pub fn is_maintenance(&self) -> bool {
-        ["OPTIMIZE", "REORG", BACKFILL].contains(&self.name) || self.name.starts_with("VACUUM")
+        self.rearranges || ["OPTIMIZE", "REORG", BACKFILL].contains(&self.name) || self.name.starts_with("VACUUM")
     }
 
     /// The action `commitInfo`, without the fields that the transaction adds.

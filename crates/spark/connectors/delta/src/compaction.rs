@@ -13,7 +13,7 @@ use serde_json::json;
 
 pub(super) use self::auto::AutoCompaction;
 use crate::commit::Operation;
-use crate::data_file::{DataFile, vector_count};
+use crate::data_file::{DataFile, FileChanges, vector_count};
 use crate::files::{Written, write_files};
 use crate::log::Table;
 use crate::plan::WritePlan;
@@ -21,7 +21,7 @@ use crate::reads::{Predicate, ReadFiles};
 use crate::replace;
 use crate::scan::Scan;
 use crate::target::Target;
-use crate::transaction::{FileChanges, Transaction};
+use crate::transaction::Transaction;
 
 /// In bytes.
 pub(super) struct FileSizes {

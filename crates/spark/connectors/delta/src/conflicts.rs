@@ -142,7 +142,7 @@ impl ConflictChecker<'_> {
             return Err(winner.conflict(CONCURRENT_TRANSACTION, message));
         }
 
-        self.check_reads(winner, self.reads.iter().collect()).await?;
+        self.check_reads(winner, self.reads.iter().collect(), self.isolation).await?;
 
         let Some(file) = winner.removed.iter().find(|file| self.removed.contains(&file.path)) else { return Ok(()) };
         let message = format!(
@@ -156,7 +156,10 @@ impl ConflictChecker<'_> {
     /// Checks a commit that is included in the transaction's version against the queries that were resolved before it.
     pub(super) async fn check_earlier(&self, winner: &WinningCommit) -> Result<(), SparkError> {
         let is_older = |read: &&Read| read.version.is_some_and(|version| version < winner.version);
-        self.check_reads(winner, self.reads.iter().filter(is_older).collect()).await
+        // A weaker level lets the queries miss new rows, which is only right if the transaction leaves these in place.
+        let removes_new_rows = winner.added.iter().any(|file| self.removed.contains(&file.path));
+        let isolation = if removes_new_rows { IsolationLevel::Serializable } else { self.isolation };
+        self.check_reads(winner, self.reads.iter().filter(is_older).collect(), isolation).await
     }
 
     /// Delta fails on every change of the metadata. Here a blind append continues if its files fit the changed table.
@@ -190,14 +193,19 @@ impl ConflictChecker<'_> {
         Ok(())
     }
 
-    async fn check_reads(&self, winner: &WinningCommit, reads: Vec<&Read>) -> Result<(), SparkError> {
+    async fn check_reads(
+        &self,
+        winner: &WinningCommit,
+        reads: Vec<&Read>,
+        isolation: IsolationLevel,
+    ) -> Result<(), SparkError> {
         if reads.is_empty() {
             return Ok(());
         }
         let matcher = PartitionMatcher::new(self.session, &self.plan, self.start_ms)?;
 
         let keeps_metadata = self.plan.before.as_ref() == Some(&self.plan.after);
-        let added: &[LoggedFile] = match self.isolation {
+        let added: &[LoggedFile] = match isolation {
             IsolationLevel::SnapshotIsolation => &[],
             IsolationLevel::WriteSerializable if keeps_metadata && winner.info["isBlindAppend"] == true => &[],
             IsolationLevel::Serializable | IsolationLevel::WriteSerializable => &winner.added,

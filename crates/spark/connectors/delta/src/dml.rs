@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::commit::Operation;
 use super::compaction::AutoCompaction;
-use super::data_file::{DataFile, vector_count};
+use super::data_file::{DataFile, FileChanges, vector_count};
 use super::files::{Written, write_files};
 use super::log::{self, Table};
 use super::plan::WritePlan;
@@ -24,7 +24,7 @@ use super::reads::{Predicate, ReadFiles};
 use super::scan::{RowColumn, Scan};
 use super::schema::same_name;
 use super::target::Target;
-use super::transaction::{FileChanges, Transaction};
+use super::transaction::Transaction;
 use super::{change_feed, features, not_a_table, options, replace};
 
 /// A table version and the transaction that rewrites its rows.

@@ -7,7 +7,7 @@ use andiron_values::SparkError;
 use super::commit::TableState;
 use super::mapping::{is_mapped, physical_name};
 use super::schema;
-use super::widening::Widening;
+use super::schema::type_changes::Widening;
 
 /// Whether each column and field of `found` is in `known`, with its name and type.
 pub fn has_fields_of(known: &StructType, found: &StructType) -> bool {

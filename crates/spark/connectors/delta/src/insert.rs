@@ -13,7 +13,7 @@ use datafusion::common::Column;
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
 
 use super::conversion::{by_position, too_few_columns};
-use super::widening::Widening;
+use super::schema::type_changes::Widening;
 use super::{log, options, schema};
 
 /// Widens the types to which the rows are cast, so that schema evolution then finds them in the rows.

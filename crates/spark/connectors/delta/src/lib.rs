@@ -37,6 +37,7 @@ mod partition_values;
 mod plan;
 mod properties;
 mod reads;
+mod rearrange;
 mod replace;
 mod rewind;
 mod row_tracking;

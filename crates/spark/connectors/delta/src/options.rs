@@ -49,7 +49,7 @@ option_table! {
         "maxRecordsPerFile": Harmless;
         "optimizeWrite" as OPTIMIZE_WRITE: Text;
         "parquet.writer.version": Harmless;
-        "dataChange": Only("true");
+        "dataChange" as DATA_CHANGE: Flag(true);
         "replaceOn": Refused;
         "replaceUsing": Refused;
         "targetAlias": Refused;

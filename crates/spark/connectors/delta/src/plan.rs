@@ -19,8 +19,9 @@ use super::options::writing;
 use super::properties::{self, IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
 use super::row_tracking::MaterializedColumns;
 use super::rules::{self, Rules};
+use super::schema::type_changes::Widening;
 use super::target::Target;
-use super::widening::{self, Widening};
+use super::widening;
 use super::{DeltaWrite, change_feed, clustering, features, log, mapping, options, schema};
 
 /// A table before and after a write.

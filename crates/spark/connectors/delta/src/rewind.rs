@@ -20,7 +20,7 @@ use self::summary::{FULL_REFRESH, Summary, UNDONE_VERSIONS, contains};
 pub(crate) use self::undo::ranges;
 use self::undo::{Commit, Contents, Scan};
 use crate::commit::{Operation, TableState};
-use crate::data_file::DataFile;
+use crate::data_file::{DataFile, FileChanges};
 use crate::log::{self, Log, Table};
 use crate::operations::REMOVED_FILES;
 use crate::operations::restore::without;
@@ -28,7 +28,7 @@ use crate::plan::WritePlan;
 use crate::properties::Properties;
 use crate::reads::{self, Predicate, ReadFiles};
 use crate::rules::Rules;
-use crate::transaction::{FileChanges, REWIND, Transaction, rerun_after_conflict};
+use crate::transaction::{REWIND, Transaction, rerun_after_conflict};
 use crate::{Delta, clustering, features, not_a_table};
 
 /// A rewind's commit before it is made.

@@ -14,10 +14,11 @@ use andiron_values::{Options, SparkError};
 
 use self::mirror::DeltaMirror;
 use super::commit::{Operation, TableState};
+use super::data_file::FileChanges;
 use super::log::Log;
 use super::plan::WritePlan;
 use super::reads::{Predicate, ReadFiles};
-use super::transaction::{FileChanges, Transaction};
+use super::transaction::Transaction;
 use super::write::prepare_at;
 use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, change_feed, options, transaction};
 

@@ -26,7 +26,7 @@ use self::row_ids::RowIds;
 use super::cached::Committed;
 use super::commit::{self, Operation};
 use super::conflicts::{ConflictChecker, WinningCommit, concurrent_write, is_transient};
-pub(super) use super::data_file::FileChanges;
+use super::data_file::FileChanges;
 use super::limits::RERUNS_MAX;
 use super::log::{self, CommitDigest, Log, LogIdentity, Table};
 use super::manifest;
@@ -416,7 +416,7 @@ impl<'a> Transaction<'a> {
         info["isolationLevel"] = checker.isolation.name().into();
         info["isBlindAppend"] = checker.is_blind_append().into();
         info["txnId"] = self.id.as_str().into();
-        if row_tracking::is_enabled(&plan.after) {
+        if row_tracking::is_enabled(&plan.after) && !operation.rearranges {
             info["tags"][row_tracking::PRESERVED] = "true".into();
         }
         if let Some(writes) = self.session.statement().writes() {

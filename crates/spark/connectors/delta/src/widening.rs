@@ -10,7 +10,7 @@ use andiron_values::{SparkError, settings};
 use serde_json::{Value, json};
 
 use super::commit::TableState;
-pub use super::schema::type_changes::Widening;
+use super::schema::type_changes::Widening;
 use super::schema::type_changes::{TYPE_CHANGES, recorded};
 use super::schema::{self, any_field, for_each_field};
 use super::{features, rules};

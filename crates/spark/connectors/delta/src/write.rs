@@ -16,7 +16,7 @@ use super::cached::CachedSnapshot;
 use super::commit::{Operation, TableState};
 use super::compaction::AutoCompaction;
 use super::conflicts::PROTOCOL_CHANGED;
-use super::data_file::DataFile;
+use super::data_file::{DataFile, FileChanges};
 use super::dml::write_deletions;
 use super::files::{Written, write_changed, write_files};
 use super::log::{Log, Table};
@@ -27,8 +27,8 @@ use super::reads::{Predicate, ReadFiles};
 use super::rules::Rules;
 use super::schema::same_name;
 use super::target::Target;
-use super::transaction::{FileChanges, Transaction};
-use super::{DeltaOutcome, DeltaWrite, options, replace};
+use super::transaction::Transaction;
+use super::{DeltaOutcome, DeltaWrite, options, rearrange, replace};
 
 /// A write that has passed its checks and whose rows can now be computed.
 pub struct Prepared<'a> {
@@ -38,6 +38,8 @@ pub struct Prepared<'a> {
     table: Table,
     cached: Option<CachedSnapshot>,
     is_optimized: bool,
+    /// The write has `dataChange=false`.
+    rearranges: bool,
     compaction: Option<AutoCompaction>,
     transaction: Transaction<'a>,
     plan: WritePlan,
@@ -88,8 +90,21 @@ pub(super) async fn prepare_at<'a>(
     let target = Arc::new(plan.target(transaction.files(), rules, &write.options)?);
 
     let is_optimized = options::optimizes_write(session, &write.options, &plan.after)?;
-    let (log, compaction) = (log.clone(), AutoCompaction::new(session, &plan.after)?);
-    Ok(Some(Prepared { session, write, log, table, cached, is_optimized, compaction, transaction, plan, target }))
+    let rearranges = rearrange::check(session, write, &plan).await?;
+    let compaction = AutoCompaction::new(session, &plan.after)?;
+    Ok(Some(Prepared {
+        session,
+        write,
+        log: log.clone(),
+        table,
+        cached,
+        is_optimized,
+        rearranges,
+        compaction,
+        transaction,
+        plan,
+        target,
+    }))
 }
 
 /// Appends and the batches of a stream read no rows of the table, so they need no statistics of its files.
@@ -172,6 +187,7 @@ impl Prepared<'_> {
         let mut changes = self.replaced_rows(&written).await?;
         changes.added.extend(written.adds);
         changes.change_data.extend(written.change_data);
+        changes.keeps_rows = self.rearranges;
 
         let committed = match self.transaction.commit(&self.plan, &operation, &changes).await {
             // Another writer has created the table.
@@ -218,7 +234,7 @@ impl Prepared<'_> {
 
     /// Whether the change data feed needs its own files, because only some rows of a file may be replaced.
     fn has_change_data(&self) -> bool {
-        self.write.replaced.is_some() && self.plan.before.is_some() && self.plan.after.has_feed()
+        self.write.replaced.is_some() && !self.rearranges && self.plan.before.is_some() && self.plan.after.has_feed()
     }
 
     /// Removes the rows for which a condition is true.
@@ -292,6 +308,7 @@ impl Prepared<'_> {
             metrics,
             is_always_committed: write.table.operation.is_some() || write.table.replaces,
             must_create: matches!(write.mode, SaveMode::ErrorIfExists | SaveMode::Ignore),
+            rearranges: self.rearranges,
             user_metadata: write.user_metadata.clone(),
         }
     }

@@ -8,8 +8,9 @@ use andiron_values::SparkError;
 
 use crate::assign::Assignment;
 use crate::plan::WritePlan;
+use crate::schema::type_changes::Widening;
 use crate::schema::{self, same_name};
-use crate::widening::{self, Widening};
+use crate::widening;
 use crate::{mapping, rules};
 
 /// Expands a star to the table's columns. With schema evolution it expands to the source's columns, and in an UPDATE

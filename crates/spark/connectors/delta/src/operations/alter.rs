@@ -11,12 +11,13 @@ use andiron_values::SparkError;
 use serde_json::{Map, Value, json};
 
 use crate::commit::Operation;
+use crate::data_file::FileChanges;
 use crate::log::Table;
 use crate::properties::{self, Properties};
 use crate::reads::{Predicate, ReadFiles};
 use crate::rules::CONSTRAINTS;
 use crate::scan::Scan;
-use crate::transaction::{FileChanges, Transaction};
+use crate::transaction::Transaction;
 use crate::{dml, features, mapping, replace, schema};
 
 /// The name and the parameters of the operation in the table's history.

@@ -8,9 +8,10 @@ use andiron_values::SparkError;
 use serde_json::Map;
 
 use crate::commit::{BACKFILL, Operation};
+use crate::data_file::FileChanges;
 use crate::reads::{Predicate, ReadFiles};
 use crate::row_tracking::{ENABLED, FEATURE, SUSPENDED, enabled_while_suspended, is_supported, is_suspended};
-use crate::transaction::{FileChanges, Transaction, rerun_after_conflict};
+use crate::transaction::{Transaction, rerun_after_conflict};
 use crate::{dml, features, properties};
 
 /// Does nothing unless the change enables row tracking.

@@ -14,12 +14,12 @@ use arrow::array::{ArrayRef, RecordBatch, StringViewArray};
 use serde_json::json;
 
 use crate::commit::Operation;
-use crate::data_file::DataFile;
+use crate::data_file::{DataFile, FileChanges};
 use crate::log::Log;
 use crate::partition_values::partition_texts;
 use crate::plan::WritePlan;
 use crate::schema::same_name;
-use crate::transaction::{FileChanges, Transaction};
+use crate::transaction::Transaction;
 use crate::{NAME, options};
 
 /// Does nothing to a Delta table.

@@ -10,12 +10,12 @@ use andiron_values::{SparkError, settings};
 use serde_json::{Map, Value};
 
 use crate::commit::Operation;
-use crate::data_file::DataFile;
+use crate::data_file::{DataFile, FileChanges};
 use crate::history::{History, parse_timestamp_ms};
 use crate::log::Table;
 use crate::properties::{IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
 use crate::reads::{Predicate, ReadFiles};
-use crate::transaction::{FileChanges, Transaction};
+use crate::transaction::Transaction;
 use crate::{clustering, dml, mapping};
 
 const IGNORE_MISSING: &str = settings::IGNORE_MISSING_FILES.key;

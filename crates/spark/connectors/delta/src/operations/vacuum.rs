@@ -12,11 +12,12 @@ use andiron_values::{SparkError, settings};
 use serde_json::{Value, json};
 
 use crate::commit::Operation;
+use crate::data_file::FileChanges;
 use crate::log::Table;
 use crate::mapping::physical_name;
 use crate::plan::WritePlan;
 use crate::properties::Properties;
-use crate::transaction::{FileChanges, Transaction};
+use crate::transaction::Transaction;
 use crate::{dml, schema};
 
 const RETENTION_CHECK: &str = settings::DELTA_RETENTION_CHECK.key;

@@ -9,13 +9,14 @@ use andiron_tables::widening::{Growth, grown_fields};
 use andiron_values::{Options, SparkError};
 
 use crate::commit::Operation;
+use crate::data_file::FileChanges;
 use crate::evolution::has_widened_fields_of;
 use crate::files::write_files;
 use crate::log::Log;
 use crate::plan::WritePlan;
 use crate::reads::{Predicate, ReadFiles};
 use crate::scan::Scan;
-use crate::transaction::{FileChanges, Transaction};
+use crate::transaction::Transaction;
 use crate::{features, mapping, replace, widening};
 
 /// Gives each column a type that also holds the numbers of `incoming`, in one commit that changes no row.

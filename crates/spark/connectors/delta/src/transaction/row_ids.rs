@@ -6,10 +6,9 @@ use std::collections::{HashMap, HashSet};
 use andiron_values::{Exception, SparkError};
 use serde_json::{Value, json};
 
-use super::FileChanges;
 use crate::commit::{ROW_TRACKING_DOMAIN, TableState};
 use crate::conflicts::{WinningCommit, concurrent_write};
-use crate::data_file::DataFile;
+use crate::data_file::{DataFile, FileChanges};
 use crate::footers;
 use crate::log::Table;
 use crate::plan::WritePlan;

@@ -14,8 +14,9 @@ use serde_json::{Value, json};
 use super::{Altered, Described};
 use crate::properties::STATS_COLUMNS;
 use crate::rules::{self, CONSTRAINTS};
+use crate::schema::type_changes::Widening;
 use crate::schema::{self, same_name};
-use crate::widening::{self, Widening};
+use crate::widening;
 use crate::{features, identity, mapping};
 
 /// The fields of the struct at a path. It names the parts of arrays and maps `element`, `key` and `value`.

@@ -56,6 +56,8 @@ enum Statement {
     Overwrite(Row),
     /// Overwrites the table with its own rows that meet the condition.
     Keep(Condition),
+    /// Writes the rows of a partition, or all, again with `dataChange=false`.
+    Rearrange(Option<usize>),
     ReplaceWhere(Row),
     DynamicOverwrite(Row),
     /// Changes `v`, and may move the rows to a partition.
@@ -82,7 +84,7 @@ impl Statement {
         let partition = (!random.one_in(4)).then(|| random.below(PARTITIONS));
         let condition =
             Condition { partition, parity: random.one_in(2).then(|| random.below(2)), is_or: random.one_in(6) };
-        match random.below(15) {
+        match random.below(16) {
             0 | 1 => Self::Append(row),
             2 | 3 => Self::IdempotentAppend(row, round + 1),
             4 | 5 => Self::AppendCount(row, condition),
@@ -92,11 +94,12 @@ impl Statement {
             8 => Self::DynamicOverwrite(row),
             9 | 10 => Self::Update(condition, random.one_in(3).then_some(row.p)),
             11 | 12 => Self::Delete(condition),
+            13 => Self::Rearrange(partition),
             _ => Self::Merge { row, in_partition: random.one_in(2), deletes_others: random.one_in(5) },
         }
     }
 
-    async fn run(&self, program: &Program) -> Result<(), SparkError> {
+    async fn run(&self, program: &Program, is_partitioned: bool) -> Result<(), SparkError> {
         let table = format!("delta.`{}`", program.path("t"));
         let select = |Row { id, p, v }: &Row| format!("SELECT {id} id, {p} p, {v} v");
 
@@ -107,6 +110,13 @@ impl Statement {
                 return program.save(&select(row), "t", Append, &options).await;
             }
             Self::Overwrite(row) => return program.save(&select(row), "t", Overwrite, &[]).await,
+            Self::Rearrange(partition) => {
+                let condition = partition.filter(|_| is_partitioned).map_or("true".to_owned(), |p| format!("p = {p}"));
+                let options = [("dataChange", "false"), ("replaceWhere", &condition)];
+                return program
+                    .save(&format!("SELECT * FROM {table} WHERE {condition}"), "t", Overwrite, &options)
+                    .await;
+            }
             Self::ReplaceWhere(row) => {
                 return program
                     .save(&select(row), "t", Overwrite, &[("replaceWhere", &format!("p = {}", row.p))])
@@ -145,6 +155,7 @@ impl Statement {
                 rows.push(row);
                 table.txn_version = version;
             }
+            Self::Rearrange(_) => {}
             Self::Append(row) => rows.push(row),
             Self::AppendCount(row, condition) => {
                 rows.push(Row { v: rows.iter().filter(|row| condition.holds(row)).count(), ..row });
@@ -182,6 +193,7 @@ impl Statement {
             Self::Append(row) | Self::IdempotentAppend(row, _) => [BTreeSet::new(), of(Some(row.p))],
             Self::AppendCount(row, condition) => [of(condition.only_partition()), of(Some(row.p))],
             Self::Overwrite(_) | Self::Keep(_) => both(None),
+            Self::Rearrange(partition) => both(partition),
             Self::ReplaceWhere(row) | Self::DynamicOverwrite(row) => both(Some(row.p)),
             Self::Update(condition, Some(_)) => [of(condition.only_partition()), of(None)],
             Self::Update(condition, None) | Self::Delete(condition) => both(condition.only_partition()),
@@ -223,11 +235,12 @@ fn serial_order(table: &Table, statements: &[&Statement], rows: &[String]) -> Op
 /// completion.
 async fn interleave<'s>(
     program: &Program,
+    is_partitioned: bool,
     statements: &'s [Statement],
     random: &mut Random,
 ) -> Vec<(&'s Statement, Result<(), SparkError>)> {
     let mut running: Vec<_> =
-        statements.iter().map(|statement| (statement, Writer::new(statement.run(program)))).collect();
+        statements.iter().map(|statement| (statement, Writer::new(statement.run(program, is_partitioned)))).collect();
     let mut results = Vec::new();
     while !running.is_empty() {
         let next = random.below(running.len());
@@ -256,7 +269,7 @@ async fn concurrent_statements_are_serializable() {
 
         for round in 0..2 {
             let statements: Vec<_> = (0..4).map(|_| Statement::random(&mut random, round)).collect();
-            let results = interleave(&program, &statements, &mut random).await;
+            let results = interleave(&program, table.is_partitioned, &statements, &mut random).await;
             let context = format!("seed {seed}, round {round}, on {table:?}: {results:#?}");
 
             let mut succeeded: Vec<&Statement> = Vec::new();

@@ -180,6 +180,26 @@ async fn under_write_serializable_only_blind_appends_are_no_conflict() {
 }
 
 #[tokio::test]
+async fn an_overwrite_at_a_weaker_level_removes_no_rows_that_its_query_has_missed() {
+    for options in [&[][..], &[("dataChange", "false")]] {
+        let program = Program::new();
+        program.save("SELECT 1 n", "t", Append, &[]).await.unwrap();
+        program.store_properties("t", &[("delta.isolationLevel", "WriteSerializable")]);
+        let query = format!("SELECT * FROM delta.`{}`", program.path("t"));
+
+        let mut early = Writer::new(program.save(&query, "t", Overwrite, options));
+        assert_eq!(early.step().await, None);
+        program.save("SELECT 2 n", "t", Append, &[]).await.unwrap();
+        assert_eq!(early.finish().await.unwrap_err().class(), Some("DELTA_CONCURRENT_APPEND"), "{options:?}");
+
+        let late = Writer::new(program.save(&query, "t", Overwrite, options)).before_commit().await;
+        program.save("SELECT 3 n", "t", Append, &[]).await.unwrap();
+        late.finish().await.unwrap();
+        assert_eq!(program.at("t").await, ["1", "2", "3"], "{options:?}");
+    }
+}
+
+#[tokio::test]
 async fn only_an_append_succeeds_after_losing_the_race_to_create_a_table() {
     let refused = Some("DELTA_PROTOCOL_CHANGED");
     for (mode, class, rows) in
