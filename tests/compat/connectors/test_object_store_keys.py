@@ -11,7 +11,7 @@ from pyspark.sql.functions import lit
 from server import Andiron
 from stores import Azurite
 
-pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("no_cloud")]
+pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("no_cloud", "buckets")]
 
 # Spark on S3A reads none of these.
 UNSEEN = ["", "/a.json", "k=0/", "k=0//a.json", "_logs//a.json", "_logs/a\x01\r\n.json", ".hidden\x7f"]
@@ -244,12 +244,59 @@ def test_a_local_overwrite_replaces_a_partition_that_is_a_link(spark, tmp_path, 
     assert [ids(spark.read.json(str(tmp_path / name))) for name in ["t", "elsewhere"]] == [[2, 3], [0]]
 
 
+@pytest.mark.parametrize("mode", ["dyanmic", "dynamic ", "true"])
+def test_an_unknown_mode_of_overwrite_deletes_no_partition(spark, tmp_path, mode):
+    name = f"mode_{uuid.uuid4().hex}"
+    numbers(spark, 0, 2).write.saveAsTable(name, "json", partitionBy="k", path=str(tmp_path))
+    for overwrite in [lambda writer: writer.partitionBy("k").json(str(tmp_path)), lambda writer: writer.insertInto(name)]:
+        with pytest.raises(PySparkException, match=f"No value found for '{mode.upper()}'"):
+            overwrite(numbers(spark, 2, 3).write.mode("overwrite").option("partitionOverwriteMode", mode))
+    assert ids(spark.read.json(str(tmp_path))) == [0, 1]
+
+
 def test_a_dynamic_overwrite_follows_a_link_above_the_partitions(spark, tmp_path):
     numbers(spark, 0, 2).write.partitionBy("k").json(str(tmp_path / "elsewhere"))
     (tmp_path / "t").mkdir()
     (tmp_path / "t/j=0").symlink_to(tmp_path / "elsewhere")
     numbers(spark, 2, 3).withColumn("j", lit(0)).write.save(str(tmp_path / "t"), "json", "overwrite", ["j", "k"], partitionOverwriteMode="dynamic")
     assert [ids(spark.read.json(str(tmp_path / name))) for name in ["t", "elsewhere"]] == [[1, 2], [1, 2]]
+
+
+@pytest.mark.parametrize("way", ["path", "link", "insert", "saveAsTable"])
+def test_an_overwrite_of_a_single_file_keeps_it_until_the_query_has_ended(spark, tmp_path, way):
+    def overwrite(rows):
+        if way == "insert":
+            rows.write.insertInto(name, overwrite=True)
+        elif way == "saveAsTable":
+            rows.write.saveAsTable(name, "json", "overwrite", path=str(file))
+        else:
+            rows.write.json(str(file), "overwrite")
+
+    name = f"single_{way}"
+    file = tmp_path / "a.json"
+    content = tmp_path / "behind.json" if way == "link" else file
+    content.write_text('{"id": 1}')
+    if way == "link":
+        file.symlink_to(content.name)
+    spark.sql(f"CREATE TABLE {name} (id BIGINT) USING json LOCATION '{file}'")
+
+    with pytest.raises(PySparkException, match="no rows"):
+        overwrite(spark.range(1).selectExpr("bigint(raise_error('no rows' || id)) id"))
+    assert (ids(spark.table(name)), set(tmp_path.iterdir())) == ([1], {file, content})
+    overwrite(spark.read.json(str(file)).selectExpr("id + 1 id") if way == "link" else spark.range(2, 3))
+    spark.catalog.refreshTable(name)
+    assert (ids(spark.table(name)), set(tmp_path.iterdir())) == ([2], {file, content})
+    assert (file / "_SUCCESS").exists() and content.is_file() == (way == "link")
+
+
+@pytest.mark.parametrize("way", ["error", "ignore", "CREATE TABLE", "CREATE TABLE IF NOT EXISTS"])
+def test_a_new_table_of_files_takes_an_empty_folder(spark, tmp_path, way):
+    name = f"new_{uuid.uuid4().hex}"
+    if way.startswith("CREATE"):
+        spark.sql(f"{way} {name} USING json LOCATION '{tmp_path}' AS SELECT id FROM range(2)")
+    else:
+        spark.range(2).write.saveAsTable(name, "json", way, path=str(tmp_path))
+    assert ids(spark.table(name)) == [0, 1]
 
 
 def test_the_next_use_of_a_table_completes_its_overwrite(spark, tmp_path):

@@ -2,6 +2,7 @@
 
 mod markers;
 mod replaced;
+mod single_file;
 mod staged;
 mod workers;
 
@@ -28,6 +29,7 @@ use serde::{Deserialize, Serialize};
 
 use self::markers::Markers;
 use self::replaced::OldFiles;
+pub use self::replaced::overwrites_dynamically;
 pub use self::staged::StagedOverwrite;
 use self::workers::{STAGED_OBJECT_BYTES_MAX, StagedObjects};
 use super::format::{Encoder, FileFormat, FileWriter, Output};
@@ -323,6 +325,13 @@ pub async fn write(
         );
     }
 
+    let input = WriteInput::new(session, rows).await?;
+    if request.mode == SaveMode::Overwrite
+        && let Some(file) = single_file::at(&location)
+    {
+        return single_file::overwrite(file, writer, input).await;
+    }
+
     let folder = Store::new(location);
     let mut old = match request.mode {
         SaveMode::Overwrite => OldFiles::list(&folder, session.conf(), request).await?,
@@ -333,7 +342,7 @@ pub async fn write(
     } else {
         Markers::among(&folder, &old.files)
     };
-    let files = writer.write_over(WriteInput::new(session, rows).await?, markers, &mut old).await?;
+    let files = writer.write_over(input, markers, &mut old).await?;
     complete(&folder, old.replaced_by(&subfolders(&files))).await
 }
 

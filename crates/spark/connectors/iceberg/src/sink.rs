@@ -16,6 +16,7 @@ use andiron_values::{Options, SparkError};
 
 pub(crate) use self::mirror::deleted_keys;
 use crate::files::settings::Settings;
+use crate::options::writing;
 use crate::{Iceberg, files, reference, write};
 
 /// The sink of one query; `request.path` is the reference.
@@ -41,7 +42,7 @@ pub(crate) async fn open(
         }
     };
     if mode == OutputMode::Complete
-        && options.get("overwrite-mode").is_some_and(|it| it.eq_ignore_ascii_case("dynamic"))
+        && options.value(writing::OVERWRITE_MODE).is_some_and(|it| it.eq_ignore_ascii_case("dynamic"))
     {
         return Err(SparkError::illegal_argument("Unsupported streaming operation: dynamic partition overwrite"));
     }

@@ -38,6 +38,7 @@ use andiron_plan::spec::{
 use andiron_plan::sql::clustering_property;
 use andiron_planner::resolved::{Resolved, refuse_streaming};
 use andiron_values::conf::machine_time_zone;
+use andiron_values::options::location::{PARTITION_OVERWRITE_MODE, PATH};
 use andiron_values::{Options, SparkError, settings};
 
 use crate::explain::{ExplainMode, explain};
@@ -118,7 +119,7 @@ async fn save(session: &ResolverSession, write: &Write) -> Result<CommandOutcome
     let mut options = Options::new(write.options.iter().cloned());
     match &write.target {
         WriteTarget::None => {}
-        WriteTarget::Path(path) => options.set("path", path),
+        WriteTarget::Path(path) => options.set(PATH.key, path),
         WriteTarget::SaveAsTable(name) => {
             return create_table::save_as_table(session, write, name, &[], false).await;
         }
@@ -159,12 +160,12 @@ async fn write_to(
         }
     }
     sink.write(session, &crate::connectors::writable(sink, rows.clone())?, request).await?;
-    request.options.get("path").map_or(Ok(()), |path| cache_command::refresh_path(session, path))
+    request.options.value(PATH).map_or(Ok(()), |path| cache_command::refresh_path(session, path))
 }
 
 async fn save_v2(session: &ResolverSession, write: &WriteV2) -> Result<CommandOutcome, SparkError> {
     let (mode, mut options) = (&write.mode, write.options.clone());
-    if options.iter().any(|(key, _)| key.eq_ignore_ascii_case("path")) {
+    if options.iter().any(|(key, _)| key.eq_ignore_ascii_case(PATH.key)) {
         session.conf().check("writeTo with a path")?;
     }
     if matches!(mode, WriteV2Mode::Create | WriteV2Mode::Replace | WriteV2Mode::CreateOrReplace)
@@ -193,7 +194,7 @@ async fn save_v2(session: &ResolverSession, write: &WriteV2) -> Result<CommandOu
         options.push(("overwriteSchema".to_owned(), "true".to_owned()));
     }
     if *mode == WriteV2Mode::OverwritePartitions {
-        options.push(("partitionOverwriteMode".to_owned(), "dynamic".to_owned()));
+        options.push((PARTITION_OVERWRITE_MODE.key.to_owned(), "dynamic".to_owned()));
     }
 
     let request = Write {

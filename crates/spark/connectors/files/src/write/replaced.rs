@@ -4,12 +4,31 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use andiron_connector_api::connector::SinkWrite;
+use andiron_plan::spec::SaveMode;
 use andiron_store::{Location, Store, local};
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
 use andiron_values::options::location;
 
 use crate::objects;
+
+/// Whether a write replaces only the partitions that get rows. An unknown mode must not delete the others.
+pub fn overwrites_dynamically(conf: &Conf, request: &SinkWrite) -> Result<bool, SparkError> {
+    if request.mode != SaveMode::Overwrite || request.partition_by.is_empty() {
+        return Ok(false);
+    }
+    let option = location::PARTITION_OVERWRITE_MODE;
+    match request.options.value(option) {
+        None => Ok(conf.overwrites_dynamically()),
+        Some(mode) if mode.eq_ignore_ascii_case("dynamic") => Ok(true),
+        Some(mode) if mode.eq_ignore_ascii_case("static") => Ok(false),
+        Some(mode) => Err(SparkError::illegal_argument(format!(
+            "No value found for '{}'. The option {} must be STATIC or DYNAMIC.",
+            mode.to_uppercase(),
+            option.key
+        ))),
+    }
+}
 
 /// The default has no files.
 #[derive(Default)]
@@ -22,12 +41,8 @@ pub(super) struct OldFiles {
 
 impl OldFiles {
     pub(super) async fn list(folder: &Store, conf: &Conf, request: &SinkWrite) -> Result<Self, SparkError> {
-        let mode = request.options.value(location::PARTITION_OVERWRITE_MODE);
-        let is_dynamic =
-            mode.map_or_else(|| conf.overwrites_dynamically(), |mode| mode.eq_ignore_ascii_case("dynamic"));
-        let dynamic_levels = if is_dynamic { request.partition_by.len() } else { 0 };
+        let dynamic_levels = if overwrites_dynamically(conf, request)? { request.partition_by.len() } else { 0 };
         let files = match folder.root() {
-            Location::Local(path) if local::is_file(path) => local::remove_file(path).map(|()| Vec::new())?,
             Location::Local(path) if !local::exists(path) => Vec::new(),
             Location::Local(path) => through_links(path, dynamic_levels).await?,
             Location::Remote(root) if root.key().is_root() && dynamic_levels == 0 => {

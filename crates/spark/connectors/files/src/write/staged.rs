@@ -8,7 +8,7 @@ use andiron_values::conf::Conf;
 use andiron_values::options::location;
 
 use super::replaced::OldFiles;
-use super::{folder_of, staging_name};
+use super::{folder_of, single_file, staging_name};
 
 pub struct StagedOverwrite {
     folder: Store,
@@ -17,14 +17,17 @@ pub struct StagedOverwrite {
 }
 
 impl StagedOverwrite {
-    /// Lists the old files, and directs the request to the subfolder.
-    pub async fn begin(conf: &Conf, request: &mut SinkWrite) -> Result<Self, SparkError> {
+    /// Lists the old files, and directs the request to the subfolder. None if the path is a file, which can have none.
+    pub async fn begin(conf: &Conf, request: &mut SinkWrite) -> Result<Option<Self>, SparkError> {
         let folder = Store::new(folder_of(conf, request)?);
+        if single_file::at(folder.root()).is_some() {
+            return Ok(None);
+        }
         let old = OldFiles::list(&folder, conf, request).await?;
         let staging = staging_name(uuid::Uuid::new_v4());
         request.options.set(location::PATH.key, folder.root().join(&staging).plain());
         request.table.is_staged = true;
-        Ok(Self { folder, staging, old })
+        Ok(Some(Self { folder, staging, old }))
     }
 
     /// Takes the result of the request. Makes its files durable, or removes them if it has failed.

@@ -11,6 +11,7 @@ use andiron_plan::types::to_json;
 use andiron_planner::resolved::{Resolved, refuse_streaming};
 use andiron_store::{Location, catalog};
 use andiron_values::datetime::now_ms;
+use andiron_values::options::location::{PARTITION_OVERWRITE_MODE, PATH};
 use andiron_values::{Options, SparkError};
 use futures::future::OptionFuture;
 
@@ -77,7 +78,7 @@ pub(crate) async fn create_table(
     let mut entry = new_entry(session, create, provider.clone(), existing).await?;
     let mut options = Options::new(create.options.iter().cloned());
     Location::check_options(&entry.location, &options, "a table")?;
-    options.set("path", &entry.location);
+    options.set(PATH.key, &entry.location);
     let request = SinkWrite {
         format: entry.provider.clone(),
         options,
@@ -96,7 +97,7 @@ pub(crate) async fn create_table(
         format.create(session, create, rows, request, path.is_none()).await?;
         entry = TableEntry::new(provider, entry.location, entry.external);
     } else {
-        entry.schema = Some(create_files(session, create, rows, &entry, &request, sink).await?);
+        entry.schema = Some(create_files(session, create, rows, &entry, request, sink).await?);
     }
     cache_command::refresh_path(session, &entry.location)?;
     if path.is_none() {
@@ -187,7 +188,8 @@ async fn like(session: &ResolverSession, create: &CreateTable, source: &NamePart
     if let Some(buckets) = table.buckets {
         (copy.bucket_by, copy.sort_columns) = (Some((buckets.columns, buckets.count)), buckets.order);
     }
-    copy.options = table.options.into_iter().filter(|(key, _)| is_same && !key.eq_ignore_ascii_case("path")).collect();
+    copy.options =
+        table.options.into_iter().filter(|(key, _)| is_same && !key.eq_ignore_ascii_case(PATH.key)).collect();
     Ok(CreateTable { schema: Some(schema), partitioning: details.partition_by, ..copy })
 }
 
@@ -236,14 +238,14 @@ async fn create_files(
     create: &CreateTable,
     rows: Option<Resolved>,
     entry: &TableEntry,
-    request: &SinkWrite,
+    request: SinkWrite,
     sink: &dyn Connector,
 ) -> Result<String, SparkError> {
     let text = |schema: &StructType| to_json(&DataType::Struct(partitions_last(schema, &create.partitioning)));
     if let Some(rows) = rows {
         check_columns(session, create, &rows.schema()?)?;
         let rows = buckets::divided(session, rows, entry.buckets.as_ref(), &entry.provider).await?;
-        write_to(session, sink, &rows, request).await?;
+        write_to(session, sink, &rows, &into_empty_folder(session, entry, request).await?).await?;
         return Ok(text(&rows.schema()?));
     }
 
@@ -266,6 +268,21 @@ async fn create_files(
     }
     // As in Spark, files do not enforce NOT NULL.
     Ok(text(&andiron_values::types::nullable_schema(&schema)))
+}
+
+/// Unlike a write to a path, that of a new table of files takes an empty folder as one that does not exist.
+async fn into_empty_folder(
+    session: &ResolverSession,
+    entry: &TableEntry,
+    mut request: SinkWrite,
+) -> Result<SinkWrite, SparkError> {
+    if matches!(request.mode, SaveMode::ErrorIfExists | SaveMode::Ignore) && entry.is_of_files(session) {
+        let folder = entry.folder(session)?;
+        if catalog::is_directory(&folder).await? && catalog::is_empty(&folder).await? {
+            request.mode = SaveMode::Append;
+        }
+    }
+    Ok(request)
 }
 
 fn requested_format(write: &Write) -> Option<String> {
@@ -335,16 +352,18 @@ async fn write_table(
     let existing =
         existing.filter(|old| !old.external || requested.is_some() || old.provider.eq_ignore_ascii_case(&provider));
     let mut options = Options::new(write.options.iter().cloned());
-    let external = options.get("path").map(str::to_owned);
+    let external = options.value(PATH).map(str::to_owned);
     let location = match (&external, &existing) {
         (Some(path), _) => path.clone(),
         (None, Some(existing)) => existing.location.clone(),
         (None, None) => tables::managed_location(session, name).await?.plain(),
     };
-    options.set("path", &location);
+    options.set(PATH.key, &location);
     match existing.as_ref().filter(|old| requested.is_none() && old.location == location) {
         // No file of the old format may stay.
-        Some(old) if !old.provider.eq_ignore_ascii_case(&provider) => options.set("partitionOverwriteMode", "static"),
+        Some(old) if !old.provider.eq_ignore_ascii_case(&provider) => {
+            options.set(PARTITION_OVERWRITE_MODE.key, "static")
+        }
         Some(old) if default_format::replaces_schema(session, write, &schema, old).await? => {
             options.set("overwriteSchema", "true");
         }
@@ -373,8 +392,9 @@ async fn write_table(
         (entry.buckets, entry.created_ms) = (buckets, Some(now_ms()));
         entry.properties = request.table.properties.clone();
         entry.partition_by = write.partitioning_columns.clone();
-        entry.options = write.options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case("path")).cloned().collect();
+        entry.options = write.options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case(PATH.key)).cloned().collect();
     }
+    let request = into_empty_folder(session, &entry, request).await?;
     Box::pin(overwrite_table::write(session, name, existing, entry, &rows, request)).await?;
     Ok(CommandOutcome::Done)
 }

@@ -8,6 +8,7 @@ use andiron_plan::types::catalog_string;
 use andiron_planner::Resolved;
 use andiron_store::Location;
 use andiron_values::lengths::as_strings;
+use andiron_values::options::location::PARTITION_OVERWRITE_MODE;
 use andiron_values::{Options, SparkError, settings};
 
 use super::table_command::{columns, details};
@@ -71,7 +72,7 @@ pub(super) async fn replaces_schema(
     table: &TableEntry,
 ) -> Result<bool, SparkError> {
     let (conf, options) = (session.conf(), Options::new(write.options.iter().cloned()));
-    let of_delta = ["overwriteSchema", "mergeSchema", "replaceWhere", "partitionOverwriteMode"];
+    let of_delta = ["overwriteSchema", "mergeSchema", "replaceWhere", PARTITION_OVERWRITE_MODE.key];
     if table.format(session).is_none()
         || conf.given(settings::DEFAULT_FORMAT).is_some()
         || conf.value(settings::DELTA_AUTO_MERGE)

@@ -9,6 +9,7 @@ use andiron_plan::spec::{
     WriteTarget,
 };
 use andiron_planner::resolved::{Resolved, refuse_streaming};
+use andiron_values::options::location::{PARTITION_OVERWRITE_MODE, PATH};
 use andiron_values::{Options, SparkError};
 
 use super::table_command::{columns, target, text_rows};
@@ -61,7 +62,7 @@ fn options_of(entry: &TableEntry, given: &[(String, String)]) -> Options {
     let mut options = Options::new(entry.options.iter().chain(given).cloned());
     // The temporary view of a database's table has no location.
     if !entry.location.is_empty() {
-        options.set("path", &entry.location);
+        options.set(PATH.key, &entry.location);
     }
     options
 }
@@ -90,9 +91,9 @@ async fn write_rows(
     let mut options = options_of(entry, &write.options);
     // Of the writes to a V2 table, only INSERT and `insertInto` follow the session's mode.
     let is_insert = matches!(write.target, WriteTarget::InsertInto(_));
-    if entry.is_plugged(session) && (is_insert || options.get("partitionOverwriteMode").is_none()) {
+    if entry.is_plugged(session) && (is_insert || !options.has(PARTITION_OVERWRITE_MODE)) {
         let is_dynamic = is_insert && session.conf().overwrites_dynamically();
-        options.set("partitionOverwriteMode", if is_dynamic { "dynamic" } else { "static" });
+        options.set(PARTITION_OVERWRITE_MODE.key, if is_dynamic { "dynamic" } else { "static" });
     }
     refuse_streaming(&rows)?;
 

@@ -18,8 +18,10 @@ pub(super) async fn write(
     mut request: SinkWrite,
 ) -> Result<(), SparkError> {
     let sink = session.connector(&new.provider, Capability::Write)?;
-    if old.is_some() && new.is_of_files(session) {
-        let overwrite = StagedOverwrite::begin(session.conf(), &mut request).await?;
+    if old.is_some()
+        && new.is_of_files(session)
+        && let Some(overwrite) = StagedOverwrite::begin(session.conf(), &mut request).await?
+    {
         let written = write_to(session, sink, rows, &request).await;
         new.replacement = Some(overwrite.prepare(written).await?);
         tables::remember(session, name, new).await?;

@@ -7,9 +7,11 @@ use andiron_catalog::partitions::{self, Partition};
 use andiron_catalog::tables::{self, TableEntry};
 use andiron_connector_api::connector::{Capability, SinkWrite};
 use andiron_files::METADATA_FOLDER;
+use andiron_files::write::overwrites_dynamically;
 use andiron_plan::spec::{Expr, Relation, RelationNode, SaveMode};
 use andiron_planner::Resolved;
 use andiron_store::{Location, SUCCESS_MARKER, catalog};
+use andiron_values::options::location::PATH;
 use andiron_values::{Exception, SparkError};
 
 use super::{cache_command, write_to};
@@ -24,9 +26,7 @@ pub(super) async fn write(
     fixed: &[(String, Option<String>)],
 ) -> Result<(), SparkError> {
     let is_whole = !fixed.is_empty() && fixed.len() == table.partition_by.len();
-    let mode = request.options.get("partitionOverwriteMode");
-    let is_dynamic =
-        mode.map_or_else(|| session.conf().overwrites_dynamically(), |mode| mode.eq_ignore_ascii_case("dynamic"));
+    let is_dynamic = overwrites_dynamically(session.conf(), &request)?;
     let replaces_all = request.mode == SaveMode::Overwrite && (is_whole || !is_dynamic);
     let is_relocated = is_relocated(session, table, fixed, is_whole)?;
     let target = Partition::named(session, table, partitions::name_of(fixed))?;
@@ -43,7 +43,7 @@ pub(super) async fn write(
         let make = |input| Relation::new(RelationNode::Project { input: Box::new(input), expressions });
         rows = session.resolved_over(rows, make).await?;
         request.partition_by.drain(..fixed.len());
-        request.options.set("path", target.location.plain());
+        request.options.set(PATH.key, target.location.plain());
     }
 
     let dropped = dropped_files(session, table).await?;

@@ -9,6 +9,7 @@ use andiron_plan::spec::{
 };
 use andiron_plan::sql::{clustering_property, name_parts};
 use andiron_planner::resolved::refuse_streaming;
+use andiron_values::options::location::{PARTITION_OVERWRITE_MODE, PATH};
 use andiron_values::{Options, SparkError, settings};
 use futures::future::OptionFuture;
 
@@ -80,7 +81,7 @@ pub(crate) async fn create(
     let rows = OptionFuture::from(create.query.as_ref().map(|query| session.resolve(query))).await.transpose()?;
     rows.as_ref().map(refuse_streaming).transpose()?;
     let rows = rows.map(|rows| crate::connectors::writable(sink, rows)).transpose()?;
-    options.set("path", &table.location);
+    options.set(PATH.key, &table.location);
     let request = SinkWrite {
         format: table.provider.clone(),
         options,
@@ -97,7 +98,7 @@ pub(crate) async fn create(
 
 fn as_select(name: &[String], mode: SaveMode, input: &Relation, options: &Options) -> CreateTable {
     let query = Some(Box::new(andiron_plan::with_stack(|| input.clone())));
-    CreateTable { query, location: options.get("path").map(str::to_owned), ..CreateTable::new(name.to_vec(), mode) }
+    CreateTable { query, location: options.value(PATH).map(str::to_owned), ..CreateTable::new(name.to_vec(), mode) }
 }
 
 fn of_writer(name: &[String], write: &Write, mode: SaveMode, options: &Options) -> Result<CreateTable, SparkError> {
@@ -146,13 +147,13 @@ pub(crate) async fn save_as_table(
 /// `save`, which creates a table only in the modes that leave an existing one alone.
 pub(crate) async fn save(session: &ResolverSession, format: &str, write: &Write, mut options: Options) -> Outcome {
     plugins::complete_options(session, format, &mut options)?;
-    let reference = options.get("path").ok_or_else(path_missing)?.to_owned();
+    let reference = options.value(PATH).ok_or_else(path_missing)?.to_owned();
     let table = TableEntry::new(format.to_lowercase(), &reference, reference.contains('/'));
     if matches!(write.mode, SaveMode::ErrorIfExists | SaveMode::Ignore) {
         let name = if table.external { vec![reference] } else { name_parts(&reference)? };
         return create(session, &table, of_writer(&name, write, write.mode, &Options::default())?, options).await;
     }
-    options.set("partitionOverwriteMode", "static");
+    options.set(PARTITION_OVERWRITE_MODE.key, "static");
     let options = options.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     write_existing(session, &table, Write { options, ..write.clone() }).await
 }

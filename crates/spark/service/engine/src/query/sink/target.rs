@@ -5,6 +5,7 @@ use andiron_catalog::plugins;
 use andiron_connector_api::connector::StreamWrite;
 use andiron_plan::spec::{CreateTable, SaveMode, StreamTarget, WriteStreamStart};
 use andiron_plan::sql::clustering_property;
+use andiron_values::options::location::PATH;
 use andiron_values::{Exception, Options, SparkError};
 
 use crate::command::{plugged, table_command};
@@ -38,7 +39,7 @@ pub(super) async fn format(session: &ResolverSession, start: &WriteStreamStart) 
 /// Sets the path of a write, and the options and partition columns of its table. Creates the table if it does not
 /// exist, so that it can be read as soon as the query has started.
 pub(super) async fn resolve(session: &ResolverSession, request: &mut StreamWrite<'_>) -> Result<(), SparkError> {
-    let location = request.options.get("path").map(str::to_owned);
+    let location = request.options.value(PATH).map(str::to_owned);
     let name = match &request.start.target {
         StreamTarget::Table(name) => name,
         target => {
