@@ -15,15 +15,30 @@ use crate::{errors::invalid_plan, errors::schema_message, execute::lower, sessio
 
 type AnalyzeResult = response::Result;
 
-/// The extension of the user context by which `andiron run` has the relation of a schema request kept. Its value lists the plan
-/// ids of earlier ones that it no longer needs, separated by spaces.
+/// The extension of the user context by which `andiron run` has the relation of a schema request keep its seeds and files.
 const KEEP: &str = "andiron/KeepRelation";
-/// The extension by which a schema request is refused if it would run a query.
+/// The extension by which a schema request keeps only names, and is refused if it would run a query.
 const RUN_NOTHING: &str = "andiron/RunNothing";
 /// The extension by which an explain request gets the number of the relation's partitions as its text.
 const COUNT_PARTITIONS: &str = "andiron/CountPartitions";
 /// The extension by which an explain request gets the text of a projection's expressions, which are not resolved.
 const EXPRESSION_TEXT: &str = "andiron/ExpressionText";
+/// The extensions of any request that list, separated by spaces, the plan ids of the relations that `andiron run` has made and
+/// dropped since its last request.
+const MADE: &str = "andiron/MadeRelations";
+const DROPPED: &str = "andiron/DroppedRelations";
+
+/// Must precede the request, which may change the state that the relations were made in.
+pub(super) fn note_relations(session: &ConnectSession, user: Option<&proto::UserContext>) {
+    for extension in user.iter().flat_map(|user| &user.extensions) {
+        let plan_ids = || Vec::from_iter(String::from_utf8_lossy(&extension.value).split(' ').flat_map(str::parse));
+        match extension.type_url.as_str() {
+            MADE => session.session.note_made(&plan_ids()),
+            DROPPED => session.session.release(&plan_ids()),
+            _ => {}
+        }
+    }
+}
 
 /// Handles one AnalyzePlan request.
 pub(super) async fn handle(
@@ -38,13 +53,10 @@ pub(super) async fn handle(
             if extension(RUN_NOTHING).is_some() && andiron_engine::runs_input(&relation) {
                 return Err(SparkError::unsupported("analyzing this relation without running its input"));
             }
-            let schema = match extension(KEEP) {
-                Some(keep) => {
-                    let released = String::from_utf8_lossy(&keep.value);
-                    released.split(' ').flat_map(str::parse).for_each(|plan_id| session.session.release(plan_id));
-                    session.session.keep(&relation).await?
-                }
-                None => session.session.analyze_schema(&relation).await?,
+            let schema = match (extension(KEEP), extension(RUN_NOTHING)) {
+                (Some(_), _) => session.session.keep(&relation).await?,
+                (_, Some(_)) => session.session.keep_names(&relation, false).await?,
+                _ => session.session.analyze_schema(&relation).await?,
             };
             AnalyzeResult::Schema(response::Schema { schema: Some(schema_message(&schema)) })
         }

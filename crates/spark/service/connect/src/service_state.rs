@@ -51,10 +51,12 @@ impl ServiceState {
     }
 
     fn session(&self, caller: &Caller<'_>) -> Result<Arc<ConnectSession>, Status> {
-        self.sessions.of(&self.engine, caller).map_err(|error| match caller.jvm_version() {
+        let session = self.sessions.of(&self.engine, caller).map_err(|error| match caller.jvm_version() {
             Some(version) => status(&jvm_errors::readable(&error, version, None), None),
             None => status(&error, None),
-        })
+        })?;
+        analyze::note_relations(&session, caller.user);
+        Ok(session)
     }
 
     fn existing(&self, caller: &Caller<'_>) -> Result<Arc<ConnectSession>, Status> {

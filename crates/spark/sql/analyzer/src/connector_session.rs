@@ -8,6 +8,7 @@ use andiron_catalog::bindings::BindingSession;
 use andiron_connector_api::connector::{ConnectorSession, Pending, StatementContext};
 use andiron_connector_api::kafka_access::{KafkaConnector, for_session};
 use andiron_plan::spec::{Expr, GroupKind, Relation, RelationNode, StructType};
+use andiron_plan::sql::Dialect;
 use andiron_planner::resolved::{BatchStream, Resolved};
 use andiron_python::UserCode;
 use andiron_values::SparkError;
@@ -16,7 +17,7 @@ use datafusion::catalog::TableProvider;
 use datafusion::execution::context::SessionContext;
 use datafusion::physical_plan::ExecutionPlan;
 
-use crate::kept::Kept;
+use crate::kept::{Kept, Lookups, TimeParsing};
 use crate::resolve;
 use crate::session::ResolverSession;
 
@@ -39,36 +40,52 @@ impl ResolverSession {
         self.resolve(relation).await?.schema()
     }
 
-    /// Returns the schema of a relation, and keeps its seeds and what its names mean for all later plans with its plan id.
-    pub fn keep<'a>(&'a self, relation: &'a Relation) -> Pending<'a, StructType> {
-        Box::pin(async move {
-            let finds_columns = match &relation.node {
-                RelationNode::ReadSource(_) | RelationNode::Parse { .. } => true,
-                RelationNode::Aggregate(aggregate) => matches!(aggregate.kind, GroupKind::Pivot { .. }),
-                _ => false,
-            };
-            let (rows, sources) = if finds_columns {
-                resolve::keyed(self, relation).await.map(|(rows, key)| (rows, key.sources))?
-            } else {
-                (self.resolve(relation).await?, Vec::new())
-            };
-            let schema = rows.schema()?;
+    /// Gives relations the state that the session has now, in all later plans with their plan ids.
+    pub fn note_made(&self, plan_ids: &[i64]) {
+        self.kept().add(plan_ids, self, self.user_code());
+    }
 
-            if let Some(plan_id) = relation.plan_id {
-                let kept = if finds_columns && !rows.is_streaming() {
-                    Kept::Rows(rows.with_seeds(&RandomState::new())?, sources)
-                } else {
-                    Kept::Names(self.snapshot(), RandomState::new())
-                };
-                self.kept().insert(plan_id, kept);
+    /// Forgets relations of [`Self::note_made`].
+    pub fn release(&self, plan_ids: &[i64]) {
+        self.kept().remove(plan_ids);
+    }
+
+    /// How the texts in a relation of [`Self::note_made`] are parsed.
+    pub fn dialect_of(&self, plan_id: i64) -> Option<Dialect> {
+        Some(self.kept().get(Some(plan_id))?.state.conf().dialect())
+    }
+
+    /// Returns the schema of a relation of [`Self::note_made`], and keeps the permanent objects that it has found.
+    pub fn keep_names<'a>(&'a self, relation: &'a Relation, has_seeds: bool) -> Pending<'a, StructType> {
+        Box::pin(async move {
+            let lookups = Arc::<Lookups>::default();
+            let schema = self.with_lookups(&lookups).analyze_schema(relation).await?;
+            if let Some(plan_id) = relation.plan_id.filter(|_| has_seeds || !lookups.is_empty()) {
+                self.kept().keep(plan_id, Kept::Names(lookups, has_seeds.then(RandomState::new)));
             }
             Ok(schema)
         })
     }
 
-    /// Forgets a relation that [`Self::keep`] has kept.
-    pub fn release(&self, plan_id: i64) {
-        self.kept().remove(plan_id);
+    /// Like [`Self::keep_names`], and keeps the relation's seeds, its files and the columns that it takes from its rows.
+    pub fn keep<'a>(&'a self, relation: &'a Relation) -> Pending<'a, StructType> {
+        let finds_columns = match &relation.node {
+            RelationNode::ReadSource(_) | RelationNode::Parse { .. } => true,
+            RelationNode::Aggregate(aggregate) => matches!(aggregate.kind, GroupKind::Pivot { .. }),
+            _ => false,
+        };
+        if !finds_columns {
+            return self.keep_names(relation, true);
+        }
+        Box::pin(async move {
+            let (rows, key) = resolve::keyed(self, relation).await?;
+            let schema = rows.schema()?;
+            if let Some(plan_id) = relation.plan_id.filter(|_| !rows.is_streaming()) {
+                let rows = Box::new(rows.with_seeds(&RandomState::new())?);
+                self.kept().keep(plan_id, Kept::Rows(rows, key.sources, TimeParsing::of(self.conf())));
+            }
+            Ok(schema)
+        })
     }
 }
 

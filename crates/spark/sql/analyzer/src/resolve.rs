@@ -15,6 +15,7 @@ mod having;
 mod hidden;
 mod input_files;
 mod joins;
+mod made;
 mod missing_values;
 mod named;
 mod nearest;
@@ -43,7 +44,6 @@ mod zip;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use andiron_catalog::bindings;
 use andiron_catalog::cache::Source;
 use andiron_connector_api::connector::{Capability, Pending};
 use andiron_functions::scalar::cast::CastRules;
@@ -67,7 +67,7 @@ use crate::expressions::{
     aggregates, aliases, calls, coerce, file_properties, generator_calls, items, metadata, operands, outer,
     python_calls, scope, udts, windows,
 };
-use crate::kept::Kept;
+use crate::kept::FrameState;
 use crate::names;
 use crate::routines::Routines;
 use crate::routines::references::References;
@@ -97,7 +97,7 @@ pub fn action<'a>(session: &'a ResolverSession, relation: &'a Relation) -> Pendi
     })
 }
 
-/// Resolves a relation whose plan is kept, and brought up to date by [`bindings::current`] whenever it runs.
+/// Resolves a relation whose plan is kept, and brought up to date by [`andiron_catalog::bindings::current`] whenever it runs.
 pub fn stored<'a>(session: &'a ResolverSession, relation: &'a Relation) -> Pending<'a, Resolved> {
     Box::pin(async move {
         Resolver::new(session)?.relation(relation, &Names { is_stored: true, ..Names::default() }, 0).await
@@ -175,9 +175,11 @@ pub(crate) struct Resolver<'a> {
     ids: ColumnIds,
     outer: Outer,
     known: Mutex<Vec<ResolvedSubquery>>,
-    frames: Mutex<HashMap<i64, Vec<String>>>,
+    frames: Arc<Mutex<HashMap<i64, Vec<String>>>>,
+    /// A state that is known to be the session's.
+    own_state: Mutex<Option<Arc<FrameState>>>,
     routines: Routines,
-    size: size::PlanSize,
+    size: Arc<size::PlanSize>,
     summaries: Arc<Summaries>,
 }
 
@@ -193,9 +195,10 @@ impl<'a> Resolver<'a> {
             ids: ColumnIds::default(),
             outer: Outer::default(),
             known: Mutex::default(),
-            frames: Mutex::default(),
+            frames: Arc::default(),
+            own_state: Mutex::default(),
             routines: Routines::default(),
-            size: size::PlanSize::default(),
+            size: Arc::default(),
             summaries: Arc::default(),
         })
     }
@@ -253,39 +256,10 @@ impl<'a> Resolver<'a> {
         names: &'b Names,
         depth: usize,
     ) -> BoxFuture<'b, Result<(Resolved, Hidden), SparkError>> {
-        match self.session.kept().get(relation.plan_id) {
-            Some(kept) => self.kept(kept, relation, names, depth),
+        match self.frame(relation) {
+            Some(frame) => self.as_made(frame, relation, names, depth),
             None => self.node(relation, names, depth),
         }
-    }
-
-    fn kept<'b>(
-        &'b self,
-        kept: Arc<Kept>,
-        relation: &'b Relation,
-        names: &'b Names,
-        depth: usize,
-    ) -> BoxFuture<'b, Result<(Resolved, Hidden), SparkError>> {
-        async move {
-            let size_before = self.size.get();
-            let (rows, hidden) = match &*kept {
-                Kept::Rows(rows, sources) => {
-                    names.sources.add(sources.clone());
-                    let rows = self.ids.import(bindings::current(self.session, rows, names.is_stored).await?)?;
-                    (self.distinct_from_outer(rows)?, Hidden::default())
-                }
-                Kept::Names(snapshot, seeds) => {
-                    let session = self.session.with_names(snapshot.with_settings(&snapshot.conf().settings()));
-                    let resolver =
-                        Resolver { ids: self.ids.clone(), outer: self.outer.clone(), ..Resolver::new(&session)? };
-                    let (rows, hidden) = resolver.node(relation, names, depth).await?;
-                    (rows.with_seeds(seeds)?, hidden)
-                }
-            };
-            self.recount(size_before, &rows.plan)?;
-            Ok((rows, hidden))
-        }
-        .boxed()
     }
 
     fn node<'b>(
@@ -426,7 +400,7 @@ impl<'a> Resolver<'a> {
             Node::LocalRelation(local) => self.sliced_rows(self.local(local)?, names.slices),
             Node::CachedRemoteRelation { relation_id } => {
                 names.sources.add([Source::Remembered(relation_id.clone())]);
-                let rows = self.session.catalog().remembered(relation_id).ok_or_else(|| {
+                let rows = self.session.remembered(relation_id).ok_or_else(|| {
                     let message =
                         format!("No DataFrame with id {relation_id} is found in the session {}", self.session.id());
                     SparkError::plain(Exception::InvalidPlan, message)

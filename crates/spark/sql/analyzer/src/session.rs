@@ -7,7 +7,7 @@ use andiron_catalog::{CatalogSession, SharedState};
 use andiron_codecs::registry::RegistryClients;
 use andiron_connector_api::connector::{Capability, Connector, Pending, StatementContext};
 use andiron_connector_api::formats::python::Python;
-use andiron_plan::spec::{CatalogOperation, Relation};
+use andiron_plan::spec::{CatalogOperation, PythonUdf, Relation};
 use andiron_planner::read_set::ReadSet;
 use andiron_planner::resolved::{BatchStream, Resolved};
 use andiron_python::UserCode;
@@ -16,7 +16,7 @@ use andiron_values::{SparkError, settings};
 use datafusion::execution::context::SessionContext;
 use datafusion::physical_plan::ExecutionPlan;
 
-use crate::kept::KeptRelations;
+use crate::kept::{Frame, FrameState, Kept, KeptRelations, Lookups};
 
 /// Runs plans. Some relations need that while they are resolved: a pivot without values, `show`, a recursive query.
 pub trait PlanRunner: Send + Sync {
@@ -49,6 +49,9 @@ pub struct ResolverSession {
     names: Arc<CatalogSession>,
     statement: StatementContext,
     kept: Arc<KeptRelations>,
+    /// Within a DataFrame: the state of its making, which `names` is made of, and the names of the action.
+    made: Option<(Arc<FrameState>, Arc<CatalogSession>)>,
+    lookups: Option<Arc<Lookups>>,
     user_code: UserCode,
     registry_clients: Arc<RegistryClients>,
     runner: Arc<dyn PlanRunner>,
@@ -68,6 +71,8 @@ impl ResolverSession {
             names: Arc::new(CatalogSession::new(shared)),
             statement: StatementContext::default(),
             kept: Arc::default(),
+            made: None,
+            lookups: None,
             user_code,
             registry_clients: Arc::default(),
             runner,
@@ -76,7 +81,8 @@ impl ResolverSession {
 
     /// Copies settings and catalog for another session of the same user.
     pub fn cloned_as(&self, id: &str, runner: Arc<dyn PlanRunner>) -> Self {
-        Self { id: id.to_owned(), runner, ..self.with_names(self.names.copied()) }
+        let kept = Arc::new(self.kept.for_copy());
+        Self { id: id.to_owned(), runner, kept, ..self.with_names(self.names.copied()) }
     }
 
     /// The same session with fixed settings, which later changes by the client do not affect.
@@ -84,8 +90,54 @@ impl ResolverSession {
         self.with_names(self.names.with_settings(settings))
     }
 
-    pub(crate) fn with_names(&self, names: CatalogSession) -> Self {
+    fn with_names(&self, names: CatalogSession) -> Self {
         Self { names: Arc::new(names), ..self.clone() }
+    }
+
+    /// The same session as a DataFrame sees it.
+    pub(crate) fn as_of(&self, frame: &Frame) -> Self {
+        let action = Arc::clone(self.made.as_ref().map_or(&self.names, |(_, action)| action));
+        let names = frame.state.names(action.conf());
+        let lookups = match frame.kept.as_deref() {
+            Some(Kept::Names(lookups, _)) => Some(Arc::clone(lookups)),
+            _ => None,
+        };
+        Self { made: Some((Arc::clone(&frame.state), action)), lookups, ..self.with_names(names) }
+    }
+
+    pub(crate) fn is_in(&self, state: &Arc<FrameState>) -> bool {
+        match &self.made {
+            Some((own, _)) => Arc::ptr_eq(own, state),
+            None => state.is_that_of(self, &self.user_code),
+        }
+    }
+
+    /// The session as it is now, also within a DataFrame that was made earlier.
+    pub(crate) fn at_action(&self) -> &CatalogSession {
+        self.made.as_ref().map_or(&self.names, |(_, action)| action)
+    }
+
+    /// The same session, in which permanent objects stay as they are first found.
+    pub(crate) fn with_lookups(&self, lookups: &Arc<Lookups>) -> Self {
+        Self { lookups: Some(Arc::clone(lookups)), ..self.clone() }
+    }
+
+    pub(crate) fn lookups(&self) -> Option<&Lookups> {
+        self.lookups.as_deref()
+    }
+
+    /// A micro-batch or a checkpoint. The state of a DataFrame has none, or it would keep their rows.
+    pub(crate) fn remembered(&self, relation_id: &str) -> Option<Resolved> {
+        self.catalog().remembered(relation_id).or_else(|| self.at_action().catalog().remembered(relation_id))
+    }
+
+    /// A registered function of Python. `name` is in lower case.
+    pub(crate) fn python_function(&self, name: &str, is_table: bool) -> Option<PythonUdf> {
+        match &self.made {
+            Some((state, _)) => state.function(name, is_table),
+            None if is_table => self.user_code.table_function(name),
+            None => self.user_code.function(name),
+        }
     }
 
     /// The same session while it runs one statement.

@@ -61,6 +61,12 @@ impl<T> Temporary<T> {
         self.0.read().is_empty()
     }
 
+    /// Whether one is a copy of the other, and neither has changed since.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        let address = |(name, value): (&String, &Arc<T>)| (name.clone(), Arc::as_ptr(value));
+        self.0.read().iter().map(address).eq(other.0.read().iter().map(address))
+    }
+
     /// The sorted names.
     pub fn names(&self) -> Vec<String> {
         self.0.read().keys().cloned().collect()

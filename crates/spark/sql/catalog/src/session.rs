@@ -12,7 +12,7 @@ use andiron_values::{Options, SparkError, settings};
 use parking_lot::RwLock;
 
 use crate::cache::Cache;
-use crate::temporary::{Catalog, TemporaryView, Views};
+use crate::temporary::{Catalog, TemporaryView, Views, are_same};
 
 /// State that all sessions of an engine share.
 pub struct SharedState {
@@ -35,7 +35,7 @@ pub struct CatalogSession {
     conf: Conf,
     catalog: Arc<Catalog>,
     /// The global views of a snapshot.
-    global_views: Option<Arc<HashMap<String, TemporaryView>>>,
+    global_views: Option<Arc<HashMap<String, Arc<TemporaryView>>>>,
     shared: Arc<SharedState>,
 }
 
@@ -58,14 +58,29 @@ impl CatalogSession {
         Self { conf: self.conf.clone(), catalog, global_views: None, shared: Arc::clone(&self.shared) }
     }
 
-    /// A copy whose global views do not change either.
+    /// A copy whose global views do not change either. It has no remembered relations.
     pub fn snapshot(&self) -> Self {
-        Self { global_views: Some(Arc::new(self.shared.global_views.read().clone())), ..self.copied() }
+        Self {
+            conf: self.conf.clone(),
+            catalog: Arc::new(self.catalog.snapshot()),
+            global_views: Some(Arc::new(self.shared.global_views.read().clone())),
+            shared: Arc::clone(&self.shared),
+        }
+    }
+
+    /// Whether this is a snapshot of a session whose current database, temporary objects and variables are still the same.
+    pub fn has_names_of(&self, session: &Self) -> bool {
+        self.global_views.as_ref().is_some_and(|views| are_same(views, &self.shared.global_views.read()))
+            && self.catalog.has_names_of(&session.catalog)
     }
 
     /// The same catalog with fixed settings.
     pub fn with_settings(&self, settings: &Settings) -> Self {
-        let conf = self.conf.with_settings(settings);
+        self.with_conf(self.conf.with_settings(settings))
+    }
+
+    /// The same catalog with other settings.
+    pub fn with_conf(&self, conf: Conf) -> Self {
         Self {
             conf,
             catalog: Arc::clone(&self.catalog),
@@ -88,10 +103,11 @@ impl CatalogSession {
 
     /// `name` is in lower case.
     pub(crate) fn global_view(&self, name: &str) -> Option<TemporaryView> {
-        match &self.global_views {
+        let view = match &self.global_views {
             Some(views) => views.get(name).cloned(),
             None => self.shared.global_views.read().get(name).cloned(),
-        }
+        };
+        view.map(Arc::unwrap_or_clone)
     }
 
     pub fn shared(&self) -> &SharedState {

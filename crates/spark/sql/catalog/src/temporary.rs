@@ -29,8 +29,8 @@ pub struct TemporaryView {
     pub id: ViewId,
 }
 
-/// Temporary views by their names in lower case.
-pub(crate) type Views = RwLock<HashMap<String, TemporaryView>>;
+/// Temporary views by their names in lower case. Snapshots of a session share them.
+pub(crate) type Views = RwLock<HashMap<String, Arc<TemporaryView>>>;
 
 /// A view in SQL, with the context of its creation.
 #[derive(Debug, Clone)]
@@ -122,6 +122,19 @@ impl Catalog {
         self.database.read().clone().unwrap_or_else(|| DEFAULT_DATABASE.to_owned())
     }
 
+    /// A copy without the remembered relations.
+    pub(crate) fn snapshot(&self) -> Self {
+        Self { remembered: RwLock::default(), ..self.clone() }
+    }
+
+    /// Whether names mean the same in both.
+    pub(crate) fn has_names_of(&self, other: &Self) -> bool {
+        self.database() == other.database()
+            && self.functions.is_same(&other.functions)
+            && self.variables.is_same(&other.variables)
+            && are_same(&self.views.read(), &other.views.read())
+    }
+
     /// Whether names resolve as in a new session.
     pub fn is_initial(&self) -> bool {
         self.functions.is_empty()
@@ -170,8 +183,8 @@ impl Catalog {
             return Err(view_exists(name));
         }
         check_capacity(&views, &name.to_lowercase())?;
-        if let Some(old) = views.insert(name.to_lowercase(), view) {
-            self.cache.replace_view(old.id, Some(&id));
+        if let Some(old) = views.insert(name.to_lowercase(), Arc::new(view)) {
+            self.cache.replace_view(old.id.clone(), Some(&id));
         }
         Ok(())
     }
@@ -183,7 +196,7 @@ impl Catalog {
 
     pub(crate) fn drop_from(&self, views: &Views, name: &str) -> bool {
         let old = views.write().remove(&name.to_lowercase());
-        old.map(|old| self.cache.replace_view(old.id, None)).is_some()
+        old.map(|old| self.cache.replace_view(old.id.clone(), None)).is_some()
     }
 
     /// The plan that a view was created with. The name is case-insensitive.
@@ -192,7 +205,7 @@ impl Catalog {
     }
 
     pub(crate) fn temporary_view(&self, name: &str) -> Option<TemporaryView> {
-        self.views.read().get(&name.to_lowercase()).cloned()
+        self.views.read().get(&name.to_lowercase()).map(|view| TemporaryView::clone(view))
     }
 
     /// The names of all views, sorted.
@@ -219,6 +232,10 @@ impl Catalog {
     pub fn remembered(&self, relation_id: &str) -> Option<Resolved> {
         self.remembered.read().get(relation_id).cloned()
     }
+}
+
+pub(crate) fn are_same(one: &HashMap<String, Arc<TemporaryView>>, other: &HashMap<String, Arc<TemporaryView>>) -> bool {
+    one.len() == other.len() && one.iter().all(|(name, view)| other.get(name).is_some_and(|it| Arc::ptr_eq(view, it)))
 }
 
 fn check_capacity<T>(map: &HashMap<String, T>, name: &str) -> Result<(), SparkError> {

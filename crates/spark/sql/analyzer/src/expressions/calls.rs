@@ -103,7 +103,7 @@ impl Scope<'_> {
             return Ok(value);
         }
         let lower = call.name.to_lowercase();
-        if let Some(udf) = self.user_code.function(&lower) {
+        if let Some(udf) = self.session.python_function(&lower, false) {
             if call.is_distinct || call.filter.is_some() {
                 return Err(super::aggregates::unsupported_syntax(&call.name, "DISTINCT or FILTER"));
             }

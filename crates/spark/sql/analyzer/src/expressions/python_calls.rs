@@ -8,7 +8,7 @@ use andiron_planner::column_ids::ColumnIds;
 use andiron_planner::plans::projected;
 use andiron_planner::python::PythonMap;
 use andiron_planner::streaming::plan_of;
-use andiron_python::{Argument, PythonFunction, UserCode};
+use andiron_python::{Argument, PythonFunction};
 use andiron_traversal::Traverse as _;
 use andiron_values::{SparkError, types};
 use arrow::datatypes::{Field, Fields};
@@ -19,6 +19,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use super::scope::{Typed, column};
 use super::walk::parts;
 use crate::rewrites::decorrelate;
+use crate::session::ResolverSession;
 
 /// The arguments of a call with their values.
 pub type Values = Vec<(Argument, Typed)>;
@@ -53,19 +54,19 @@ pub fn as_table(argument: &spec::Expr) -> Option<(SubqueryRef, TablePartitioning
 }
 
 /// The function with its arguments, if an expression is the call of a Python function, inline or registered.
-pub(super) fn as_call(user_code: &UserCode, expr: &spec::Expr) -> Option<PythonUdf> {
+pub(super) fn as_call(session: &ResolverSession, expr: &spec::Expr) -> Option<PythonUdf> {
     match expr {
         spec::Expr::PythonUdf(udf) => Some(PythonUdf::clone(udf)),
         spec::Expr::Function(call) => {
-            let udf = user_code.function(&call.name.to_lowercase())?;
+            let udf = session.python_function(&call.name.to_lowercase(), false)?;
             Some(PythonUdf { arguments: call.arguments.clone(), ..udf })
         }
         _ => None,
     }
 }
 
-pub fn as_aggregate(user_code: &UserCode, expr: &spec::Expr) -> Option<PythonUdf> {
-    as_call(user_code, expr).filter(PythonUdf::is_aggregate)
+pub fn as_aggregate(session: &ResolverSession, expr: &spec::Expr) -> Option<PythonUdf> {
+    as_call(session, expr).filter(PythonUdf::is_aggregate)
 }
 
 /// Whether an expression has a part of some kind, other than as the function of a window.
@@ -74,8 +75,8 @@ pub fn has_part(expr: &spec::Expr, is_kind: &dyn Fn(&spec::Expr) -> bool) -> boo
     is_kind(expr) || children.into_iter().any(|part| has_part(part, is_kind))
 }
 
-pub fn has_python_aggregate(user_code: &UserCode, expr: &spec::Expr) -> bool {
-    has_part(expr, &|part| as_aggregate(user_code, part).is_some())
+pub fn has_python_aggregate(session: &ResolverSession, expr: &spec::Expr) -> bool {
+    has_part(expr, &|part| as_aggregate(session, part).is_some())
 }
 
 /// Computes the calls that append a column above a plan, and replaces them with their columns.

@@ -5,7 +5,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 pub use super::names::HIDDEN;
-use andiron_catalog::CatalogSession;
 use andiron_codecs::registry::RegistryClients;
 use andiron_functions::scalar::cast::CastRules;
 use andiron_functions::scalar::kernels::KernelId;
@@ -29,6 +28,7 @@ use super::coerce::sql_name;
 use super::outer::{Outer, ResolvedSubquery};
 use crate::rewrites::decorrelate::arguments::has_subquery;
 use crate::rewrites::equivalence::is_same;
+use crate::session::ResolverSession;
 
 /// Whether a column is not hidden.
 pub fn is_visible(column: &OutputColumn) -> bool {
@@ -178,7 +178,7 @@ pub struct Variable {
 
 /// The context in which an expression is resolved.
 pub struct Scope<'a> {
-    pub session: &'a CatalogSession,
+    pub session: &'a ResolverSession,
     pub user: &'a str,
     pub user_code: &'a UserCode,
     pub registry_clients: &'a RegistryClients,

@@ -112,7 +112,7 @@ impl Scope<'_> {
                 function.map(|function| format!("{}()", function.replace("session_", "current_")))
             }
             Expr::PythonUdf(udf) => Some(self.python_name(&udf.name, &udf.arguments)),
-            Expr::Function(call) => match self.user_code.function(&call.name.to_lowercase()) {
+            Expr::Function(call) => match self.session.python_function(&call.name.to_lowercase(), false) {
                 Some(udf) => Some(self.python_name(&udf.name, &call.arguments)),
                 None => self.rewritten_name(call).or_else(|| self.call_name(call)),
             },

@@ -108,7 +108,7 @@ impl Scope<'_> {
             Expr::PythonUdf(udf) if udf.is_table_function() => Some(SparkType::array(udf.output_type.clone()?, false)),
             Expr::PythonUdf(udf) => udf.output_type.clone(),
             Expr::Plugged { kernel, .. } => Some(SharedKernel::of(kernel).ok()?.0.returns()),
-            Expr::Function(call) if let Some(udf) = self.user_code.function(&call.name.to_lowercase()) => {
+            Expr::Function(call) if let Some(udf) = self.session.python_function(&call.name.to_lowercase(), false) => {
                 udf.output_type
             }
             Expr::Function(call) if call.name == "array_to_vector" => Some(linalg::vector_type()),

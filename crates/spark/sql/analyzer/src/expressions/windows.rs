@@ -243,7 +243,7 @@ impl Scope<'_> {
             let message = format!("Expression \"{sql}\" not supported within a window function.");
             SparkError::analysis("UNSUPPORTED_EXPR_FOR_WINDOW", "42P20", message)
         };
-        if let Some(udf) = super::python_calls::as_aggregate(self.user_code, &window.function) {
+        if let Some(udf) = super::python_calls::as_aggregate(self.session, &window.function) {
             return self.python_over(&udf, window);
         }
         let spec::Expr::Function(call) = &window.function else { return Err(unsupported()) };

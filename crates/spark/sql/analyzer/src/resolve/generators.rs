@@ -29,7 +29,7 @@ impl Resolver<'_> {
     /// Converts a function in FROM to a generator call, if it is a generator or a registered `udtf`.
     pub(super) fn generator_call(&self, name: &str, arguments: &[spec::Expr]) -> Option<spec::Expr> {
         let arguments = arguments.to_vec();
-        match self.session.user_code().table_function(name) {
+        match self.session.python_function(name, true) {
             Some(udtf) => Some(spec::Expr::function(
                 "inline",
                 vec![spec::Expr::PythonUdf(Box::new(spec::PythonUdf { arguments, ..udtf }))],

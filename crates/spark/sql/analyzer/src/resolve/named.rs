@@ -123,7 +123,7 @@ impl Resolver<'_> {
             return Ok(aliased(self.planned_rows(table, is_streaming)?, &full_name, &[]));
         }
         names.sources.add(parts.map(Source::Table));
-        if let Some(view) = views::stored(self.session, &qualified).await? {
+        if let Some(view) = self.stored_view(&qualified).await? {
             check_no_time_travel(name, options)?;
             if is_streaming {
                 let message = format!(
@@ -164,7 +164,8 @@ impl Resolver<'_> {
                 let message = "The location name cannot be empty string, but `` was given.";
                 return Err(SparkError::analysis("INVALID_EMPTY_LOCATION", "42K05", message).with("location", ""));
             }
-            return self.read(request(format, path, &[], None), None, is_streaming, names).await;
+            let rows = self.read(request(format, path, &[], None), None, is_streaming, names).await?;
+            return self.in_first_columns(name, options, rows);
         }
 
         let table = tables::get(self.session, &qualified).await?;
@@ -184,7 +185,8 @@ impl Resolver<'_> {
         {
             request.options.set(OPTIONAL_PATH, "true");
         }
-        Ok(aliased(self.read(request, Some(table), is_streaming, names).await?, &full_name, &[]))
+        let rows = self.read(request, Some(table), is_streaming, names).await?;
+        Ok(aliased(self.in_first_columns(&qualified, options, rows)?, &full_name, &[]))
     }
 
     /// The name by which a table is looked up, and the one that qualifies its columns.

@@ -52,10 +52,8 @@ impl Resolver<'_> {
     }
 
     fn is_grouped(&self, list: &[spec::Expr]) -> bool {
-        list.iter().any(|e| {
-            super::aggregates::has_aggregate(e)
-                || super::python_calls::has_python_aggregate(self.session.user_code(), e)
-        })
+        list.iter()
+            .any(|e| super::aggregates::has_aggregate(e) || super::python_calls::has_python_aggregate(self.session, e))
     }
 
     /// Resolves a select list with lateral column aliases: an element may refer to an earlier alias, unless an input

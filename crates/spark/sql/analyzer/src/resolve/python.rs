@@ -249,7 +249,7 @@ impl Resolver<'_> {
 
     /// Adds the quoted names of the aggregate functions in Python that an expression calls, each once.
     fn add_python_aggregates(&self, expr: &spec::Expr, names: &mut Vec<String>) {
-        let name = as_aggregate(self.session.user_code(), expr).map(|udf| andiron_values::error::quote_name(&udf.name));
+        let name = as_aggregate(self.session, expr).map(|udf| andiron_values::error::quote_name(&udf.name));
         names.extend(name.filter(|name| !names.contains(name)));
         parts(expr).into_iter().for_each(|part| self.add_python_aggregates(part, names));
     }
@@ -260,13 +260,13 @@ impl Resolver<'_> {
         input: &Resolved,
         aggregate: &spec::Aggregate,
     ) -> Result<(), SparkError> {
-        if !aggregate.aggregates.iter().any(|expr| has_python_aggregate(self.session.user_code(), expr)) {
+        if !aggregate.aggregates.iter().any(|expr| has_python_aggregate(self.session, expr)) {
             return Ok(());
         }
 
         let is_built_in = |part: &spec::Expr| {
             matches!(part, spec::Expr::Function(call) if is_aggregate(&call.name))
-                && as_aggregate(self.session.user_code(), part).is_none()
+                && as_aggregate(self.session, part).is_none()
         };
         if aggregate.aggregates.iter().any(|expr| has_part(expr, &is_built_in)) {
             let mut names = Vec::new();

@@ -21,7 +21,6 @@ use super::{Names, Resolver, size};
 use crate::rewrites::decorrelate::arguments::{self};
 use crate::routines::body::{self, Body, Output};
 use crate::routines::limits::EXPANDED_FUNCTION_NODES_MAX;
-use crate::routines::lookup;
 use crate::routines::references::References;
 use crate::session::ResolverSession;
 
@@ -41,13 +40,11 @@ impl Resolver<'_> {
     /// Finds the variables and resolves the functions that names may refer to.
     pub(super) async fn bind(&self, found: References<'_>, names: &Names, depth: usize) -> Result<(), SparkError> {
         let owner = names.view.as_ref().map(ViewContext::owner);
-        let code = self.session.user_code();
         names.sources.add(self.routines.add_variables(self.session, &found.attributes, owner));
         for (name, is_table) in found.calls {
             if self.routines.function(name, is_table).is_none() && !self.is_built_in(name, is_table) {
                 let name = name.to_lowercase();
-                let is_python = if is_table { code.table_function(&name) } else { code.function(&name) }.is_some();
-                if let Some(function) = lookup::function(self.session, (&name, is_table), is_python, owner).await? {
+                if let Some(function) = self.sql_function(&name, is_table, owner).await? {
                     self.routines.add_function(&name, self.body(function, false, names, depth).await?);
                 }
             }

@@ -127,7 +127,7 @@ impl Resolver<'_> {
             *expr = with_parts_changed(expr, &needs_column, &as_column);
         }
 
-        match self.over_input(&extended.node, rows, hidden, names, depth).await {
+        match self.again_over(&extended, rows, hidden, names, depth).await {
             Ok((mut rows, _)) => {
                 super::frame_columns::add_plan_id(&mut rows, extended.plan_id);
                 rows.columns.iter_mut().skip(input.columns.len()).for_each(|c| c.qualifiers.push(HIDDEN.to_owned()));

@@ -187,6 +187,6 @@ pub async fn rename(session: &CatalogSession, from: &[String], to: &[String]) ->
         return Err(tables::exists(to));
     }
     all.remove(&old.to_lowercase());
-    all.insert(new.to_lowercase(), view);
+    all.insert(new.to_lowercase(), Arc::new(view));
     Ok(())
 }

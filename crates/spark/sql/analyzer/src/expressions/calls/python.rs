@@ -52,7 +52,7 @@ impl Scope<'_> {
             }
         };
         let inner = |arguments: &[spec::Expr]| match arguments {
-            [only] => as_call(self.user_code, only).filter(|inner| inner.eval_type == udf.eval_type),
+            [only] => as_call(self.session, only).filter(|inner| inner.eval_type == udf.eval_type),
             _ => None,
         };
         let chain = Vec::from_iter(std::iter::successors(inner(arguments), |outer| inner(&outer.arguments)));

@@ -40,13 +40,18 @@ pub(super) const RULES: &[Rule] = &[
         Ok(Typed::text(&format!("{}.{}.0 andiron", version.major, version.minor)))
     }),
     rule(&["user", "current_user", "session_user"], 0..=0, |scope, _| Ok(Typed::text(scope.user))),
-    rule(&["current_database"], 0..=0, |scope, _| Ok(Typed::text(&plugins::current_database(scope.session))))
-        .aliases(&["current_schema"])
-        .spelling(Spelling::Always("current_schema")),
+    rule(&["current_database"], 0..=0, |scope, _| {
+        Ok(Typed::text(&plugins::current_database(scope.session.at_action())))
+    })
+    .aliases(&["current_schema"])
+    .spelling(Spelling::Always("current_schema")),
     rule(&["current_path"], 0..=0, |scope, _| {
-        Ok(Typed::text(&format!("system.builtin,system.session,{}", plugins::current(scope.session).join("."))))
+        Ok(Typed::text(&format!(
+            "system.builtin,system.session,{}",
+            plugins::current(scope.session.at_action()).join(".")
+        )))
     }),
-    rule(&["current_catalog"], 0..=0, |scope, _| Ok(Typed::text(&plugins::current_catalog(scope.session)))),
+    rule(&["current_catalog"], 0..=0, |scope, _| Ok(Typed::text(&plugins::current_catalog(scope.session.at_action())))),
 ];
 
 fn check_concat(call: &dyn WrittenCall) -> Checked {

@@ -25,7 +25,7 @@ pub(super) const RULES: &[Rule] = &[
     rule(&["current_date"], 0..=0, |scope, _| scope.cast(now(), &DataType::Date32))
         .aliases(&["curdate"])
         .spelling(Spelling::Always("current_date")),
-    rule(&["current_timezone"], 0..=0, |scope, _| Ok(Typed::text(&scope.session.conf().time_zone_name()))),
+    rule(&["current_timezone"], 0..=0, |scope, _| Ok(Typed::text(&scope.session.at_action().conf().time_zone_name()))),
     rule(&["unix_timestamp"], 0..=2, unix_timestamp)
         .defaults_from(1, &[DefaultArg::Text("yyyy-MM-dd HH:mm:ss")])
         .restriction(check_unix_timestamp)
