@@ -2,6 +2,7 @@
 from __future__ import annotations
 
 import importlib
+import json
 import os
 import sys
 from types import ModuleType
@@ -19,8 +20,9 @@ def adapt(_: ModuleType) -> None:
     from pyspark.sql.connect import dataframe
     from pyspark.sql.connect.streaming import readwriter as streaming
 
-    from andiron_run import analysis, arguments, calls, classes, context, exceptions, instantiated, jvm, rdd, session, values
+    from andiron_run import analysis, arguments, calls, classes, context, exceptions, instantiated, jvm, probes, rdd, session, tasks, values
 
+    probes.check()
     session.adapt()
     instantiated.adapt()
     jvm.adapt()
@@ -41,6 +43,7 @@ def adapt(_: ModuleType) -> None:
     exceptions.adapt()
     values.adapt()
     calls.adapt()
+    tasks.adapt()
 
     frame = dataframe.DataFrame
     if hasattr(frame, "_check_same_session"):
@@ -52,6 +55,7 @@ def adapt(_: ModuleType) -> None:
     frame.foreachPartition = lambda self, f: self.rdd.foreachPartition(f)
 
     around(streaming.DataStreamWriter, "foreachBatch")(foreach_batch_here)
+    around(streaming.DataStreamWriter, "start toTable")(tasks.note_query_id)
     if IS_3:
         from andiron_run import v3_5
 
@@ -70,11 +74,23 @@ def adapt_ml(_: ModuleType) -> None:
     def load_metadata(path: str, *arguments: Any, **keywords: Any) -> Any:
         """The client parses it, and would not name the file."""
         try:
-            return original(path, *arguments, **keywords)
+            metadata = original(path, *arguments, **keywords)
+            return as_of_python(metadata) if sys.modules["pyspark"].__version__ < "4.1" else metadata
         except (KeyError, TypeError, ValueError) as error:
             raise ValueError(f"The saved model is damaged: {path}/metadata has no line of JSON that describes a stage") from error
 
     reader.loadMetadata = staticmethod(load_metadata)
+
+
+def as_of_python(metadata: dict[str, Any]) -> dict[str, Any]:
+    """Before PySpark 4.1 the readers load pipelines and tunings stage by stage only if Python has saved them, and else in the JVM."""
+    if not (metadata["class"].startswith("pyspark") and metadata["sparkVersion"].startswith("3.")):
+        for param in (param for params in metadata["paramMap"].get("estimatorParamMaps", []) for param in params):
+            param["isJson"] = param.get("isJson") not in (False, "false")
+            param["value"] = json.loads(param["value"]) if param["isJson"] else param["value"].strip('"')
+    if "stageUids" in metadata["paramMap"]:
+        metadata["paramMap"]["language"] = "Python"
+    return metadata | {"class": metadata["class"].replace("org.apache.spark", "pyspark")}
 
 
 def import_connect() -> None:
@@ -119,5 +135,8 @@ def foreach_batch_here(original: Method, self: Any, func: Callable[[Any, int], A
     """`foreachBatch` whose function runs in the program."""
     from andiron_run.foreach_batch import in_program
     from andiron_run.session import is_own
+    from andiron_run.tasks import in_batches
 
-    return original(self, in_program(self._session, func) if is_own(self._session) else func)
+    if not is_own(self._session):
+        return original(self, func)
+    return original(self, in_program(self._session, in_batches(func, vars(self).setdefault("_query_ids", []))))

@@ -1,11 +1,11 @@
-"""A DataFrame is analyzed when it is made, as in a local Spark: mistakes raise at once, its names keep their meaning, and its seeds stay."""
+"""A DataFrame is analyzed when it is made, as in a local Spark: mistakes raise at once, and it keeps its seeds and its session's state."""
 from __future__ import annotations
 
 import inspect
 import re
-import sys
 import threading
 import weakref
+from collections.abc import Iterator
 from functools import wraps
 from typing import Any
 
@@ -14,10 +14,12 @@ from pyspark.sql.connect import column, dataframe, expressions, group, plan, rea
 from pyspark.sql.connect.client import SparkConnectClient
 from pyspark.sql.connect.streaming import readwriter as streaming
 
-from andiron_run.patching import Method, around, module_of
+from andiron_run.patching import Method, around
+from andiron_run.probes import callers, module_of
 
 # The extensions of a request; see crates/spark/service/connect/src/analyze.rs.
 KEEP, RUN_NOTHING, COUNT_PARTITIONS = "andiron/KeepRelation", "andiron/RunNothing", "andiron/CountPartitions"
+MADE, DROPPED = "andiron/MadeRelations", "andiron/DroppedRelations"
 SEEDED_FUNCTIONS = "spark.andiron.seededFunctions"
 # Each analysis sends the whole plan. A larger one is analyzed only by its actions.
 NODES_MAX, BYTES_MAX = 50, 1 << 20
@@ -26,17 +28,35 @@ MAKE_FRAMES = (dataframe.DataFrame, dataframe.DataFrameNaFunctions, dataframe.Da
 
 
 class Request(threading.local):
-    """The name and value of the extension for this thread's next request."""
+    """The extension for this thread's next request."""
 
-    extension: tuple[str, str] | None = None
+    extension: str | None = None
+
+
+class Relations:
+    """The plan ids that a client's next request tells of. That request may change the state which they keep."""
+
+    def __init__(self) -> None:
+        self.lists: dict[str, list[int]] = {MADE: [], DROPPED: []}
+        self.lock = threading.Lock()
+
+    def add(self, node: Any) -> None:
+        self.lists[MADE].append(node._plan_id)
+        weakref.finalize(node, self.lists[DROPPED].append, node._plan_id)
+
+    def take(self) -> list[tuple[str, str]]:
+        # A finalizer may run on any thread at any time, so lists are appended to without the lock.
+        with self.lock:
+            return [(name, " ".join(str(ids.pop()) for _ in range(len(ids)))) for name, ids in self.lists.items() if ids]
 
 
 request = Request()
+SUBQUERY = re.compile(r"\b(select|table|from)\b", re.IGNORECASE)
 # Spark Connect does not mark the columns of an outer query, so after the first `Column.outer()` any unknown column may be one.
 has_outer_columns = False
 
 
-def ask(client: Any, extension: tuple[str, str], **arguments: Any) -> Any:
+def ask(client: Any, extension: str, **arguments: Any) -> Any:
     request.extension = extension
     try:
         return client._analyze(**arguments)
@@ -51,7 +71,7 @@ def partition_count(frame: Any) -> int | None:
     if not is_own(frame._session):
         return None
     client = frame._session.client
-    answer = ask(client, (COUNT_PARTITIONS, ""), method="explain", plan=frame._plan.to_proto(client), explain_mode="simple").explain_string
+    answer = ask(client, COUNT_PARTITIONS, method="explain", plan=frame._plan.to_proto(client), explain_mode="simple").explain_string
     return int(answer) if answer.isdigit() else None
 
 
@@ -82,36 +102,38 @@ def binds_names(node: Any) -> bool:
     return finds_values or type(node).__name__ == "Parse" or isinstance(node, (plan.DataSource, plan.Read, plan.CachedRelation))
 
 
-def is_random(node: Any, spark: Any) -> bool:
-    """Whether a node itself may draw random values."""
+def texts(node: Any) -> Iterator[str]:
+    """The SQL texts of a node's own expressions, and the beginnings of their calls."""
     parts = list(vars(node).values())
     while parts:
         part = parts.pop()
         if isinstance(part, (list, tuple)):
             parts += part
         elif isinstance(part, (column.Column, expressions.Expression, window.WindowSpec)):
-            text = part._expr if isinstance(part, expressions.SQLExpression) else f"{vars(part).get('_name')}("
-            if random_call(spark).search(text):
-                return True
+            yield part._expr if isinstance(part, expressions.SQLExpression) else f"{vars(part).get('_name')}("
             parts += vars(part).values()
-    return isinstance(node, (plan.Sample, plan.StatSampleBy))
+
+
+def note(frame: Any) -> None:
+    """Has the server keep the state that the session has now, for as long as the frame's node is used."""
+    node = frame._plan
+    if node is not None and "_is_noted" not in vars(node):
+        node._is_noted = True
+        vars(frame._session.client).setdefault("_relations", Relations()).add(node)
 
 
 def analyze(frame: Any) -> None:
     node, client = frame._plan, frame._session.client
     if node is None or "_is_analyzed" in vars(node):
         return
-    has_seeds = is_random(node, frame._session)
-    if size(node) > NODES_MAX and not has_seeds:
+    note(frame)
+    text = "\0".join(texts(node))
+    has_seeds = isinstance(node, (plan.Sample, plan.StatSampleBy)) or bool(text and random_call(frame._session).search(text))
+    if size(node) > NODES_MAX and not has_seeds and not SUBQUERY.search(text):
         return
     node._is_analyzed = True
     message = node.to_proto(client)
-    extension = RUN_NOTHING, ""
-    if has_seeds or binds_names(node):
-        released = vars(client).setdefault("_released", [])
-        extension = KEEP, " ".join(str(released.pop()) for _ in range(len(released)))
-        weakref.finalize(node, released.append, node._plan_id)
-
+    extension = KEEP if has_seeds or binds_names(node) else RUN_NOTHING
     is_cheap = message.ByteSize() <= BYTES_MAX
     try:
         ask(client, extension, method="schema", plan=message)
@@ -131,27 +153,23 @@ def analyzing(method: Method) -> Method:
     @wraps(method)
     def analyzes(*arguments: Any, **keywords: Any) -> Any:
         result = method(*arguments, **keywords)
-        # PySpark makes frames on the way to an action too.
-        if isinstance(result, dataframe.DataFrame) and not is_internal(sys._getframe(1)) and is_own(result._session):
-            analyze(result)
+        if isinstance(result, dataframe.DataFrame) and is_own(result._session):
+            # PySpark makes frames on the way to an action too. The functions of `pyspark.sql.utils` only pass on the program's call.
+            module = next((name for name in map(module_of, callers()) if name != "pyspark.sql.utils"), "")
+            (note if is_internal(module) else analyze)(result)
         return result
 
     return analyzes
 
 
-def is_internal(caller: Any) -> bool:
-    module = module_of(caller)
-    # The functions of `pyspark.sql.utils` only pass on the program's call.
-    if module == "pyspark.sql.utils":
-        return is_internal(caller.f_back)
+def is_internal(module: str) -> bool:
     # PySpark's own tests are programs, and `pyspark.pandas.sql` drops the views of its query at once.
     return module.startswith(("pyspark.", "andiron_run.")) and not module.startswith(("pyspark.sql.tests.", "pyspark.pandas.sql_"))
 
 
-def with_extension(original: Method, self: Any) -> Any:
-    message = original(self)
-    if request.extension is not None:
-        name, value = request.extension
+def with_extensions(original: Method, self: Any, *arguments: Any, **keywords: Any) -> Any:
+    message, relations = original(self, *arguments, **keywords), vars(self).get("_relations")
+    for name, value in (relations.take() if relations else []) + ([(request.extension, "")] if request.extension else []):
         message.user_context.extensions.add(type_url=name, value=value.encode())
     return message
 
@@ -163,7 +181,8 @@ def outer(original: Method, self: Any) -> Any:
 
 
 def adapt() -> None:
-    around(SparkConnectClient, "_analyze_plan_request_with_metadata")(with_extension)
+    requests = "_analyze_plan_request_with_metadata _config_request_with_metadata _execute_plan_request_with_metadata"
+    around(SparkConnectClient, requests)(with_extensions)
     if "outer" in vars(column.Column):
         around(column.Column, "outer")(outer)
     for kind in MAKE_FRAMES:

@@ -21,7 +21,8 @@ from pyspark.sql.connect.udtf import UserDefinedTableFunction
 from pyspark.sql.utils import to_str
 
 from andiron_run.errors import refused
-from andiron_run.patching import IS_3, Method, around, caller, module_of, operations
+from andiron_run.patching import IS_3, Method, around
+from andiron_run.probes import caller, is_calling, is_discarding, module_of
 
 # The names of functions that only `agg` of a dict knows.
 AGGREGATES = {"average": "avg", "mean": "avg", "std": "stddev", "size": "count"}
@@ -87,8 +88,8 @@ def is_probe() -> bool:
 
     Only then does a missing column raise at once. Elsewhere it may mean one that the DataFrame gets later, which the server accepts.
     """
-    rest = operations(caller())
-    return "CALL" in next(rest) or next(rest, None) == "POP_TOP"
+    frame = caller()
+    return is_calling(frame) or is_discarding(frame)
 
 
 def get_item(original: Method, self: Any, item: Any) -> Any:

@@ -21,6 +21,13 @@ EXPRESSION_TEXT = "andiron/ExpressionText"
 # The names in Spark Connect that a local Spark spells otherwise.
 FUNCTIONS = {"==": "=", "not": "!", "startsWith": "startswith", "endsWith": "endswith"}
 SUFFIXES = {"long": "L", "short": "S", "float": "F"}
+CALL_OR_QUOTED = re.compile(r"""'(?:\\.|[^'\\])*'|"(?:\\.|[^"\\])*"|`[^`]*`"""
+                            r"|(?P<name>\b[a-z_][\w.]*)\s*\((?P<distinct>\s*distinct\b)?(?P<star>\s*\*\s*\))?", re.IGNORECASE)
+ENCODED_NAME = re.compile(r"\bandiron_((?:[0-9a-f]{2})+)(?=\()")
+# The words before a parenthesis that begin no call, or one that the parser resolves.
+KEYWORDS = """all and any any_value as between by case cast char decimal dec div else exists extract filter first from group having ilike in join last
+              like not numeric on or over overlay position regexp rlike select some struct then timestampadd timestampdiff try_cast using values
+              varchar when where""".split()
 
 
 def text_of_3(expression: Any) -> str:
@@ -34,10 +41,19 @@ def text_of_3(expression: Any) -> str:
         request.user_context.extensions.add(type_url=EXPRESSION_TEXT)
         try:
             request.explain.plan.root.project.expressions.append(respelled(expression.to_plan(client)))
-            return client._stub.AnalyzePlan(request, metadata=client._builder.metadata()).explain.explain_string
+            text = client._stub.AnalyzePlan(request, metadata=client._builder.metadata()).explain.explain_string
+            return ENCODED_NAME.sub(lambda found: bytes.fromhex(found[1]).decode(), text)
         except (PySparkException, grpc.RpcError):
             pass
     return expression._expr if type(expression).__name__ == "SQLExpression" else repr(expression)
+
+
+def encoded_call(found: re.Match[str]) -> str:
+    """Spark prints a call in SQL text as it is written. The server does so for the functions that it does not know."""
+    written, distinct, star = found.group("name", "distinct", "star")
+    if written is None or written.lower() in KEYWORDS:
+        return found[0]
+    return f"andiron_{written.encode().hex()}({'1)' if star and written.lower() == 'count' and not distinct else star or ''}"
 
 
 def respell(message: Any) -> None:
@@ -47,6 +63,8 @@ def respell(message: Any) -> None:
         key.unresolved_attribute.unparsed_identifier = quoted(key.literal.string)
     elif message.HasField("unresolved_attribute"):
         message.unresolved_attribute.unparsed_identifier = quoted(name(message.unresolved_attribute.unparsed_identifier))
+    elif message.HasField("expression_string"):
+        message.expression_string.expression = CALL_OR_QUOTED.sub(encoded_call, message.expression_string.expression)
     elif call.function_name:
         call.is_distinct &= call.function_name != "count"
     elif len(names) > 1:

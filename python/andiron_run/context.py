@@ -11,20 +11,32 @@ import urllib.parse
 import urllib.request
 from collections.abc import Iterable
 from threading import RLock
-from typing import Any, ClassVar
+from typing import Any, Callable, ClassVar
 
 from pyspark import SparkConf, _NoValue
 
-from andiron_run import jvm
+from andiron_run import jvm, tasks
 from andiron_run.errors import refused
 from andiron_run.rdd import RDD, Local, parallelized
 
 
 class Broadcast:
-    """A value that functions read: they are sent with it."""
+    """A value as it was when it was broadcast. The program has one copy of it, its tasks another, and a UDF is sent with one."""
 
-    def __init__(self, value: Any) -> None:
-        self.value = value
+    def __init__(self, load: Callable[[], Any]) -> None:
+        self._load = load
+
+    @property
+    def value(self) -> Any:
+        if "_value" not in vars(self):
+            self._value = self._load()
+        return self._value
+
+    def _in_tasks(self) -> Broadcast:
+        return vars(self).setdefault("_of_tasks", Broadcast(self._load))
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {"_value": self._load() if "_load" in vars(self) else self._value}
 
     def unpersist(self, blocking: bool = False) -> None:
         """Does nothing."""
@@ -224,7 +236,13 @@ class SparkContext:
         SparkFiles._fetch(path, recursive)
 
     def broadcast(self, value: Any) -> Broadcast:
-        return Broadcast(value)
+        return Broadcast(tasks.Pickled(value).load)
+
+    def accumulator(self, value: Any, accum_param: Any = None) -> Any:
+        from andiron_run.accumulators import Accumulator
+        from andiron_run.session import is_own
+
+        return Accumulator(value, accum_param, is_own(self._session))
 
     def parallelize(self, c: Iterable[Any], numSlices: int | None = None) -> RDD[Any]:
         return parallelized(self._session, c, int(numSlices or self.defaultParallelism))
@@ -235,14 +253,23 @@ class SparkContext:
     def emptyRDD(self) -> RDD[Any]:
         return Local(self._session, [])
 
-    def setLocalProperty(self, key: str, value: str) -> None:
-        """Does nothing: there are no scheduler pools."""
+    def setLocalProperty(self, key: str, value: str | None) -> None:
+        """Is only read back, by this thread and the functions of its RDDs: there are no scheduler pools."""
+        if value is None:
+            tasks.thread.properties.pop(key, None)
+        else:
+            tasks.thread.properties[key] = value
+
+    def getLocalProperty(self, key: str) -> str | None:
+        return tasks.local_property(key)
 
     def setJobGroup(self, groupId: str, description: str, interruptOnCancel: bool = False) -> None:
-        """Does nothing."""
+        self.setLocalProperty("spark.jobGroup.id", groupId)
+        self.setLocalProperty("spark.job.interruptOnCancel", str(interruptOnCancel).lower())
+        self.setJobDescription(description)
 
     def setJobDescription(self, value: str) -> None:
-        """Does nothing."""
+        self.setLocalProperty("spark.job.description", value)
 
     def setCheckpointDir(self, dirName: str) -> None:
         """Does nothing: that is for RDDs; a streaming query has the option `checkpointLocation`."""
@@ -256,7 +283,7 @@ class SparkContext:
 # The DataFrame way of what a context does.
 INSTEAD = {
     "textFile": "use spark.read.text(path)", "wholeTextFiles": "use spark.read.text(path, wholetext=True)",
-    "binaryFiles": "use spark.read.format('binaryFile')", "accumulator": "use df.agg(...)", "union": "use df.union(...)",
+    "binaryFiles": "use spark.read.format('binaryFile')", "union": "use df.union(...)",
     "newAPIHadoopRDD": "use spark.read", "sequenceFile": "use spark.read", "pickleFile": "use spark.read",
 }
 

@@ -1,4 +1,4 @@
-"""Hadoop's `FileSystem` for local files: testing, listing, making, moving and deleting paths."""
+"""Hadoop's `FileSystem` for local files: testing, listing, making, moving and deleting paths, and their streams."""
 from __future__ import annotations
 
 import contextlib
@@ -13,7 +13,7 @@ from pyspark.errors import IllegalArgumentException
 
 from andiron_run.errors import refused
 from andiron_run.hadoop_path import URI, JavaError, Path, alternatives, name_pattern, normalized
-from andiron_run.jvm import Java, Object
+from andiron_run.jvm import Java, Object, unavailable
 
 IO, NOT_FOUND = "java.io.IOException", "java.io.FileNotFoundException"
 EXISTS = "org.apache.hadoop.fs.FileAlreadyExistsException"
@@ -78,12 +78,12 @@ def statuses(names: Iterable[str]) -> list[FileStatus]:
     return found
 
 
-def children(folder: str) -> list[FileStatus]:
+def children(folder: str, hides_checksums: bool) -> list[FileStatus]:
     try:
         names = sorted(os.listdir(folder))
     except OSError as error:
         raise JavaError(IO, str(error)) from None
-    return statuses(os.path.join(folder, name) for name in names if not (name.startswith(".") and name.endswith(".crc")))
+    return statuses(os.path.join(folder, name) for name in names if not (hides_checksums and name.startswith(".") and name.endswith(".crc")))
 
 
 class RemoteIterator(Object):
@@ -99,9 +99,35 @@ class RemoteIterator(Object):
         return self.rest.pop()
 
 
-class FSDataOutputStream(Object):
+def opened(name: str, mode: str) -> Any:
+    try:
+        return open(name, mode, buffering=0)
+    except OSError as error:
+        raise JavaError(NOT_FOUND, f"{error.filename} ({error.strerror})") from None
+
+
+class FSDataInputStream(Object):
     def __init__(self, name: str) -> None:
-        self.file = open(name, "wb", buffering=0)
+        self.file = opened(name, "rb")
+
+    def read(self) -> int:
+        return next(iter(self.file.read(1)), -1)
+
+    def readAllBytes(self) -> bytes:
+        return self.file.read()
+
+    def close(self) -> None:
+        self.file.close()
+
+
+def text_source(stream: FSDataInputStream, encoding: str = "utf-8") -> Java:
+    """Scala's `Source.fromInputStream`"""
+    return Java("BufferedSource", mkString=lambda: stream.readAllBytes().decode(encoding), close=stream.close)
+
+
+class FSDataOutputStream(Object):
+    def __init__(self, name: str, mode: str) -> None:
+        self.file = opened(name, mode)
 
     def write(self, content: bytes | bytearray) -> None:
         self.file.write(content)
@@ -119,6 +145,8 @@ class FSDataOutputStream(Object):
 class FileSystem(Object):
     """`LocalFileSystem`, in the form that Spark has with Hive's classes: `rename` replaces no file."""
 
+    has_checksums = True
+
     @classmethod
     def get(cls, *arguments: Any) -> FileSystem:
         """Takes a configuration, or a URI and a configuration."""
@@ -132,6 +160,11 @@ class FileSystem(Object):
         if "ANDIRON_RUN_REMOTE" in os.environ:
             raise refused("Hadoop's FileSystem with --remote", "the server's files are reached with spark.read and df.write")
         return cls()
+
+    def getRawFileSystem(self) -> FileSystem:
+        return RawLocalFileSystem()
+
+    getRaw = getRawFileSystem
 
     def getScheme(self) -> str:
         return "file"
@@ -164,7 +197,7 @@ class FileSystem(Object):
 
     def listStatus(self, path: Path) -> list[FileStatus]:
         status = self.getFileStatus(path)
-        return children(status.name) if status.isDirectory() else [status]
+        return children(status.name, self.has_checksums) if status.isDirectory() else [status]
 
     def listStatusIterator(self, path: Path) -> RemoteIterator:
         return RemoteIterator(self.listStatus(path))
@@ -199,7 +232,7 @@ class FileSystem(Object):
                     names = [os.path.join(name, re.sub(r"\\(.)", r"\1", part)) for name in names]
                 else:
                     has_wildcard = True
-                    inside = (child.name for name in names if os.path.isdir(name) for child in children(name))
+                    inside = (child.name for name in names if os.path.isdir(name) for child in children(name, self.has_checksums))
                     names = [name for name in inside if regex.fullmatch(os.path.basename(name))]
             found += names
         return statuses(sorted(found)) or ([] if has_wildcard or len(patterns) > 1 else None)
@@ -224,12 +257,17 @@ class FileSystem(Object):
         self.make_parent(path)
         if not overwrite and self.exists(path):
             raise JavaError(EXISTS, f"File already exists: {path}")
-        try:
-            stream = FSDataOutputStream(local(path))
-        except OSError as error:
-            raise JavaError(NOT_FOUND, f"{error.filename} ({error.strerror})") from None
+        stream = FSDataOutputStream(local(path), "wb")
         remove_checksum(local(path))
         return stream
+
+    def append(self, path: Path) -> FSDataOutputStream:
+        if self.has_checksums:
+            raise JavaError("java.lang.UnsupportedOperationException", "Append is not supported by ChecksumFileSystem")
+        return FSDataOutputStream(self.getFileStatus(path).name, "ab")
+
+    def open(self, path: Path) -> FSDataInputStream:
+        return FSDataInputStream(self.getFileStatus(path).name)
 
     def createNewFile(self, path: Path) -> bool:
         is_new = not self.exists(path)
@@ -288,3 +326,24 @@ class FileSystem(Object):
         except OSError as error:
             raise JavaError(IO, str(error)) from None
         return target
+
+
+class RawLocalFileSystem(FileSystem):
+    """Lists the files of checksums too, and appends. Its `rename` replaces a file."""
+
+    has_checksums = False
+
+    def rename(self, source: Path, target: Path) -> bool:
+        try:
+            os.rename(local(source), local(target))
+        except OSError:
+            self.move(source, target)
+        return True
+
+
+def is_instance(name: str, value: Any) -> bool:
+    """Py4J's `TypeUtil.isInstanceOf`, for file systems."""
+    if not isinstance(value, FileSystem):
+        raise unavailable(f"is_instance_of for a {type(value).__name__}")
+    own = ["LocalFileSystem", "ChecksumFileSystem", "FilterFileSystem"] if value.has_checksums else ["RawLocalFileSystem"]
+    return name in ["java.lang.Object", *(f"org.apache.hadoop.fs.{kind}" for kind in ["FileSystem", *own])]

@@ -2,6 +2,7 @@
 from __future__ import annotations
 
 import importlib
+import importlib.util
 import sys
 import time
 import weakref
@@ -10,7 +11,8 @@ from typing import Any, Callable
 from pyspark.errors import PySparkAttributeError, PySparkNotImplementedError
 
 from andiron_run.errors import refused
-from andiron_run.patching import Method, around, operations
+from andiron_run.patching import Method, around
+from andiron_run.probes import callers, is_calling
 
 LEVELS = ["ALL", "TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL", "OFF"]
 
@@ -96,14 +98,17 @@ class Unavailable(PySparkNotImplementedError, PySparkAttributeError):
     """The refusal of a part of the JVM. Libraries that know Spark Connect expect an AttributeError."""
 
 
+def unavailable(name: str) -> Unavailable:
+    return Unavailable(str(refused(name, "use the functions of pyspark.sql, or Python's own libraries")))
+
+
 class Object:
     """An object of Java with the methods that exist here; every other one is refused."""
 
     def __getattr__(self, part: str) -> Any:
         if part.startswith("__"):
             raise AttributeError(part)
-        name = vars(self).get("_name", type(self).__name__)
-        raise Unavailable(str(refused(f"{name}.{part}", "use the functions of pyspark.sql, or Python's own libraries")))
+        raise unavailable(f"{vars(self).get('_name', type(self).__name__)}.{part}")
 
     def __repr__(self) -> str:
         return self.toString() if hasattr(self, "toString") else super().__repr__()
@@ -129,20 +134,34 @@ CLASSES: dict[str, Callable[[], Any]] = {
     "org.apache.log4j.Level": lambda: Java("Level", **{name: name for name in LEVELS}),
     "org.apache.log4j.LogManager": lambda: LOG_MANAGER,
     "org.apache.log4j.Logger": lambda: LOG_MANAGER,
+    "org.apache.spark.sql.types.DataType": lambda: Java("DataType", fromJson=loaded("jvm_sql").parse_type),
+    "py4j.reflection.TypeUtil": lambda: Java("TypeUtil", isInstanceOf=loaded("hadoop").is_instance),
+    "scala.io.Source$": lambda: Java("Source$", **{"MODULE$": Java("Source", fromInputStream=loaded("hadoop").text_source)}),
 }
 
 
-class Package(Object):
-    """`_jvm`, or a package below it that leads to one of CLASSES."""
+class Package:
+    """`_jvm`, or a name below it that is none of CLASSES. As with Py4J any name can be looked up, and only its use is refused."""
 
-    def __init__(self, prefix: str = "") -> None:
-        self._name, self._prefix = f"_jvm.{prefix}".rstrip("."), prefix
+    def __init__(self, name: str = "") -> None:
+        self._fqn = name
 
     def __getattr__(self, part: str) -> Any:
-        name = vars(self).get("_prefix", "") + part
+        if part.startswith("_"):
+            raise AttributeError(part)
+        name = f"{self._fqn}.{part}".lstrip(".")
         if name in CLASSES:
             return CLASSES[name]()
-        return Package(f"{name}.") if any(known.startswith(f"{name}.") for known in CLASSES) else super().__getattr__(part)
+        # A constant of a class would be taken for its value.
+        if part.isupper() and self._fqn.rpartition(".")[2][:1].isupper():
+            raise unavailable(f"_jvm.{name}")
+        return Package(name)
+
+    def __call__(self, *_: Any, **__: Any) -> Any:
+        raise unavailable(f"_jvm.{self._fqn}")
+
+    def __repr__(self) -> str:
+        return f"<_jvm.{self._fqn}>"
 
 
 def jvm() -> Package:
@@ -168,9 +187,18 @@ class Handle:
     def __get__(self, owner: Any, kind: Any = None) -> Any:
         if owner is None:
             return self
-        if "CALL" in next(operations(sys._getframe(1))):
+        if is_calling(next(callers())):
             raise AttributeError
         return self.make(owner)
+
+
+def is_instance_of(original: Method, gateway: Any, java_object: Any, java_class: Any) -> bool:
+    """Py4J's function takes only its own classes, or their names."""
+    if not isinstance(gateway, Java):
+        return original(gateway, java_object, java_class)
+    if isinstance(java_class, type):
+        return isinstance(java_object, java_class)
+    return original(gateway, java_object, java_class._fqn if isinstance(java_class, Package) else java_class)
 
 
 def jc(column: Any) -> Java:
@@ -186,6 +214,9 @@ def init_column(original: Method, self: Any, expr: Any) -> None:
 def adapt() -> None:
     from pyspark.sql.connect import column, dataframe, session
 
+    # `pyspark-client` has no Py4J.
+    if importlib.util.find_spec("py4j"):
+        around(importlib.import_module("py4j.java_gateway"), "is_instance_of")(is_instance_of)
     column.Column._jc = Handle(jc)
     around(column.Column, "__init__")(init_column)
     dataframe.DataFrame._jdf = Handle(lambda frame: loaded("jvm_sql").jdf(frame))

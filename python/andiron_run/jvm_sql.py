@@ -1,14 +1,17 @@
-"""What libraries call of `df._jdf` and `spark._jsparkSession`: the texts of a schema and of `show`, and the catalog."""
+"""What libraries call of `df._jdf` and `spark._jsparkSession`: the texts of types and of `show`, statements, and the catalog."""
 from __future__ import annotations
 
 import json
 import re
 from typing import Any
 
-from pyspark.sql.types import ArrayType, MapType, StructType, UserDefinedType
+from pyspark.sql.connect.session import SparkSession
+from pyspark.sql.types import ArrayType, MapType, StructType, UserDefinedType, _parse_datatype_json_string
 
+from andiron_run.analysis import analyze
 from andiron_run.jvm import Java
 from andiron_run.patching import IS_3
+from andiron_run.session import is_own
 
 PLAIN_NAME = re.compile(r"(?!\d+$)\w+" if IS_3 else r"(?!\d)\w+", re.ASCII)
 # `spark.sql.debug.maxToStringFields`
@@ -16,6 +19,8 @@ FIELDS_MAX = 25
 # The methods of the catalog whose Python form takes and returns the same.
 CATALOG = ("cacheTable clearCache currentCatalog currentDatabase databaseExists dropGlobalTempView dropTempView isCached recoverPartitions "
            "refreshByPath refreshTable setCurrentCatalog setCurrentDatabase uncacheTable").split()
+# Those of a DataFrame.
+FRAME = "count createOrReplaceGlobalTempView createOrReplaceTempView createTempView isEmpty printSchema show".split()
 
 
 def simple_string(kind: Any) -> str:
@@ -53,21 +58,36 @@ def type_sql(kind: Any) -> str:
     return type_sql(kind.sqlType()) if isinstance(kind, UserDefinedType) else kind.simpleString().upper()
 
 
-def schema_of(frame: Any) -> Java:
-    client = frame.sparkSession.client
-    plan = frame._plan.to_proto(client)
-    schema = client.schema(plan)
-    return Java(
-        "_jdf.schema()",
-        treeString=lambda level=None: client._analyze(method="tree_string", plan=plan, level=level).tree_string,
-        json=lambda: json.dumps(schema.jsonValue(), separators=(",", ":"), ensure_ascii=False),
-        toDDL=lambda: ",".join(field_sql(field, True) for field in schema),
-        simpleString=lambda: simple_string(schema), catalogString=schema.simpleString, fieldNames=schema.fieldNames)
+def java_type(kind: Any, frame: Any = None) -> Java:
+    """A `DataType`, which may be the schema of a frame."""
+
+    def tree_string(level: int | None = None) -> str:
+        rows = SparkSession.active().createDataFrame([], kind) if frame is None else frame
+        client = rows.sparkSession.client
+        return client._analyze(method="tree_string", plan=rows._plan.to_proto(client), level=level).tree_string
+
+    of_structs = {"treeString": tree_string, "toDDL": lambda: ",".join(field_sql(field, True) for field in kind), "fieldNames": lambda: kind.names}
+    return Java(type(kind).__name__, json=lambda: json.dumps(kind.jsonValue(), separators=(",", ":"), ensure_ascii=False),
+                simpleString=lambda: simple_string(kind), catalogString=kind.simpleString, sql=lambda: type_sql(kind), typeName=kind.typeName,
+                **(of_structs if isinstance(kind, StructType) else {}))
+
+
+def parse_type(text: str) -> Java:
+    return java_type(_parse_datatype_json_string(text))
 
 
 def jdf(frame: Any) -> Java:
     """`df._jdf`"""
-    return Java("_jdf", _frame=frame, schema=lambda: schema_of(frame), showString=frame._show_string)
+    session = frame.sparkSession
+    return Java("_jdf", _frame=frame, schema=lambda: java_type(session.client.schema(frame._plan.to_proto(session.client)), frame),
+                showString=frame._show_string, sparkSession=lambda: jsession(session), sqlContext=lambda: jsession(session),
+                **{name: getattr(frame, name) for name in FRAME})
+
+
+def analyzed(frame: Any) -> Java:
+    if is_own(frame.sparkSession):
+        analyze(frame)
+    return jdf(frame)
 
 
 def qualified(*names: Any) -> str:
@@ -81,4 +101,6 @@ def jsession(session: Any) -> Java:
     parts = Java("_jsparkSession.catalog()", **{name: getattr(catalog, name) for name in CATALOG},
                  tableExists=lambda *names: catalog.tableExists(qualified(*names)),
                  functionExists=lambda *names: catalog.functionExists(qualified(*names)))
-    return Java("_jsparkSession", catalog=lambda: parts)
+    conf = Java("_jsparkSession.conf()", get=session.conf.get, set=session.conf.set, unset=session.conf.unset)
+    return Java("_jsparkSession", catalog=lambda: parts, conf=lambda: conf, version=lambda: session.version, parseDataType=parse_type,
+                sql=lambda text: analyzed(session.sql(text)), table=lambda name: analyzed(session.table(name)))

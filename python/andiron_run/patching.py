@@ -1,12 +1,10 @@
-"""Replaces parts of PySpark, and tells a replacement who has called it."""
+"""Replaces parts of PySpark."""
 from __future__ import annotations
 
 import importlib
 import sys
-from collections.abc import Iterator
 from functools import update_wrapper
-from opcode import opname
-from types import FrameType, ModuleType
+from types import ModuleType
 from typing import Any, Callable
 
 import pyspark
@@ -39,20 +37,3 @@ def replace(module: str, **names: Any) -> None:
         setattr(sys.modules[parent], name, found)
     for name, value in names.items():
         setattr(found, name, value)
-
-
-def module_of(frame: FrameType) -> str:
-    return str(frame.f_globals.get("__name__"))
-
-
-def caller() -> FrameType:
-    """The innermost frame outside this package."""
-    frame = sys._getframe()
-    while frame.f_back and module_of(frame).startswith("andiron_run."):
-        frame = frame.f_back
-    return frame
-
-
-def operations(frame: FrameType) -> Iterator[str]:
-    """The names of a frame's instructions, from the current one on. An attribute that is read during a call is read by `hasattr` or `getattr`."""
-    return (opname[code] for code in frame.f_code.co_code[frame.f_lasti::2] if opname[code] != "CACHE")

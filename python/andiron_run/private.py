@@ -8,8 +8,8 @@ NEWEST = (99, 0)
 PYSPARK = {
     ((3, 5), NEWEST): {
         "_globals": "_NoValue",
-        "sql.connect.client.core": "_analyze _analyze_plan_request_with_metadata _builder _execute_plan_request_with_metadata _handle_error "
-                                   "_metrics _session_id _stub _user_id",
+        "sql.connect.client.core": "_analyze _analyze_plan_request_with_metadata _builder _config_request_with_metadata "
+                                   "_execute_plan_request_with_metadata _handle_error _metrics _session_id _stub _user_id",
         "sql.connect.column": "_expr",
         "sql.connect.dataframe": "_plan _session _show_string",
         "sql.connect.expressions": "_alias _args _arguments _ascending _branches _child _dataType _data_type _else_value _extraction _fieldName "
@@ -29,8 +29,9 @@ PYSPARK = {
         "sql.session": "_activeSession _getActiveSessionOrCreate _instantiatedSession _jsc _jsparkSession _jvm _sc",
         "sql.streaming.listener": "_id _set_spark_session",
         "sql.types": "_acceptable_types _create_converter _create_row _from_numpy_type _has_nulltype _has_type _infer_schema _make_type_verifier "
-                     "_merge_type _need_converter _parse_datatype_string _type_mappings",
+                     "_merge_type _need_converter _parse_datatype_json_string _parse_datatype_string _type_mappings",
         "sql.udf": "_returnType",
+        "taskcontext": "_attemptNumber _cpus _localProperties _partitionId _resources _stageId _taskAttemptId",
     },
     ((3, 5), (3, 5)): {
         "ml.evaluation": "_evaluate",
@@ -54,11 +55,14 @@ PYSPARK = {
     ((4, 2), NEWEST): {
         "sql.connect.dataframe": "_to_pandas",
     },
+    ((4, 3), NEWEST): {
+        "taskcontext": "_cpuAmount",
+    },
 }
 
 # The other private names of the package: its own, those of the classes that it replaces whole, and those of Python and Py4J.
 OWN = """
-    _active _active_spark_context _attach _cached _clauses _condition _conf _evolves _fetch _fields _filters _gateway _gateway_client _getframe
-    _hadoop _is_analyzed _is_cached _is_of_context _least_partitions _lock _of _of_frame _own_schema _pickled _prefix _random_call _released
-    _released_checkpoints _released_models _root _size _source _spark _split _table _target _when _with _with_ids
+    _active _active_spark_context _attach _cached _clauses _condition _conf _evolves _fetch _fields _filters _fqn _gateway _gateway_client _getframe
+    _hadoop _in_tasks _is_analyzed _is_cached _is_noted _is_of_context _least_partitions _load _lock _of _of_frame _of_tasks _own_schema _pickled
+    _query_ids _random_call _relations _released_checkpoints _released_models _root _size _source _spark _split _table _target _when _with _with_ids
 """

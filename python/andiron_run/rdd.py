@@ -12,6 +12,7 @@ from pyspark.sql.types import _create_row
 
 from andiron_run.analysis import partition_count
 from andiron_run.errors import refused
+from andiron_run.tasks import Function, Pickled, run_stage
 
 T = TypeVar("T")
 AGGREGATE = "use df.groupBy(...).agg(...)"
@@ -30,7 +31,7 @@ INSTEAD = {
 
 
 class RDD(Generic[T]):
-    """Rows that are collected, counted, or made a DataFrame again. Functions over them run in the program's own process."""
+    """Rows that are collected, counted, or made a DataFrame again. Functions over them run in the program, on copies."""
 
     def __init__(self, session: Any, source: Any) -> None:
         self._session = session
@@ -38,7 +39,7 @@ class RDD(Generic[T]):
 
     @abstractmethod
     def _split(self) -> Iterable[Iterable[Any]]:
-        """The rows of each partition."""
+        """The rows of each partition, which the caller may change."""
 
     @abstractmethod
     def getNumPartitions(self) -> int:
@@ -51,7 +52,12 @@ class RDD(Generic[T]):
         return list(self.toLocalIterator())
 
     def take(self, num: int) -> list[Any]:
-        return list(itertools.islice(self.toLocalIterator(), max(num, 0)))
+        taken: list[Any] = []
+        # Later rows are not computed.
+        partitions = iter(self.mapPartitions(lambda rows: itertools.islice(rows, num))._split())
+        while len(taken) < num and (rows := next(partitions, None)) is not None:
+            taken += rows
+        return taken[:max(num, 0)]
 
     def first(self) -> Any:
         rows = self.take(1)
@@ -60,7 +66,7 @@ class RDD(Generic[T]):
         return rows[0]
 
     def count(self) -> int:
-        return sum(1 for _ in self.toLocalIterator())
+        return sum(self.mapPartitions(lambda rows: [sum(1 for _ in rows)]).collect())
 
     def isEmpty(self) -> bool:
         return not self.take(1)
@@ -69,14 +75,13 @@ class RDD(Generic[T]):
         return self._session.createDataFrame(self, schema, sampleRatio)
 
     def foreach(self, f: Callable[[Any], None]) -> None:
-        for row in self.collect():
-            f(row)
+        self.map(f).count()
 
     def foreachPartition(self, f: Callable[[Iterator[Any]], Any]) -> None:
         # A function with `yield` runs only while its result is read.
         self.mapPartitions(lambda rows: result if isinstance(result := f(rows), Iterable) else []).count()
 
-    def mapPartitionsWithIndex(self, f: Callable[[int, Iterator[Any]], Iterable[Any]], preservesPartitioning: bool = False) -> RDD[Any]:
+    def mapPartitionsWithIndex(self, f: Function, preservesPartitioning: bool = False) -> RDD[Any]:
         return Computed(self, f)
 
     def mapPartitions(self, f: Callable[[Iterator[Any]], Iterable[Any]], preservesPartitioning: bool = False) -> RDD[Any]:
@@ -119,10 +124,10 @@ class RDD(Generic[T]):
 
 
 class Local(RDD[Any]):
-    """The source is a list of partitions."""
+    """The source is a list of pickled partitions."""
 
     def _split(self) -> Iterable[Iterable[Any]]:
-        return self._source
+        return map(Pickled.load, self._source)
 
     def getNumPartitions(self) -> int:
         return len(self._source)
@@ -131,27 +136,38 @@ class Local(RDD[Any]):
 class Computed(RDD[Any]):
     """The results of a function over the partitions of the source. It is called for each action."""
 
-    def __init__(self, source: RDD[Any], function: Callable[[int, Iterator[Any]], Iterable[Any]]) -> None:
+    def __init__(self, source: RDD[Any], function: Function) -> None:
+        # As in Spark, a chain of functions is pickled as one, and passes on its rows without copying them.
+        if isinstance(source, Computed) and not source._is_cached:
+            source, function = source._source, chained(source._function, function)
         super().__init__(source._session, source)
         self._function = function
-        self._is_cached = False
-        self._cached: list[list[Any]] | None = None
+        self._is_cached: bool = False
+        self._cached: list[Pickled] | None = None
+
+    @functools.cached_property
+    def _pickled(self) -> Pickled:
+        return Pickled(self._function)
 
     def _split(self) -> Iterable[Iterable[Any]]:
         if self._cached is not None:
-            return self._cached
-        partitions = (self._function(index, iter(rows)) for index, rows in enumerate(self._source._split()))
-        if not self._is_cached:
-            return partitions
-        self._cached = [list(rows) for rows in partitions]
-        return self._cached
+            return map(Pickled.load, self._cached)
+        partitions = run_stage(self._pickled, self._source._split())
+        if self._is_cached:
+            self._cached = list(partitions)
+        return map(Pickled.load, self._cached or partitions)
 
     def getNumPartitions(self) -> int:
         return self._source.getNumPartitions()
 
     def cache(self) -> RDD[Any]:
+        _ = self._pickled
         self._is_cached = True
         return self
+
+
+def chained(first: Function, second: Function) -> Function:
+    return lambda index, rows: second(index, iter(first(index, rows)))
 
 
 class Rows(RDD[Any]):
@@ -245,4 +261,4 @@ def parallelized(session: Any, items: Iterable[Any], slices: int) -> RDD[Any]:
     rows = list(items)
     batch = 1 if isinstance(items, range) else max(1, min(len(rows) // slices, 1024))
     starts = [index * math.ceil(len(rows) / batch) // slices * batch for index in range(slices + 1)]
-    return Local(session, [rows[start:end] for start, end in zip(starts, starts[1:])])
+    return Local(session, [Pickled(rows[start:end]) for start, end in zip(starts, starts[1:])])

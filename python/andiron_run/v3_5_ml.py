@@ -4,7 +4,6 @@ The numbers of the fields are in ml.proto and relations.proto of crates/spark/da
 """
 from __future__ import annotations
 
-import json
 import weakref
 from types import SimpleNamespace
 from typing import Any
@@ -138,15 +137,7 @@ def load(self: Any, path: str) -> Any:
 
 
 def load_metadata(path: str, sc: Any, expectedClassName: str = "") -> Any:
-    """As if Python had saved it: the readers then load pipelines and tunings stage by stage."""
-    metadata = util.DefaultParamsReader._parseMetaData(SparkSession.active().read.text(f"{path}/metadata").first()[0], expectedClassName)
-    if not (metadata["class"].startswith("pyspark") and metadata["sparkVersion"].startswith("3.")):
-        for param in (param for params in metadata["paramMap"].get("estimatorParamMaps", []) for param in params):
-            param["isJson"] = param.get("isJson") not in (False, "false")
-            param["value"] = json.loads(param["value"]) if param["isJson"] else param["value"].strip('"')
-    if "stageUids" in metadata["paramMap"]:
-        metadata["paramMap"]["language"] = "Python"
-    return metadata | {"class": metadata["class"].replace("org.apache.spark", "pyspark")}
+    return util.DefaultParamsReader._parseMetaData(SparkSession.active().read.text(f"{path}/metadata").first()[0], expectedClassName)
 
 
 def from_words(kind: Any, name: str, words: Any) -> Any:

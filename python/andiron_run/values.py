@@ -14,7 +14,8 @@ from pyspark.sql.connect.readwriter import DataFrameReader
 from pyspark.sql.connect.session import SparkSession
 
 from andiron_run import literals
-from andiron_run.patching import IS_3, Method, around, caller, module_of
+from andiron_run.patching import IS_3, Method, around
+from andiron_run.probes import caller, module_of
 from andiron_run.rdd import RDD
 
 # The schema that the server gives a DataFrame, in an object of its own at each call.

@@ -1,11 +1,12 @@
 """`DeltaTable` and its builders."""
 from __future__ import annotations
 
+import json
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, Dict, Iterable, List, Optional, Tuple, Union  # noqa: UP035
 
 from pyspark.errors import AnalysisException, PySparkException
-from pyspark.sql import SparkSession
+from pyspark.sql import Column, SparkSession, functions
 from pyspark.sql.connect.dataframe import DataFrame
 from pyspark.sql.connect.types import pyspark_types_to_proto_types
 from pyspark.sql.types import DataType, StructField, StructType
@@ -15,6 +16,11 @@ from andiron_run.patching import IS_3
 
 from . import exceptions  # noqa: F401
 from ._connect import assignments, condition_of, run_command, run_relation
+
+# With the names of PySpark and of `typing` that programs get from the star import of delta-spark.
+__all__ = ["DeltaMergeBuilder", "DeltaOptimizeBuilder", "DeltaTable", "DeltaTableBuilder", "IdentityGenerator",
+           "AnalysisException", "Column", "DataFrame", "DataType", "PySparkException", "SparkSession", "StructField", "StructType", "functions",
+           "Any", "Dict", "Iterable", "List", "Optional", "Tuple", "Union", "dataclass"]
 
 
 def quoted(name: str) -> str:
@@ -239,6 +245,10 @@ def identity_fields(generator: IdentityGenerator, by_default: bool) -> dict[int,
     return {1: generator.start, 2: generator.step, 3: by_default}
 
 
+# A field of a column that Delta's message lacks; see crates/spark/data/plan/src/connect/delta/messages.rs.
+METADATA = 1000
+
+
 class DeltaTableBuilder:
     """Collects the fields of the message `CreateDeltaTable`."""
 
@@ -288,6 +298,7 @@ class DeltaTableBuilder:
         for field in [checked(field, StructField, "A column") for field in checked(cols, (list, StructType), "cols")]:
             generated, comment = map(field.metadata.get, ["delta.generationExpression", "comment"])
             self.addColumn(field.name, field.dataType, field.nullable, generated, comment)
+            self._fields[5][-1][METADATA] = json.dumps(field.metadata)
         return self
 
     def execute(self) -> DeltaTable:

@@ -33,7 +33,8 @@ assert not hasattr(frame, "_jdf") and getattr(spark, "_jsparkSession", None) is 
 Path = jvm.org.apache.hadoop.fs.Path
 for name, call in {
     "_jdf.queryExecution": lambda: frame._jdf.queryExecution(), "listTables": lambda: spark._jsparkSession.catalog().listTables(),
-    "FileSystem.open": lambda: Path("a").getFileSystem(configuration).open(Path("a")),
+    "FileSystem.truncate": lambda: Path("a").getFileSystem(configuration).truncate(Path("a"), 0),
+    "Class.forName": lambda: jvm.java.lang.Class.forName("a"), "Integer.MAX_VALUE": lambda: jvm.java.lang.Integer.MAX_VALUE,
     "s3a:": lambda: Path("s3a://bucket/a").getFileSystem(configuration),
     "hdfs:": lambda: (configuration.set("fs.defaultFS", "hdfs://host"), jvm.org.apache.hadoop.fs.FileSystem.get(configuration)),
 }.items():

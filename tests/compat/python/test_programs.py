@@ -469,7 +469,7 @@ def test_an_rdd_beyond_rows_is_refused_with_the_dataframe_way(binary, tmp_path):
     (tmp_path / "words.py").write_text('''
 from pyspark.sql import SparkSession
 sc = SparkSession.builder.getOrCreate().sparkContext
-for attempt in (lambda: sc.parallelize([1]).reduce(max), lambda: sc.textFile("x"), lambda: sc._jvm.java.lang.System):
+for attempt in (lambda: sc.parallelize([1]).reduce(max), lambda: sc.textFile("x"), lambda: sc._jvm.java.lang.System.gc()):
     try:
         attempt()
     except NotImplementedError as error:
