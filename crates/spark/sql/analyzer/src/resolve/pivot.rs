@@ -33,6 +33,11 @@ fn filter_aggregates(expr: &spec::Expr, condition: &spec::Expr) -> spec::Expr {
             };
             E::Function(Function { filter: Some(Box::new(filter)), ..f.clone() })
         }
+        // These aliases name fields.
+        E::Function(f) if f.name == "struct" => map_children(expr, &|field| match field {
+            E::Alias { .. } => map_children(field, &|value| filter_aggregates(value, condition)),
+            value => filter_aggregates(value, condition),
+        }),
         E::Alias { expr, .. } => filter_aggregates(expr, condition),
         other => map_children(other, &|part| filter_aggregates(part, condition)),
     }

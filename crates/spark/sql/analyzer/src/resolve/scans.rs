@@ -162,10 +162,14 @@ impl Resolver<'_> {
         let declared = declared.or_else(|| connector.stored_schema(&*bindings::opened(&table)));
         let Some(declared) = declared else { return self.table_rows(table) };
         let mut rows = scanned(self.table_rows(table)?, &declared, reading)?;
-        for key in ["comment", andiron_values::linalg::ATTRIBUTES_KEY] {
-            for (name, value) in declared.fields.iter().filter_map(|it| Some((&it.name, it.metadata.get(key)?))) {
-                if let Some(column) = rows.columns.iter_mut().find(|column| column.name == *name) {
-                    Arc::make_mut(&mut column.metadata).insert(key.to_owned(), value.clone());
+        for field in declared.fields.iter().filter(|field| !field.metadata.is_empty()) {
+            let Some(column) = rows.columns.iter_mut().find(|column| column.name == field.name) else { continue };
+            for (key, value) in &field.metadata {
+                // Arrow has the metadata only as text.
+                if ["comment", andiron_values::linalg::ATTRIBUTES_KEY].contains(&key.as_str())
+                    || column.metadata.contains_key(key)
+                {
+                    Arc::make_mut(&mut column.metadata).insert(key.clone(), value.clone());
                 }
             }
         }
