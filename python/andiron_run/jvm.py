@@ -1,8 +1,8 @@
 """The ways by which programs reach Spark's JVM, and log4j's loggers and Hadoop's configuration behind them."""
 from __future__ import annotations
 
+import contextlib
 import importlib
-import importlib.util
 import sys
 import time
 import weakref
@@ -215,7 +215,7 @@ def adapt() -> None:
     from pyspark.sql.connect import column, dataframe, session
 
     # `pyspark-client` has no Py4J.
-    if importlib.util.find_spec("py4j"):
+    with contextlib.suppress(ImportError):
         around(importlib.import_module("py4j.java_gateway"), "is_instance_of")(is_instance_of)
     column.Column._jc = Handle(jc)
     around(column.Column, "__init__")(init_column)

@@ -326,9 +326,9 @@ def load(case: dict[str, Any], path: pathlib.Path) -> Any:
 def activate(spark: Any) -> None:
     """Lets `pyspark.ml` use a session of Andiron, as `andiron run` does."""
     type(spark)._active_session.session = spark
-    if MAJOR == 3 and "andiron_run.v3_5_ml" not in sys.modules:
+    if sys.modules["pyspark"].__version__ < "4.1" and "andiron_run.adapt" not in sys.modules:
         sys.path.append(str(HERE.parents[1] / "python"))
-        importlib.import_module("andiron_run.v3_5_ml").adapt()
+        importlib.import_module("andiron_run.adapt").adapt_ml(importlib.import_module("pyspark.ml"))
 
 
 def unpack(files: dict[str, str], path: pathlib.Path) -> None:

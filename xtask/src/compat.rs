@@ -1,5 +1,6 @@
 //! Compatibility tests: clients and tools of other projects, run against the real binary. The files under `tests/compat` run in two
-//! pytest sessions side by side, one for each release of PySpark.
+//! pytest sessions side by side, one for each release of PySpark. `--full` runs the tests of `andiron run` with PySpark 4.0 and with
+//! the newest Python too.
 
 use std::cmp::Reverse;
 use std::fs;
@@ -18,7 +19,8 @@ pub struct Compat {
     /// Test the release build
     #[arg(long)]
     release: bool,
-    /// Also the long cases and the comparisons with Apache Kafka and Apache Spark, and every file with both releases of PySpark
+    /// Also the long cases and the comparisons with Apache Kafka and Apache Spark, every file with both releases of PySpark, and
+    /// the tests of `andiron run` with PySpark 4.0 and with the newest Python
     #[arg(long, alias = "wide")]
     pub full: bool,
 }
@@ -37,10 +39,24 @@ const SESSIONS: [Session; 2] = [
     Session { environment: "spark-4", marks: "spark", workers: "1" },
 ];
 
+/// The tests of `andiron run`, whose package depends on private names of PySpark and on the bytecode of Python.
+const BRIDGE_TESTS: [&str; 9] = [
+    "delta/test_delta_table.py",
+    "python/test_library_calls.py",
+    "python/test_local_cases.py",
+    "python/test_ml.py",
+    "python/test_private_calls.py",
+    "python/test_private_names.py",
+    "python/test_probes.py",
+    "python/test_programs.py",
+    "python/test_run.py",
+];
+
 /// Makes the Python environments, and fetches the programs that the tests use without `--full`.
 pub fn fetch() -> anyhow::Result<()> {
     let [first, second] = &SESSIONS;
-    let programs = || python::run(interpreter(first)?.args(["script.py", "prefetch"]));
+    let programs =
+        || python::run(interpreter(&python::environment(first.environment)?)?.args(["script.py", "prefetch"]));
     side_by_side(&[&programs, &|| python::environment(second.environment).map(drop)])
 }
 
@@ -48,15 +64,30 @@ pub fn fetch() -> anyhow::Result<()> {
 pub fn run(options: &Compat, phases: &Phases) -> anyhow::Result<()> {
     let (binary, client_tests) =
         phases.run("compile the binary", || Ok((python::andiron(options.release)?, python::client_tests()?)))?;
-    let run = |session: &Session, is_live| {
-        let mut pytest = pytest(session, options, phases)?;
+    let run_as = |name: &str, mut pytest: Command, is_live| {
         pytest.env("ANDIRON", &binary).env("ANDIRON_CLIENT_TESTS", &client_tests);
-        phases.run(session.environment, || finish(session.environment, pytest, is_live, phases))
+        phases.run(name, || finish(name, pytest, is_live, phases))
+    };
+    let run = |session: &Session, is_live| run_as(session.environment, pytest(session, options, phases)?, is_live);
+    let run_bridge = |name: &str, python: anyhow::Result<PathBuf>| {
+        let mut pytest = pytest_of(&python?, options)?;
+        pytest.args(["-n", "4", "-m", "spark and not wide"]).args(BRIDGE_TESTS);
+        run_as(name, pytest, true)
+    };
+    let run_newest = || {
+        let Some((python, version)) = python::newer_interpreter()? else {
+            phases.skip("tests with a newer Python: none is on the path or in pyenv".to_owned());
+            return Ok(());
+        };
+        run_bridge("newest-python", python::environment_of("spark-4", &python, &version))
     };
     let [first, second] = &SESSIONS;
     // The long cases start servers of the JVM, which need much memory.
     match options.full {
-        true => run(first, true).and(run(second, true)),
+        true => run(first, true)
+            .and(run(second, true))
+            .and(run_bridge("spark-4.0", python::environment("spark-4.0")))
+            .and(run_newest()),
         false => side_by_side(&[&|| run(first, true), &|| run(second, false)]),
     }
 }
@@ -65,21 +96,25 @@ fn folder() -> anyhow::Result<PathBuf> {
     Ok(crate::tidy::root()?.join("tests/compat"))
 }
 
-/// The session's Python, with the variables that the tests read.
-fn interpreter(session: &Session) -> anyhow::Result<Command> {
-    let interpreter = python::environment(session.environment)?;
-    let mut command = Command::new(&interpreter);
+/// A Python with the variables that the tests read.
+fn interpreter(interpreter: &Path) -> anyhow::Result<Command> {
+    let mut command = Command::new(interpreter);
     command.current_dir(folder()?).env("PYSPARK_PYTHON", interpreter).env("PYTHONDONTWRITEBYTECODE", "1");
     command.env("ANDIRON_CACHE", python::cache()?).env("ANDIRON_TPC_PYTHON", python::environment("tpc")?);
     Ok(command)
 }
 
-fn pytest(session: &Session, options: &Compat, phases: &Phases) -> anyhow::Result<Command> {
-    let mut pytest = interpreter(session)?;
+fn pytest_of(python: &Path, options: &Compat) -> anyhow::Result<Command> {
+    let mut pytest = interpreter(python)?;
     pytest.args(["-m", "pytest", "-q", "--durations=5", "-p", "no:cacheprovider"]);
     // The cases of a file share a server, so a file stays with one worker. Files start in the order of the arguments.
     pytest.args(["--dist", "loadfile", "--no-loadscope-reorder"]);
     pytest.args(options.only.iter().flat_map(|only| ["-k", only]));
+    Ok(pytest)
+}
+
+fn pytest(session: &Session, options: &Compat, phases: &Phases) -> anyhow::Result<Command> {
+    let mut pytest = pytest_of(&python::environment(session.environment)?, options)?;
     if options.full {
         pytest.args(["-n", "4", "-m", session.marks, "."]);
         return Ok(pytest);
@@ -160,6 +195,7 @@ mod tests {
     #[test]
     fn every_file_in_the_budgets_exists() {
         let files = test_files(&folder().unwrap()).unwrap();
+        assert!(BRIDGE_TESTS.iter().all(|file| files.iter().any(|known| known == file)));
         for (name, _) in phases::parse(include_str!("../../tests/budgets.txt")).unwrap() {
             if let Some((environment, file)) = name.split_once(' ').filter(|(_, file)| file.contains("test_")) {
                 assert!(SESSIONS.iter().any(|session| session.environment == environment), "{name}");

@@ -13,12 +13,16 @@ use anyhow::{Context as _, bail};
 /// Environments live under `$ANDIRON_CACHE/python` (else `~/.cache/andiron/python`), one for each text of requirements
 /// and each Python, so that a change of either makes a new one.
 pub fn environment(name: &str) -> anyhow::Result<PathBuf> {
+    environment_of(name, &interpreter(), &version()?)
+}
+
+/// Like [`environment`], with an interpreter and the text of its `--version`.
+pub fn environment_of(name: &str, python: &str, version: &str) -> anyhow::Result<PathBuf> {
     let requirements = crate::tidy::root()?.join(format!("tests/requirements/{name}.txt"));
     let text = fs::read_to_string(&requirements).with_context(|| format!("reading {}", requirements.display()))?;
     let versions = fs::read_to_string(requirements.with_file_name("versions.txt")).context("reading versions.txt")?;
-    let (python, version) = (interpreter(), version()?);
     let mut hash = DefaultHasher::new();
-    (text, versions, &version).hash(&mut hash);
+    (text, versions, version).hash(&mut hash);
     let environments = cache()?.join("python");
     fs::create_dir_all(&environments).with_context(|| format!("creating {}", environments.display()))?;
     // Another command may be making the same environment.
@@ -31,7 +35,7 @@ pub fn environment(name: &str) -> anyhow::Result<PathBuf> {
         println!("setup: Python environment {name} ({}) -> {}", version.trim(), folder.display());
         // Whatever an interrupted set-up left behind.
         let _ = fs::remove_dir_all(&folder);
-        run(Command::new(&python).args(["-m", "venv"]).arg(&folder))?;
+        run(Command::new(python).args(["-m", "venv"]).arg(&folder))?;
         let pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "-r"];
         run(Command::new(&interpreter).args(pip).arg(&requirements))?;
         // Half of the source is the packages' own tests. A file that does not compile fails only if it is imported.
@@ -53,6 +57,25 @@ pub fn interpreter() -> String {
 pub fn version() -> anyhow::Result<String> {
     output(Command::new(interpreter()).arg("--version"))
         .with_context(|| format!("{} is needed (set PYTHON to name another interpreter)", interpreter()))
+}
+
+/// The newest release of Python on the path or in pyenv and the text of its `--version`, if it is newer than [`interpreter`].
+pub fn newer_interpreter() -> anyhow::Result<Option<(String, String)>> {
+    let pyenv =
+        std::env::var_os("PYENV_ROOT").map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(".pyenv")));
+    let installed = pyenv.and_then(|root| fs::read_dir(root.join("versions")).ok()).into_iter().flatten().flatten();
+    let installed = installed.map(|release| release.path().join("bin/python3").display().to_string());
+    let own = minor_release(&version()?).context("the version of Python is unknown")?;
+    let found = (own + 1..own + 20).map(|minor| format!("python3.{minor}")).chain(installed).filter_map(|python| {
+        let version = output(Command::new(&python).arg("--version")).ok()?;
+        Some((minor_release(&version).filter(|minor| *minor > own)?, python, version))
+    });
+    Ok(found.max().map(|(_, python, version)| (python, version)))
+}
+
+/// 13 for `Python 3.13.0`.
+fn minor_release(version: &str) -> Option<u32> {
+    version.strip_prefix("Python 3.")?.split('.').next()?.parse().ok()
 }
 
 /// Lints the Python files and checks the types of the sources, as pyproject.toml says.
