@@ -38,6 +38,11 @@ pub trait SessionObjects {
 
     /// The transformation of a relation of `pyspark.ml`. Its errors are raised when it is resolved.
     fn transformation(&self, message: &proto::MlRelation) -> Plugged;
+
+    /// How the texts in a relation are parsed, if not as those of its parent.
+    fn dialect_of(&self, _plan_id: i64) -> Option<Dialect> {
+        None
+    }
 }
 
 /// Lowers a relation and parses the SQL text in it.

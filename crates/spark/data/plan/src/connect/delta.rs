@@ -195,9 +195,10 @@ fn created(create: messages::Create) -> Result<CreateTable, PlanError> {
 }
 
 fn column(column: messages::Column) -> Result<StructField, PlanError> {
-    let messages::Column { name, data_type, nullable, generated, comment, identity } = column;
+    let messages::Column { name, data_type, nullable, generated, comment, identity, metadata } = column;
     let data_type = data_type_from_proto(required(data_type.as_ref(), "a column's type")?)?;
     let mut field = StructField::new(name, data_type, nullable);
+    field.metadata = super::types::parsed_metadata(metadata.as_deref())?;
     for (key, text) in [(StructField::GENERATED, generated), ("comment", comment)] {
         field.metadata.extend(text.map(|text| (key.to_owned(), text.into())));
     }

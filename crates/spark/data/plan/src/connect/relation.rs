@@ -20,13 +20,14 @@ impl Lower<'_> {
     #[allow(deprecated, reason = "`source_info` is named only to be left out")]
     pub(super) fn relation(&mut self, message: &proto::Relation) -> Result<Relation, PlanError> {
         let proto::Relation { common, rel_type } = message;
+        let plan_id = common.as_ref().and_then(|proto::RelationCommon { plan_id, source_info: _, origin: _ }| *plan_id);
+        let of_parent = self.dialect;
+        self.dialect = self.session.zip(plan_id).and_then(|(session, id)| session.dialect_of(id)).unwrap_or(of_parent);
         self.depth.enter()?;
         let node = crate::with_stack(|| self.node(required(rel_type.as_ref(), "a relation's kind")?))?;
         self.depth.leave();
-        Ok(Relation {
-            plan_id: common.as_ref().and_then(|proto::RelationCommon { plan_id, source_info: _, origin: _ }| *plan_id),
-            node,
-        })
+        self.dialect = of_parent;
+        Ok(Relation { plan_id, node })
     }
 
     pub(super) fn input(&mut self, input: &Input) -> Result<Box<Relation>, PlanError> {

@@ -173,3 +173,48 @@ fn types_survive_a_round_trip() {
     let data_type = crate::types::from_ddl(ddl).unwrap();
     assert_eq!(data_type_from_proto(&data_type_to_proto(&data_type)).unwrap(), data_type);
 }
+
+#[test]
+fn a_relation_is_parsed_in_its_own_dialect() {
+    struct Session;
+    impl SessionObjects for Session {
+        fn artifact(&self, _: &str) -> Option<Bytes> {
+            None
+        }
+
+        fn transformation(&self, _: &proto::MlRelation) -> Plugged {
+            unreachable!()
+        }
+
+        fn dialect_of(&self, plan_id: i64) -> Option<Dialect> {
+            (plan_id == 1).then(|| Dialect { timestamp_is_ntz: true, ..Dialect::default() })
+        }
+    }
+    let cast = |input, plan_id| {
+        let text = proto::expression::ExpressionString { expression: "CAST(a AS TIMESTAMP)".to_owned() };
+        let expressions = vec![expr(ExprType::ExpressionString(text))];
+        let common = Some(proto::RelationCommon { plan_id: Some(plan_id), ..Default::default() });
+        proto::Relation {
+            common,
+            ..rel(RelType::Project(Box::new(proto::Project { input: Some(Box::new(input)), expressions })))
+        }
+    };
+    let type_in = |relation: &Relation| match relation.node.expressions()[0] {
+        Expr::Cast { data_type, .. } => data_type.clone(),
+        other => panic!("{other:?}"),
+    };
+
+    let outer = relation_with(&cast(cast(range(), 1), 2), &Session, Dialect::default()).unwrap();
+    assert_eq!([type_in(&outer), type_in(outer.node.input().unwrap())], [DataType::Timestamp, DataType::TimestampNtz]);
+}
+
+#[test]
+fn a_column_of_a_new_delta_table_has_its_metadata() {
+    // The builder of `andiron run` with the location `t`, and a string `a` that has the metadata.
+    let value =
+        b"*2\x08\x01*+\x0a\x01a\x18\x01\x12\x0fZ\x0d\x12\x0bUTF8_BINARY\xc2>\x12{\"personal\": true}\x1a\x01t".to_vec();
+    let extension = prost_types::Any { type_url: "type.googleapis.com/delta.connect.DeltaCommand".to_owned(), value };
+    let Command::Sql(statement) = delta::command(&extension).unwrap() else { panic!() };
+    let crate::spec::Statement::CreateTable(table) = *statement else { panic!() };
+    assert_eq!(table.schema.unwrap().fields[0].metadata["personal"], true);
+}

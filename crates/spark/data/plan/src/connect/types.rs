@@ -102,7 +102,7 @@ fn read(message: &proto::DataType, depth: usize) -> Result<DataType, PlanError> 
     })
 }
 
-fn parsed_metadata(text: Option<&str>) -> Result<Metadata, PlanError> {
+pub(super) fn parsed_metadata(text: Option<&str>) -> Result<Metadata, PlanError> {
     match text {
         None | Some("") => Ok(Metadata::new()),
         Some(text) => {

@@ -240,6 +240,9 @@ pub(super) struct Column {
     pub(super) comment: Option<String>,
     #[prost(message, optional, tag = "6")]
     pub(super) identity: Option<Identity>,
+    /// A JSON object. Delta's message has no such field; `andiron run` sends it for `addColumns`.
+    #[prost(string, optional, tag = "1000")]
+    pub(super) metadata: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Message)]
