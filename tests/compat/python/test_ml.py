@@ -20,6 +20,7 @@ from pyspark.ml.functions import array_to_vector, vector_to_array
 from pyspark.mllib import linalg as mllib
 from pyspark.sql import SparkSession
 from pyspark.sql import functions as F
+from pyspark_programs import VERSION
 from samples import every
 from server import free_port
 
@@ -29,6 +30,7 @@ HERE = pathlib.Path(__file__).parent
 ORDERS = [{"id": 1, "amount": 450, "country": "US", "note": "Thanks"}, {"id": 2, "amount": 20, "country": "JP", "note": "No refund"}]
 SCORES = [{"id": 1, "risk": 1.0, "complaint": 0.0}, {"id": 2, "risk": 0.0, "complaint": 1.0}]
 SCHEMA = "id int, amount int, country string, note string"
+of_recorded_release = pytest.mark.skipif(VERSION == (4, 0), reason="the answers have attributes of models that PySpark 4.0 lacks")
 
 
 @pytest.fixture
@@ -72,6 +74,7 @@ def unexplained(spark, cases):
 
 
 @every(4)
+@of_recorded_release
 def test_pipelines_score_as_on_apache_spark(spark, step):
     assert unexplained(spark, harness.read_sample(ml_pipelines.NAME)[::step]) == []
 
@@ -88,6 +91,7 @@ def test_the_models_of_the_other_release_give_its_predictions(active, tmp_path, 
 
 
 @every(10)
+@of_recorded_release
 def test_workers_score_as_the_driver_does(start_workers, step):
     cluster = start_workers(count=1)
     cases = harness.read_sample(ml_pipelines.NAME)[1::step]
