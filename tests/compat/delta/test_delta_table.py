@@ -136,3 +136,13 @@ def test_the_builder_defines_identity_columns(check):
         spark.sql("SELECT 2L id, 9L down").write.save("numbered", "delta", "append")
         assert rows() == [(0, 1, -5), (1, 2, -7), (2, 3, 9)]
     """)
+
+
+def test_added_columns_keep_their_metadata(check):
+    check("""
+        from pyspark.sql.types import StructType
+
+        metadata = {"comment": "of the buyer", "personal": True, "days": 30, "readers": ["sales"]}
+        schema = StructType().add("address", "string", metadata=metadata)
+        assert DeltaTable.create(spark).location("buyers").addColumns(schema).execute().toDF().schema["address"].metadata == metadata
+    """)

@@ -21,8 +21,6 @@ DIFFERENCES = [
     r"^pivots: percentile\(n, (array|0.5\) and collect)",
     # A large plan is not analyzed when it is made, so it finds permanent functions at its action.
     r"^states: (CREATE OR REPLACE|DROP) FUNCTION .* large ",
-    # Texts are parsed again at each action.
-    r"^states: timestampType .* AS TIMESTAMP",
     # The text has the clause, where Spark 3.5 prints its condition as an argument.
     r"^driver: SUM\(a\) FILTER",
 ]

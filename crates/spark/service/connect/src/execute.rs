@@ -121,6 +121,10 @@ impl connect::SessionObjects for ConnectSession {
     fn transformation(&self, message: &proto::MlRelation) -> Plugged {
         self.session.transformation(message)
     }
+
+    fn dialect_of(&self, plan_id: i64) -> Option<andiron_plan::sql::Dialect> {
+        self.session.dialect_of(plan_id)
+    }
 }
 
 async fn rows(session: &ConnectSession, operation: &Operation, relation: &Relation) -> Result<(), ExecutionEnd> {
