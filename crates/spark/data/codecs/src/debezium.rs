@@ -22,7 +22,7 @@ use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 
 pub use self::columns::Columns;
-use self::fit::Rules;
+use self::fit::{Rules, is_other_flag};
 use self::record::{Change, Parser, Rejection};
 use self::value::Value;
 use crate::failures::Failures;
@@ -157,7 +157,8 @@ impl Reader {
                 unavailable.push(Value::Text(name.clone()));
                 Ok(Value::Null)
             } else {
-                self.rules.fit(value, of.as_deref(), data_type, self.hinted[at])
+                let is_flag = change.source.has_numeric_booleans && is_other_flag(&value, data_type);
+                self.rules.fit(value, of.as_deref(), data_type, self.hinted[at] || is_flag)
             };
             let cell = match cell {
                 Ok(cell) => cell,

@@ -29,6 +29,7 @@ pub(crate) fn conversion(column: &str, from: &DataType, to: &DataType) -> Option
     let iso_text = |local: &str| format!("replace(CAST(CAST({local} AS TIMESTAMP_NTZ) AS STRING), ' ', 'T')");
     Some(match (from, to) {
         (Boolean | Byte | Short | Integer | Long | Float | Double | Decimal { .. } | Date, DataType::String)
+        | (Boolean, Byte | Short | Integer | Long)
         | (Date, TimestampNtz) => format!("CAST({column} AS {})", sql_string(to)),
         (Date | TimestampNtz, Timestamp) => format!("CAST({} || 'Z' AS TIMESTAMP)", iso_text(&column)),
         (TimestampNtz, DataType::String) => iso_text(&column),

@@ -138,6 +138,7 @@ impl Rules {
         let integer = |bits: u32| {
             let number = match value {
                 Value::Int(number) => *number,
+                Value::Bool(flag) => (*flag).into(),
                 _ => i64::try_from(unscaled(&digits()?, 19, 0)?).ok()?,
             };
             matches!(number >> (bits - 1), 0 | -1).then_some(Value::Int(number))
@@ -147,6 +148,7 @@ impl Rules {
             | (SparkType::Binary, Value::Bytes(_))
             | (SparkType::Date, Value::Date(_)) => Some(value.clone()),
             (SparkType::Binary, Value::Text(_)) if !has_schema => value.bytes().map(Value::Bytes),
+            (SparkType::Boolean, Value::Int(number @ (0 | 1))) => Some(Value::Bool(*number == 1)),
             (SparkType::Byte, _) => integer(8),
             (SparkType::Short, _) => integer(16),
             (SparkType::Integer, _) => integer(32),
@@ -195,6 +197,7 @@ fn needs_hint(value: &Value, has_schema: bool, to: &SparkType) -> bool {
         (Value::Text(text), Float | Double) => {
             !NOT_FINITE.contains(&text.as_str()) && !text.parse::<f64>().is_ok_and(|it| format!("{it:?}") == *text)
         }
+        _ if is_other_flag(value, to) => true,
         _ if !has_schema => false,
         (Value::Text(text), Decimal { precision, scale }) => {
             let shown =
@@ -208,6 +211,12 @@ fn needs_hint(value: &Value, has_schema: bool, to: &SparkType) -> bool {
         (Value::Text(_) | Value::Int(_), Date | Timestamp | TimestampNtz) => true,
         _ => false,
     }
+}
+
+/// Whether it is a boolean for a column of integers, or the reverse.
+pub(super) fn is_other_flag(value: &Value, to: &SparkType) -> bool {
+    use SparkType::{Boolean, Byte, Integer, Long, Short};
+    matches!((value, to), (Value::Bool(_), Byte | Short | Integer | Long) | (Value::Int(_), Boolean))
 }
 
 fn double(value: &Value) -> Option<f64> {

@@ -19,6 +19,8 @@ pub(super) struct Source {
     pub(super) transaction: Option<[String; 2]>,
     pub(super) committed_us: Option<i64>,
     pub(super) is_incremental: bool,
+    /// MySQL's BOOLEAN is a TINYINT. Debezium sends it as a boolean only if it has read the statement that defines the column.
+    pub(super) has_numeric_booleans: bool,
 }
 
 impl Source {
@@ -28,6 +30,7 @@ impl Source {
             origin: (!names[3].is_empty()).then(|| names.join("/")),
             committed_us: source.integer("ts_us").or_else(|| source.integer("ts_ms")?.checked_mul(1000)),
             is_incremental: source.text("snapshot") == Some("incremental"),
+            has_numeric_booleans: matches!(source.text("connector"), Some("mysql" | "mariadb")),
             ..Self::default()
         };
         match (source.text("connector"), source.get("lsn"), source.text("file")) {

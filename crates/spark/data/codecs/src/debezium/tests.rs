@@ -3,11 +3,11 @@
 use andiron_plan::types::from_ddl;
 use andiron_values::Options;
 
-use super::Columns;
 use super::fit::Rules;
 use super::schema::Schema;
 use super::source::Source;
 use super::value::Value;
+use super::{Columns, OPTION, Parser, Reader};
 
 fn json(text: &str) -> Value {
     Value::parse(text.as_bytes()).unwrap()
@@ -29,6 +29,8 @@ fn a_value_of_another_type_needs_a_hint_unless_its_column_shows_it_unchanged() {
         (text, r#""2024-1-2""#, "date", false),
         (text, r#""2024-01-02 03:04:05""#, "timestamp_ntz", false),
         (r#"{"type": "int32"}"#, "20240", "date", false),
+        (r#"{"type": "boolean"}"#, "true", "smallint", false),
+        (r#"{"type": "int16"}"#, "1", "boolean", false),
         (decimal, "0.100000000000000001", "double", false),
         (r#"{"type": "array", "items": {"type": "string"}}"#, r#"["01"]"#, "array<int>", false),
         (r#"{"type": "map", "values": {"type": "double"}}"#, "[[1, 0.5]]", "map<string,double>", true),
@@ -53,4 +55,26 @@ fn positions_of_sql_server_ascend_within_one_log() {
 fn a_delete_of_mongodb_is_no_change_of_a_table() {
     let record = br#"{"op": "d", "before": null, "source": {"connector": "mongodb"}}"#;
     assert_eq!(Columns::new(None).of(record).unwrap(), None);
+}
+
+#[test]
+fn a_boolean_of_mysql_fits_its_column_in_both_forms() {
+    let mut options = Options::default();
+    options.set(OPTION, "row");
+    for (connector, value, column, expected) in [
+        ("mysql", "true", "smallint", Some(Value::Int(1))),
+        ("mariadb", "false", "bigint", Some(Value::Int(0))),
+        ("mysql", "1", "boolean", Some(Value::Bool(true))),
+        ("mysql", "2", "boolean", None),
+        ("postgresql", "true", "smallint", None),
+        ("postgresql", "1", "boolean", None),
+    ] {
+        let reader = Reader::new(&from_ddl(&format!("struct<v:{column}>")).unwrap(), None, &options).unwrap();
+        let record = format!(r#"{{"op": "c", "after": {{"v": {value}}}, "source": {{"connector": "{connector}"}}}}"#);
+        let cell = match Parser::new(None).change(record.as_bytes()).and_then(|change| reader.row(change)) {
+            Ok(Value::List(cells)) => cells.into_iter().next(),
+            _ => None,
+        };
+        assert_eq!(cell, expected, "{value} of {connector} as {column}");
+    }
 }
