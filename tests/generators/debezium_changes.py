@@ -57,9 +57,15 @@ class Event:
 
 
 class Table:
-    """`rows` is the model. `records` collects the arguments of `Producer.produce`. The ids are spread over `origins` routed tables."""
+    """`rows` is the model. `records` collects the arguments of `Producer.produce`. The ids are spread over `origins` routed tables.
 
-    def __init__(self, seed: int, encode: Encoder, has_key: bool = True, connector: str = "postgresql", origins: int = 1) -> None:
+    A key that `is_deferrable` may have two rows within a transaction, and the log then has all values of each row.
+    """
+
+    def __init__(self, seed: int, encode: Encoder, has_key: bool = True, connector: str = "postgresql", origins: int = 1,
+                 is_deferrable: bool = False) -> None:
+        self.is_deferrable = is_deferrable
+        self.commit_ms: int | None = None
         self.connector = connector
         self.origins = origins
         self.server = 1
@@ -107,7 +113,8 @@ class Table:
 
     def emit(self, op: str, row: Row | None, header: str | None = None, origin: int = 0) -> None:
         origin = self.origin(row) if row else origin
-        self.events.append(Event(op, row["id"] if row else None, row and dict(row), dict(self.columns), self.lsn, self.now_ms, header, origin))
+        time_ms = self.commit_ms or self.now_ms
+        self.events.append(Event(op, row["id"] if row else None, row and dict(row), dict(self.columns), self.lsn, time_ms, header, origin))
         self.send(self.events[-1])
 
     def snapshot(self, step: int = 1) -> None:
@@ -175,16 +182,40 @@ class Table:
         self.lsn += 1
         large = {name: of for name, of in [("note", PLACEHOLDER), ("tags", [PLACEHOLDER])] if "large" in str(row[name]) and name not in changed}
         # A row that moves to another partition of its table is inserted there with all values.
-        large = large if self.connector == "postgresql" and self.origin(row) == self.origin(row | changed) else {}
+        large = large if self.connector == "postgresql" and not self.is_deferrable and self.origin(row) == self.origin(row | changed) else {}
         if "id" in changed:
-            self.emit("d", {**dict.fromkeys(row), "id": row["id"]}, "__debezium.newkey")
+            self.emit("d", self.before(row), "__debezium.newkey")
         row |= changed
         self.emit(*(("c", row | large, "__debezium.oldkey") if "id" in changed else ("u", row | large, None)))
 
     def delete(self, row: Row) -> None:
         self.lsn += 1
         self.rows.remove(row)
-        self.emit("d", {**dict.fromkeys(row), "id": row["id"]})
+        self.emit("d", self.before(row))
+
+    def before(self, row: Row) -> Row:
+        return row if self.is_deferrable else {**dict.fromkeys(row), "id": row["id"]}
+
+    def shift(self) -> None:
+        """One transaction whose statements give rows the keys of others: `SET id = id + 1`, or a permutation."""
+        self.commit_ms = self.now_ms
+        for _ in range(self.draw.choice([1, 1, 2])):
+            origin = self.draw.randrange(self.origins)
+            rows = [row for row in self.rows if self.origin(row) == origin]
+            ids = [row["id"] for row in rows]
+            step = self.draw.choice([-1, 0, 1]) * self.origins
+            moves = list(zip(rows, [id + step for id in ids] if step else self.draw.sample(ids, len(ids)), strict=True))
+            for row, id in self.draw.sample(moves, len(moves)):
+                if id != row["id"]:
+                    self.update(row, {"id": id})
+        self.commit_ms = None
+
+    def recreate(self, count: int) -> None:
+        """DROP TABLE and CREATE TABLE, or a TRUNCATE that Debezium skips. The first rows get their keys again."""
+        ids = [row["id"] for row in self.rows]
+        self.rows = []
+        for id in ids[:count]:
+            self.insert(id)
 
     def truncate(self) -> None:
         origin = self.draw.randrange(self.origins) if self.origins > 1 else 0
@@ -208,7 +239,8 @@ class Table:
 
     def history(self) -> None:
         """Random changes between the events that a mirror must follow. SQL Server refuses to truncate a captured table."""
-        steps: list[Callable[[], None]] = [self.fail_over, self.overlap, self.replay, self.replay]
+        steps: list[Callable[[], None]] = [self.fail_over, self.overlap]
+        steps += [self.shift] * 4 if self.is_deferrable else [self.replay] * 2
         steps += [] if self.connector == "sqlserver" else [self.truncate, self.truncate]
         steps += [self.snapshot] if self.draw.random() < 0.5 else []
         for step in self.draw.sample(steps, len(steps)):

@@ -6,6 +6,8 @@
 mod batches;
 mod checks;
 mod current;
+mod divergence;
+mod duplicates;
 mod fold;
 mod horizon;
 mod keyless;
@@ -15,7 +17,9 @@ mod run;
 mod upserts;
 
 use andiron_connector_api::connector::ConnectorSession;
-use andiron_plan::spec::{DataType, Expr, Relation, RelationNode, StructField, StructType};
+use andiron_plan::spec::{
+    DataType, Expr, Join, JoinCriteria, JoinKind, Relation, RelationNode, StructField, StructType,
+};
 use andiron_plan::sql::expression;
 use andiron_planner::Resolved;
 use andiron_values::SparkError;
@@ -31,6 +35,10 @@ pub const OP: &str = "_op";
 const KEY: &str = "_key";
 const SOURCE: &str = "_source";
 const UNAVAILABLE: &str = "_unavailable";
+
+/// The options of `to_json` that keep the microseconds, which the default formats cut off.
+const JSON_TIME_FORMATS: &str =
+    r#"'timestampFormat', "yyyy-MM-dd'T'HH:mm:ss.SSSSSSXXX", 'timestampNTZFormat', "yyyy-MM-dd'T'HH:mm:ss.SSSSSS""#;
 
 /// Whether these are the columns of changes, or of a table that they are merged into.
 pub fn has_source(columns: &StructType) -> bool {
@@ -64,6 +72,32 @@ async fn selected(
     let condition = expression(condition)?;
     let columns = columns.iter().map(|sql| expression(sql)).collect::<Result<_, _>>()?;
     session.resolved_over(rows, |rows| projected(filtered(rows, condition), columns)).await
+}
+
+async fn join(
+    session: &dyn ConnectorSession,
+    sides: [Resolved; 2],
+    kind: JoinKind,
+    on: &str,
+) -> Result<Resolved, SparkError> {
+    let criteria = JoinCriteria::On(expression(on)?);
+    let joined = |[left, right]: [Relation; 2]| {
+        RelationNode::Join(Join { left: Box::new(left), right: Box::new(right), kind, criteria, is_lateral: false })
+            .into()
+    };
+    session.resolved_over_all(sides, joined).await
+}
+
+/// The semi or anti join of a table's rows, by the expression `lookup`, with the column `_key` of `keys`.
+async fn by_keys(
+    session: &dyn ConnectorSession,
+    rows: Resolved,
+    keys: Resolved,
+    lookup: &str,
+    kind: JoinKind,
+) -> Result<Resolved, SparkError> {
+    let keys = selected(session, keys, "true", &["_key AS _op"]).await?;
+    join(session, [rows, keys], kind, &format!("{lookup} = _op")).await
 }
 
 fn quoted(name: &str) -> String {

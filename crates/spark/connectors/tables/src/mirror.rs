@@ -24,7 +24,7 @@ use andiron_plan::spec::StructType;
 use andiron_values::SparkError;
 
 pub use self::merged_rows::merged_rows;
-pub use self::options::{LATEST_PER_KEY, MirrorOptions, SCHEMA_EVOLUTION};
+pub use self::options::{LATEST_PER_KEY, MirrorOptions, OnDivergence, SCHEMA_EVOLUTION};
 pub use self::table::{DELETED_KEYS, MirrorTable, merge_target};
 use self::upserts::LatestRecords;
 pub use self::upserts::{is_captured, no_rows};
@@ -113,7 +113,9 @@ impl MirrorSink {
     async fn merge_captured(&mut self, batch: &Batch<'_>) -> Result<Option<i64>, SparkError> {
         let rows = self.table.rows(batch.session).await?;
         let deleted = self.table.deleted_keys(batch.session).await?;
-        let Some(upserts) = Upserts::of(batch, rows, deleted).await? else { return Ok(Some(0)) };
+        let Some(upserts) = Upserts::of(batch, rows, deleted, self.options.on_divergence).await? else {
+            return Ok(Some(0));
+        };
         if let Some(keys) = &upserts.deleted {
             self.table.add_deleted_keys(batch.session, keys).await?;
         }

@@ -31,10 +31,15 @@ const DETECTION_RECORDS: usize = 16;
 /// The fields of an envelope, with or without its schema.
 const ENVELOPE: [&str; 6] = ["before", "after", "source", "op", "schema", "payload"];
 
+/// The field or header with the operation of an unwrapped row, if Connect is told to add it.
+const ADDED_OP: &str = "__op";
+
 /// The expression of the column `_source`.
-fn source_column(options: &Options, has_several_origins: bool) -> Result<String, SparkError> {
+fn source_column(options: &Options, row: &StructType, has_several_origins: bool) -> Result<String, SparkError> {
     let header = |name: &str| format!("CAST(get(filter(headers, it -> it.key = '{name}'), 0).value AS STRING)");
     let place = header(REPLAYED_FROM);
+    let added_op =
+        if row.field(ADDED_OP).is_some() { format!("CAST(change.{ADDED_OP} AS STRING)") } else { header(ADDED_OP) };
     let run = RunParts {
         id: &header("__debezium.context.runId"),
         origin: if options.value(topic_table::SINGLE_ORIGIN)? { "''" } else { "change._source.origin" },
@@ -45,6 +50,8 @@ fn source_column(options: &Options, has_several_origins: bool) -> Result<String,
             (Flag::SharedPosition, "change._source.is_position_shared"),
             (Flag::SeveralOrigins, &has_several_origins.to_string()),
             (Flag::WholeSnapshots, &options.value(topic_table::WHOLE_SNAPSHOTS)?.to_string()),
+            (Flag::NewKey, "exists(headers, it -> it.key = '__debezium.oldkey')"),
+            (Flag::UnwrappedInsert, &format!("change._op = 'u' AND {added_op} = 'c'")),
         ],
         replayed_offset: &format!("if(startswith({place}, `partition` || ':'), split_part({place}, ':', 2), NULL)"),
         key_columns: "id.columns",
@@ -177,7 +184,7 @@ pub(super) async fn table(
     for own in [
         "if(value IS NULL, 'tombstone', change._op) AS _op",
         &format!("coalesce(id.text, {}) AS _key", changes::key_of_insert("keyless")),
-        &source_column(options, has_several_origins)?,
+        &source_column(options, &row, has_several_origins)?,
         "change._unavailable AS _unavailable",
     ] {
         columns.push(expression(own)?);

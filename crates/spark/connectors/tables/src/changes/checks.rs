@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use andiron_connector_api::connector::ConnectorSession;
+use andiron_plan::spec::RelationNode;
 use andiron_planner::Resolved;
 use andiron_values::{Exception, SparkError};
 use arrow::array::AsArray as _;
@@ -112,6 +113,7 @@ impl Checks<'_> {
     }
 
     /// The columns of an earlier key and of a later one, wherever a change may have missed its row or found another.
+    /// The earlier ones are empty for a row that was stored without them.
     pub(super) async fn renamed_keys(&self, fold: &Fold) -> Result<BTreeSet<[String; 2]>, SparkError> {
         let mut pairs = fold.renamed_keys.clone();
         let mut origins = BTreeMap::<&str, BTreeSet<&str>>::new();
@@ -125,9 +127,10 @@ impl Checks<'_> {
 
             let has_origin = any_of(&Vec::from_iter(origins.into_iter().map(may_be_of)));
             let is_ended = ended_by(self.moved.marks());
-            let condition =
-                format!("{KEY_COLUMNS} NOT IN ('', {}) AND {has_origin} AND NOT {is_ended}", literal(later));
+            let condition = format!("{KEY_COLUMNS} <> {} AND {has_origin} AND NOT {is_ended}", literal(later));
             let rows = selected(self.session, self.table.clone(), &condition, &[KEY_COLUMNS]).await?;
+            let distinct = |rows| RelationNode::Distinct { input: Box::new(rows) }.into();
+            let rows = self.session.resolved_over(rows, distinct).await?;
             let mut batches = self.session.run(&rows).await?;
             while let Some(batch) = batches.try_next().await? {
                 pairs.extend(cast(batch.column(0), &DataType::Utf8View)?.as_string_view().iter().flatten().map(pair));
@@ -160,11 +163,11 @@ impl Checks<'_> {
         Ok(())
     }
 
-    async fn has_row(&self, condition: &str) -> Result<bool, SparkError> {
+    pub(super) async fn has_row(&self, condition: &str) -> Result<bool, SparkError> {
         self.is_in(self.table, condition).await
     }
 
-    async fn is_in(&self, rows: &Resolved, condition: &str) -> Result<bool, SparkError> {
+    pub(super) async fn is_in(&self, rows: &Resolved, condition: &str) -> Result<bool, SparkError> {
         let rows = selected(self.session, rows.clone(), condition, &[KEY]).await?;
         let mut batches = self.session.run(&rows).await?;
         while let Some(batch) = batches.try_next().await? {

@@ -5,6 +5,7 @@ use andiron_plan::sql::expression;
 use andiron_values::SparkError;
 
 use super::checks::{CHANGED_KEY, NEW_SNAPSHOT, SHARED_KEY};
+use super::duplicates::fingerprint;
 use super::horizon::{own_mark, replaced_by, truncated_by};
 use super::keyless::{FILE, TRANSACTION_OR_KEY};
 use super::run::{FIRST_OFFSET, Flag, ID, KEY_FORM, ORIGIN};
@@ -20,6 +21,7 @@ pub fn current_rows(changes: Relation, columns: &StructType) -> Result<Relation,
     let unique = uuid::Uuid::new_v4().simple().to_string();
     let [place, is_kept] = ["p", "k"].map(|name| format!("{name}_{unique}"));
     let changes = without_replays(after_marks(changes, &unique)?, &unique)?;
+    let changes = without_covered_deletes(changes, columns, &unique)?;
 
     // Within a partition the offset decides, whatever the timestamps are.
     let so_far = in_offset_order();
@@ -115,6 +117,26 @@ fn without_replays(changes: Relation, unique: &str) -> Result<Relation, SparkErr
             ELSE true END"
     );
     Ok(filtered(with_columns(changes, columns)?, expression(&remains)?))
+}
+
+/// Leaves out the delete of a row whose key another row has just taken, and its tombstone. See [`super::duplicates`].
+fn without_covered_deletes(changes: Relation, columns: &StructType, unique: &str) -> Result<Relation, SparkError> {
+    let [image, is_covered] = ["f", "c"].map(|name| format!("{name}_{unique}"));
+    let changes = with_columns(changes, [(&*image, fingerprint(columns))])?;
+
+    let so_far = in_offset_order();
+    let last = |value: &str, condition: &str| format!("last(if({condition}, {value}, NULL), true) {so_far}");
+    let is_row = "_op NOT IN ('d', 'tombstone')";
+    let is_moved = Flag::NewKey.condition();
+    let row = format!("named_struct('image', {image}, 'committed_at', _source.committed_at, 'is_moved', {is_moved})");
+    let row = last(&row, is_row);
+    let covered = format!(
+        "coalesce(_op = 'd' AND ({row}).is_moved AND ({row}).committed_at = _source.committed_at
+            AND ({row}).image <> {image} AND max({is_row}) OVER (PARTITION BY _key, {image}), false)"
+    );
+    let changes = with_columns(changes, [(&*is_covered, covered)])?;
+    let changes = with_columns(changes, [(&*is_covered, last(&is_covered, "_op <> 'tombstone'"))])?;
+    Ok(filtered(changes, expression(&format!("NOT coalesce({is_covered}, false)"))?))
 }
 
 fn with_columns<'a>(

@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 use indexmap::IndexMap;
 
+use super::divergence::coarser_keys;
+use super::duplicates::{Duplicates, Resolver};
 use super::run::{Flag, Run, differ};
 
 /// The number of a record batch, and of a row in it.
@@ -74,6 +76,7 @@ pub(super) struct Row {
     pub(super) unavailable: Vec<usize>,
     /// The position of the change of key that has the unavailable values. For a delete, set if it is part of such a change.
     pub(super) key_change: Option<i64>,
+    pub(super) duplicates: Option<Box<Duplicates>>,
 }
 
 impl Row {
@@ -138,7 +141,13 @@ impl Change {
         self.key.as_ref().is_some_and(|key| key.starts_with('#'))
     }
 
-    fn is_delete(&self) -> bool {
+    /// An unwrapped insert has the operation of an update.
+    pub(super) fn is_insert(&self) -> bool {
+        let run = &self.source.run;
+        self.op == Op::Create || self.op == Op::Update && (run.has(Flag::UnwrappedInsert) || run.has(Flag::NewKey))
+    }
+
+    pub(super) fn is_delete(&self) -> bool {
         matches!(self.op, Op::Delete | Op::Tombstone)
     }
 }
@@ -166,6 +175,11 @@ pub(super) struct Fold {
     pub(super) moves: HashMap<i64, Move>,
     /// The runs of the changes, other than inserts, whose key had no state.
     pub(super) unmatched: Vec<Arc<Run>>,
+    /// Whether one of them is an update or a delete.
+    pub(super) has_missed_row: bool,
+    /// The [`coarser_keys`] of their keys.
+    pub(super) coarser_keys: Vec<String>,
+    pub(super) resolver: Resolver,
     /// The columns of the keys of a row and of its change, where they have other names.
     pub(super) renamed_keys: BTreeSet<[String; 2]>,
     /// Two origins that have a row with the same key.
@@ -208,13 +222,26 @@ impl Fold {
             if is_skipped {
                 return;
             }
-            earlier = Some(&state.last).filter(|last| !last.is_delete());
-            let columns = [&state.last, &change].map(|it| &it.source.run.key_columns);
-            if earlier.is_some() && differ(columns[0], columns[1]) {
-                self.renamed_keys.insert(columns.map(String::clone));
+            if !state.last.is_delete() {
+                let columns = [&state.last, &change].map(|it| &it.source.run.key_columns);
+                if differ(columns[0], columns[1]) {
+                    self.renamed_keys.insert(columns.map(String::clone));
+                }
+                let is_delete = change.is_delete();
+                let Some(next) = self.resolver.follow(&state.last, change) else { return };
+                if is_delete && !next.is_delete() {
+                    *state = State { last: next, is_changed: true, skips_tombstone: false };
+                    return;
+                }
+                change = next;
+                earlier = Some(&state.last);
             }
         } else if !matches!(change.op, Op::Create | Op::Tombstone) && !change.source.run.key_form.is_empty() {
             self.unmatched.push(Arc::clone(&change.source.run));
+            // An unwrapped row without a position may be an insert or part of a snapshot.
+            self.has_missed_row |=
+                change.op == Op::Delete || change.op == Op::Update && change.source.position.is_some();
+            self.coarser_keys.extend(coarser_keys(&key));
         }
 
         let position = if change.source.run.has(Flag::SharedPosition) { None } else { change.source.position };
@@ -235,6 +262,13 @@ impl Fold {
             change.row.key_change = position;
         }
         self.keys.insert(key, State { last: change, is_changed: true, skips_tombstone: false });
+    }
+
+    /// Follows the last change of the batch.
+    pub(super) fn finish(&mut self) {
+        for state in self.keys.values_mut().filter(|state| state.is_changed) {
+            self.resolver.finish(&mut state.last);
+        }
     }
 
     /// The runs of all rows that it has.

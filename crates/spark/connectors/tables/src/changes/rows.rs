@@ -20,8 +20,9 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _};
 
 use super::batches::Batches;
+use super::duplicates::Duplicates;
 use super::fold::{Change, Op, Place, Row, Source};
-use super::run::Run;
+use super::run::{Run, with_duplicates};
 use super::{KEY, OP, SOURCE, UNAVAILABLE};
 use crate::spilled::Spilled;
 
@@ -136,7 +137,8 @@ impl<'a> Rows<'a> {
             let of_name = |name: &str| self.columns.fields.iter().position(|it| it.name.eq_ignore_ascii_case(name));
             let unavailable = names.iter().flatten().flatten().filter_map(of_name).collect();
             let place = (self.batches.count(), row);
-            let row = Row { place, others: Vec::new(), unavailable, key_change: number(&key_change) };
+            let duplicates = Duplicates::parse(&run.duplicates);
+            let row = Row { place, others: Vec::new(), unavailable, key_change: number(&key_change), duplicates };
             changes.push(Change { op, key: text(&keys), source, row });
         }
         Ok(())
@@ -238,6 +240,15 @@ impl<'a> Rows<'a> {
         let (fields, mut children, nulls) = source.clone().into_parts();
         let (at, _) = fields.find("key_change").ok_or_else(|| missing(SOURCE))?;
         children[at] = Arc::new(Int64Array::from_iter(rows.iter().map(|(_, row)| row.key_change)));
+        if rows.iter().any(|(_, row)| row.duplicates.is_some()) {
+            let (at, field) = fields.find("run").ok_or_else(|| missing(SOURCE))?;
+            let texts = cast(&children[at], &DataType::Utf8View)?;
+            let texts = texts.as_string_view().iter().zip(rows).map(|(text, (_, row))| match &row.duplicates {
+                Some(duplicates) => Some(with_duplicates(text.unwrap_or_default(), &duplicates.text())),
+                None => text.map(str::to_owned),
+            });
+            children[at] = cast(&StringViewArray::from_iter(texts), field.data_type())?;
+        }
         Ok(Arc::new(StructArray::try_new(fields, children, nulls)?))
     }
 }

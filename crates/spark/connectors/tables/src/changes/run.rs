@@ -2,6 +2,10 @@
 //!
 //! It is one text, `ID|ORIGIN|LOG|KEY FORM|FLAGS|REPLAYED OFFSET|KEY COLUMNS`, because tables, checkpoints and the
 //! statements of users depend on the type of `_source`. An unknown part is empty. Rows of earlier builds have only the id.
+//! A stored row can have its [`super::duplicates::Duplicates`] as a further part.
+
+/// The number of parts that every change has.
+const PARTS: usize = 7;
 
 /// The parts in SQL.
 pub(super) const ID: &str = "split_part(coalesce(_source.run, ''), '|', 1)";
@@ -23,6 +27,10 @@ pub enum Flag {
     SeveralOrigins,
     /// It was read with the option `wholeSnapshots`.
     WholeSnapshots,
+    /// The change is the insert of a row that has had another key.
+    NewKey,
+    /// The change is an unwrapped row that Connect has marked as inserted.
+    UnwrappedInsert,
 }
 
 impl Flag {
@@ -32,6 +40,8 @@ impl Flag {
             Self::SharedPosition => 'p',
             Self::SeveralOrigins => 'o',
             Self::WholeSnapshots => 'w',
+            Self::NewKey => 'k',
+            Self::UnwrappedInsert => 'c',
         }
     }
 
@@ -76,6 +86,7 @@ pub(super) struct Run {
     pub(super) replayed_offset: Option<i64>,
     /// Their names, with commas between them.
     pub(super) key_columns: String,
+    pub(super) duplicates: String,
 }
 
 impl Run {
@@ -86,7 +97,8 @@ impl Run {
         let flags = parts.next().unwrap_or_else(|| Flag::WholeSnapshots.letter().into());
         let replayed_offset = parts.next().and_then(|offset| offset.parse().ok());
         let key_columns = parts.next().unwrap_or_default();
-        Self { id, origin, log, key_form, flags, replayed_offset, key_columns }
+        let duplicates = parts.next().unwrap_or_default();
+        Self { id, origin, log, key_form, flags, replayed_offset, key_columns, duplicates }
     }
 
     pub(super) fn has(&self, flag: Flag) -> bool {
@@ -96,6 +108,12 @@ impl Run {
     pub(super) fn server(&self) -> &str {
         self.origin.split('/').next().unwrap_or_default()
     }
+}
+
+/// The text of the field, with another last part.
+pub(super) fn with_duplicates(text: &str, duplicates: &str) -> String {
+    let parts = text.split('|').chain(std::iter::repeat("")).take(PARTS);
+    Vec::from_iter(parts.chain([duplicates])).join("|")
 }
 
 /// Whether two parts are known and not the same.

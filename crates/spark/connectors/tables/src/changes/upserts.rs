@@ -7,27 +7,33 @@ use std::collections::HashMap;
 
 use andiron_connector_api::connector::{Batch, ConnectorSession};
 use andiron_plan::spec::{
-    ChangedTable, DataType, Expr, Join, JoinCriteria, JoinKind, MergeAction, MergeActionKind, MergeIntoTable, Relation,
-    RelationNode, StructType,
+    ChangedTable, DataType, Expr, JoinKind, MergeAction, MergeActionKind, MergeIntoTable, RelationNode, StructType,
 };
 use andiron_plan::sql::expression;
 use andiron_planner::Resolved;
 use andiron_values::SparkError;
+use arrow::array::AsArray as _;
+use arrow::datatypes::Int64Type;
 use datafusion::execution::memory_pool::MemoryReservation;
+use futures::TryStreamExt as _;
 
 use super::checks::Checks;
+use super::divergence::Divergence;
+use super::duplicates::{contested_keys, fingerprint};
 use super::fold::{Change, Fold, Op};
 use super::horizon::{Horizon, ended_by};
 use super::keyless::{Keyless, TRANSACTION_OR_KEY, lookups, transaction_and_file};
 use super::rows::{Output, Rows};
-use super::{KEY, OP, SOURCE, literal, may_be_unavailable, quoted, selected};
+use super::run::FIRST_OFFSET;
+use super::{JSON_TIME_FORMATS, KEY, OP, SOURCE, by_keys, join, literal, may_be_unavailable, quoted, selected};
+use crate::mirror::OnDivergence;
 
 /// A deleted key is not kept itself.
 const KEY_HASH: &str = "unhex(sha2(_key, 256))";
 
-/// They keep the microseconds, which the default formats cut off.
-const JSON_OPTIONS: &str = r#"map('timestampFormat', "yyyy-MM-dd'T'HH:mm:ss.SSSSSSXXX",
-    'timestampNTZFormat', "yyyy-MM-dd'T'HH:mm:ss.SSSSSS", 'ignoreNullFields', 'false')"#;
+fn json_options() -> String {
+    format!("map({JSON_TIME_FORMATS}, 'ignoreNullFields', 'false')")
+}
 
 pub struct Upserts {
     /// Its target has the alias `t`.
@@ -41,7 +47,12 @@ pub struct Upserts {
 
 impl Upserts {
     /// `table` has the rows before the batch, and `deleted` the deleted keys. None if the batch changes nothing.
-    pub async fn of(batch: &Batch<'_>, table: Resolved, deleted: Option<Resolved>) -> Result<Option<Self>, SparkError> {
+    pub async fn of(
+        batch: &Batch<'_>,
+        table: Resolved,
+        deleted: Option<Resolved>,
+        on_divergence: OnDivergence,
+    ) -> Result<Option<Self>, SparkError> {
         let session = batch.session;
         let tag = literal(&format!("{} {}", batch.query_id, batch.id));
         let mut rows = Rows::new(session, &table.schema()?)?;
@@ -69,6 +80,12 @@ impl Upserts {
         let (fold, keyless) = stored.folded(changes, &horizon).await?;
         checks.keys(&fold, &keyless).await?;
         let renamed_keys = checks.renamed_keys(&fold).await?;
+        let is_renamed = fold.has_missed_row && renamed_keys.iter().any(|[earlier, _]| !earlier.is_empty());
+        let divergence = if is_renamed || stored.has_any(&fold.coarser_keys, &fold, &horizon).await? {
+            Some(Divergence::ChangedKey)
+        } else {
+            checks.missed_deletes(&fold, &stored.keys).await?
+        };
 
         let marks = Vec::from_iter(moved.marks().cloned());
         let rows = stored.rows;
@@ -77,22 +94,32 @@ impl Upserts {
         if merged.is_empty() && deleted.is_empty() {
             return Ok(None);
         }
-        let old_row = format!("if(_op = 'm', to_json(struct({}), {JSON_OPTIONS}), NULL) AS old_row", {
-            Vec::from_iter(large_columns(&rows.columns).fields.iter().map(|column| quoted(&column.name))).join(", ")
-        });
-        let columns =
-            [&format!("if(_op = 'd', {KEY_HASH}, NULL) AS key_hash"), OP, SOURCE, &old_row, &format!("{tag} AS batch")];
-        let deleted = if deleted.is_empty() {
-            None
-        } else {
-            Some(selected(session, rows.assembled(&deleted).await?, "true", &columns).await?)
-        };
+        let deleted = if deleted.is_empty() { None } else { Some(deleted_keys(session, &rows, &deleted, &tag).await?) };
         let statement = statement(&rows.columns, &marks)?;
         let mut source = rows.assembled(&merged).await?;
         checks.moved_keys(&renamed_keys, &source).await?;
+        if let Some(divergence) = divergence {
+            divergence.report(session, on_divergence)?;
+        } else if checks.has_moved_from_unknown_key(&renamed_keys, &source).await? {
+            Divergence::ChangedKey.report(session, on_divergence)?;
+        }
         source.columns.iter_mut().for_each(|column| column.qualifiers = vec!["s".to_owned()]);
         Ok(Some(Self { statement, rows: source, deleted, _memory: rows.into_memory() }))
     }
+}
+
+/// The rows in the form of the table of deleted keys. `tag` names the batch.
+async fn deleted_keys(
+    session: &dyn ConnectorSession,
+    rows: &Rows<'_>,
+    deleted: &[Output],
+    tag: &str,
+) -> Result<Resolved, SparkError> {
+    let large = Vec::from_iter(large_columns(&rows.columns).fields.iter().map(|column| quoted(&column.name)));
+    let old_row = format!("if(_op = 'm', to_json(struct({}), {}), NULL) AS old_row", large.join(", "), json_options());
+    let columns =
+        [&format!("if(_op = 'd', {KEY_HASH}, NULL) AS key_hash"), OP, SOURCE, &old_row, &format!("{tag} AS batch")];
+    selected(session, rows.assembled(deleted).await?, "true", &columns).await
 }
 
 /// What earlier batches have left.
@@ -141,7 +168,9 @@ impl Stored<'_> {
             (*time, change)
         }));
         timed.sort_by_key(|(time, _)| *time);
-        for (_, change) in timed {
+        let changes = Vec::from_iter(timed.into_iter().map(|(_, change)| change));
+        self.add_fingerprints(&mut fold, &changes).await?;
+        for change in changes {
             if change.is_keyless() {
                 keyless.insert(change);
             } else {
@@ -149,13 +178,15 @@ impl Stored<'_> {
             }
         }
 
+        fold.finish();
+
         while let Some(missing) = fold.follow_key_changes(&|place, column| self.rows.is_null(place, column))
             && let Some(deleted) = self.deleted.clone()
         {
             let condition =
                 format!("_op = 'm' AND _source.position BETWEEN {}L AND {}L", missing.start(), missing.end());
             let schema = literal(&andiron_plan::types::to_json(&DataType::Struct(large_columns(&self.rows.columns))));
-            let parsed = format!("from_json(old_row, {schema}, {JSON_OPTIONS}) AS old_row");
+            let parsed = format!("from_json(old_row, {schema}, {}) AS old_row", json_options());
             let moves = selected(self.session, deleted, &condition, &[&parsed, SOURCE]).await?;
             let moves = self.rows.read(selected(self.session, moves, "true", &["old_row.*", SOURCE]).await?).await?;
             if !moves.into_iter().fold(false, |any, old| fold.restore_move(old) | any) {
@@ -163,6 +194,55 @@ impl Stored<'_> {
             }
         }
         Ok((fold, keyless))
+    }
+
+    /// The rows of the table with these keys, with all their values.
+    async fn rows_of(&mut self, keys: &[&str]) -> Result<Vec<Change>, SparkError> {
+        let rows = by_keys(self.session, self.table.clone(), self.rows.keys(keys)?, KEY, JoinKind::LeftSemi).await?;
+        self.rows.read(rows).await
+    }
+
+    /// Whether one of the keys has a row after the batch.
+    async fn has_any(&mut self, keys: &[String], fold: &Fold, horizon: &Horizon) -> Result<bool, SparkError> {
+        if keys.iter().filter_map(|key| fold.keys.get(key)).any(|state| !state.last.is_delete()) {
+            return Ok(true);
+        }
+        let others = Vec::from_iter(keys.iter().map(String::as_str).filter(|key| !fold.keys.contains_key(*key)));
+        Ok(!others.is_empty() && self.rows_of(&others).await?.iter().any(|row| horizon.end_of(row).is_none()))
+    }
+
+    /// Prepares the fold for the keys that may have two rows. A stored one may be written again, so it gets all its values.
+    async fn add_fingerprints(&mut self, fold: &mut Fold, changes: &[Change]) -> Result<(), SparkError> {
+        let contested = contested_keys(fold, changes);
+        if contested.is_empty() {
+            return Ok(());
+        }
+        let stored = self.rows_of(&Vec::from_iter(contested.iter().copied())).await?;
+        for whole in &stored {
+            let state = whole.key.as_ref().and_then(|key| fold.keys.get_mut(key));
+            if let Some(state) = state.filter(|state| !state.last.is_delete()) {
+                state.last.row = whole.row.clone();
+            }
+        }
+
+        let is_contested = |change: &&Change| change.key.as_deref().is_some_and(|key| contested.contains(key));
+        let all = Vec::from_iter(stored.iter().chain(changes.iter().filter(is_contested)));
+        let outputs = Vec::from_iter(all.iter().map(|change| ("u", change.row.clone())));
+        let columns = ["CAST(_source.partition AS BIGINT)", FIRST_OFFSET, &fingerprint(&self.rows.columns)];
+        let rows = selected(self.session, self.rows.assembled(&outputs).await?, "true", &columns).await?;
+        let mut batches = self.session.run(&rows).await?;
+        let mut by_record = HashMap::new();
+        while let Some(batch) = batches.try_next().await? {
+            let [partitions, offsets, numbers] = [0, 1, 2].map(|at| batch.column(at).as_primitive::<Int64Type>());
+            let entry = |row| ((partitions.value(row), offsets.value(row)), numbers.value(row));
+            by_record.extend((0..batch.num_rows()).map(entry));
+        }
+        let of_place = |Change { source, row, .. }: &Change| {
+            Some((row.place, *by_record.get(&(source.partition, source.offset))?))
+        };
+        fold.resolver.fingerprints = all.into_iter().filter_map(of_place).collect();
+        fold.resolver.source_column = self.rows.position(SOURCE)?;
+        Ok(())
     }
 
     /// The deletes and rows of the batch's keys. With large values, also the rows that wait for those of their old key.
@@ -178,11 +258,8 @@ impl Stored<'_> {
             relations.push(selected(session, joined, "true", &[KEY, OP, SOURCE]).await?);
         }
         let columns: &[&str] = if has_large_values { &["*"] } else { &[KEY, SOURCE] };
-        let sides = [
-            selected(session, self.table.clone(), "true", columns).await?,
-            selected(session, self.keys.clone(), "true", &["_key AS _op"]).await?,
-        ];
-        relations.push(join(session, sides, JoinKind::LeftSemi, &format!("{lookup} = _op")).await?);
+        let rows = selected(session, self.table.clone(), "true", columns).await?;
+        relations.push(by_keys(session, rows, self.keys.clone(), lookup, JoinKind::LeftSemi).await?);
         if has_large_values {
             let waits = "_source.key_change IS NOT NULL AND _unavailable IS NOT NULL";
             relations.push(selected(session, self.table.clone(), waits, columns).await?);
@@ -195,20 +272,6 @@ impl Stored<'_> {
 fn large_columns(columns: &StructType) -> StructType {
     let is_kept = |name: &str| name != KEY && name != OP;
     StructType::new(columns.fields.iter().filter(|it| may_be_unavailable(it) && is_kept(&it.name)).cloned())
-}
-
-async fn join(
-    session: &dyn ConnectorSession,
-    sides: [Resolved; 2],
-    kind: JoinKind,
-    on: &str,
-) -> Result<Resolved, SparkError> {
-    let criteria = JoinCriteria::On(expression(on)?);
-    let joined = |[left, right]: [Relation; 2]| {
-        RelationNode::Join(Join { left: Box::new(left), right: Box::new(right), kind, criteria, is_lateral: false })
-            .into()
-    };
-    session.resolved_over_all(sides, joined).await
 }
 
 /// The source of the MERGE, in which `c` adds a row whatever its key, and the rows for the table of deleted keys.

@@ -9,7 +9,18 @@ option_table! {
     mod mirror_options {
         "schemaEvolution" as SCHEMA_EVOLUTION: Flag(false);
         "latestPerKey" as LATEST_PER_KEY: Flag(false);
+        "onDivergence" as ON_DIVERGENCE: Text("warn");
     }
+}
+
+/// What a batch does whose changes suggest that the table differs from its database.
+#[derive(Debug, Clone, Copy, Default)]
+pub enum OnDivergence {
+    #[default]
+    Warn,
+    /// Before it stores a row.
+    Fail,
+    Ignore,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -18,11 +29,27 @@ pub struct MirrorOptions {
     pub schema_evolution: bool,
     /// The rows are merged by key instead of appended.
     pub latest_per_key: bool,
+    pub on_divergence: OnDivergence,
 }
 
 impl MirrorOptions {
     pub fn parse(options: &Options) -> Result<Self, SparkError> {
-        Ok(Self { schema_evolution: options.value(SCHEMA_EVOLUTION)?, latest_per_key: options.value(LATEST_PER_KEY)? })
+        let on_divergence = match &*options.value(mirror_options::ON_DIVERGENCE).to_lowercase() {
+            "warn" => OnDivergence::Warn,
+            "fail" => OnDivergence::Fail,
+            "ignore" => OnDivergence::Ignore,
+            other => {
+                let key = mirror_options::ON_DIVERGENCE.key;
+                return Err(SparkError::illegal_argument(format!(
+                    "the option `{key}` is warn, fail or ignore, not {other}"
+                )));
+            }
+        };
+        Ok(Self {
+            schema_evolution: options.value(SCHEMA_EVOLUTION)?,
+            latest_per_key: options.value(LATEST_PER_KEY)?,
+            on_divergence,
+        })
     }
 
     pub fn is_mirror(self) -> bool {
