@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::definition::Mirror;
 use crate::endpoint::Endpoints;
 use crate::limits::{LINE_BYTES_MAX, TRIAL_WRITE_BYTES_MAX, TRIAL_WRITES_MAX};
 
@@ -27,6 +28,9 @@ pub struct Job {
     pub failures: u32,
     /// Why the last of those runs ended.
     pub error: Option<Line>,
+    /// The error with which a mirror has told that it differs from its database. It outlasts the errors of later runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<Line>,
     /// By their checkpoints.
     pub queries: BTreeMap<String, Query>,
     /// The queries of earlier versions that this one has not started. It may yet do so, so they hold their records. They take no
@@ -189,8 +193,17 @@ pub struct Line {
 }
 
 impl Job {
+    /// An earlier release has stored only the error.
     pub(crate) fn has_lost_changes(&self) -> bool {
-        self.error.as_ref().is_some_and(|error| error.text.starts_with(crate::definition::Mirror::LOST_CHANGES))
+        self.loss.is_some() || self.error.as_ref().is_some_and(|error| error.text.starts_with(Mirror::LOST_CHANGES))
+    }
+
+    /// Keeps the error of a run of this version if it tells of lost changes.
+    pub(crate) fn note_loss(&mut self, time_ms: i64, error: &str) {
+        if error.starts_with(Mirror::LOST_CHANGES) {
+            self.loss = Some(Line { time_ms, text: error.to_owned() });
+            self.error.clone_from(&self.loss);
+        }
     }
 
     /// Whether another node could continue it. Without a query that is unknown. A version on trial may not have started all

@@ -87,3 +87,6 @@ pub(crate) const CRON_SEARCH_DAYS_MAX: usize = 41 * 366;
 
 /// The longest time that the clocks of a zone have skipped.
 pub(crate) const CLOCK_GAP_MINUTES_MAX: i64 = 24 * 60;
+
+/// A run that delays the next one of its schedule for so long counts as stalled.
+pub(crate) const SCHEDULE_DELAY_MS_MAX: i64 = 3_600_000;

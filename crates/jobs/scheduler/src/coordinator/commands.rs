@@ -52,6 +52,7 @@ impl Draft<'_> {
             restarts: 0,
             failures: 0,
             error: None,
+            loss: None,
             queries: BTreeMap::new(),
             unused: BTreeMap::new(),
             next_run_ms: None,

@@ -119,8 +119,16 @@ impl Draft<'_> {
     }
 
     fn end_run(&mut self, name: &str, ending: Ending) {
+        let time_ms = self.wall_ms;
         let Ok(job) = self.job_mut(name) else { return };
         let Some(run) = job.run.take() else { return };
+        // This counts also for a run that was told to stop, unless it may be of another version.
+        if let Ending::Failed(error) = &ending
+            && job.trial.is_none()
+            && !run.is_rejected
+        {
+            job.note_loss(time_ms, error);
+        }
         match (run.failure.clone().map(Ending::Failed).or((!run.is_stopping).then_some(ending)), &job.rewind) {
             (None | Some(Ending::Stopped), _) => self.event(name, JobEventKind::Stopped),
             (Some(Ending::Done), Some(_)) => {

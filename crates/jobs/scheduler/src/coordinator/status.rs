@@ -3,6 +3,7 @@
 use super::Draft;
 use crate::api::{Answer, Hold, JobError, JobStatus, Response, State};
 use crate::job::{Goal, Job};
+use crate::limits::SCHEDULE_DELAY_MS_MAX;
 use crate::schedule::Schedule;
 
 impl Draft<'_> {
@@ -19,7 +20,7 @@ impl Draft<'_> {
             version: job.version.number,
             submitted_ms: job.version.submitted_ms,
             state,
-            detail: detail.or_else(|| stall.cloned()),
+            detail: detail.or_else(|| stall.map(str::to_owned)),
             node: job.node,
             is_movable: job.is_movable(),
             epoch: job.run.as_ref().map(|run| run.epoch),
@@ -35,10 +36,13 @@ impl Draft<'_> {
         })
     }
 
-    fn stall(&self, name: &str, job: &Job) -> Option<&String> {
+    fn stall(&self, name: &str, job: &Job) -> Option<&str> {
         let run = job.run.as_ref().filter(|run| self.soft.members.may_hold_lease(&run.incarnation, self.now))?;
-        let stalls = self.soft.stalls.get(&job.node)?;
-        stalls.iter().find(|(id, _)| id.job == name && id.epoch == run.epoch).map(|(_, text)| text)
+        let mut stalls = self.soft.stalls.get(&job.node).into_iter().flatten();
+        let reported = stalls.find(|(id, _)| id.job == name && id.epoch == run.epoch).map(|(_, text)| text.as_str());
+        // A script that hangs outside a query would otherwise end its schedule unnoticed.
+        let is_overdue = job.next_run_ms.is_some_and(|at| self.wall_ms.saturating_sub(at) >= SCHEDULE_DELAY_MS_MAX);
+        reported.or((is_overdue && job.rewind.is_none()).then_some("has not ended an hour after its next run was due"))
     }
 
     fn state(&self, name: &str, job: &Job, level: u32) -> (State, Option<String>) {

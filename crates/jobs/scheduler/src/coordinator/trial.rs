@@ -22,11 +22,12 @@ impl Draft<'_> {
 
     /// A new version that runs replaces the earlier one.
     pub(super) fn mark_ready(&mut self, name: &str) {
-        let Ok(Job { run: Some(run), trial, queries, unused, .. }) = self.job_mut(name) else { return };
+        let Ok(Job { run: Some(run), trial, queries, unused, error, loss, .. }) = self.job_mut(name) else { return };
         if run.is_stopping {
             return;
         }
         run.is_ready = true;
+        *error = loss.clone().or(error.take());
         if let Some(Trial { earlier: Some(earlier), .. }) = trial.take() {
             let is_unused = |path: &String| earlier.queries.contains_key(path) && !run.checkpoints.contains(path);
             unused.extend(queries.extract_if(.., |path, _| is_unused(path)));

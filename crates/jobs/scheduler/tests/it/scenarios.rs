@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use andiron_jobs::agent::Effect;
 use andiron_jobs::api::{Answer, JobStatus, Request, Response, TokenHolder};
 use andiron_jobs::coordinator::{JobEvent, JobEventKind};
+use andiron_jobs::definition::Mirror;
 use andiron_jobs::heartbeat::Ending;
 use andiron_jobs::job::{Position, Rewind};
 
@@ -66,6 +67,10 @@ impl Scenario {
             ["outcome", _, id] => describe(stage.call(Request::Outcome { name, id: id.to_owned() })),
             ["log", _, from] => describe(stage.call(Request::Log { name, from: from.parse().unwrap() })),
             ["list"] => describe(stage.call(Request::List)),
+            ["error", _] => {
+                let job = stage.list().into_iter().find(|job| job.name == name).unwrap();
+                vec![job.error.map_or_else(|| "no error".to_owned(), |error| error.text)]
+            }
             ["holds"] => describe(stage.call(Request::Holds)),
             ["beat", _] => self.beat(node()),
             ["lose-response", _] | ["deliver"] => {
@@ -138,6 +143,7 @@ fn act_in_run(stage: &mut Stage, node: i32, job: &str, words: &[&str]) -> Vec<St
         ["go-on"] => agent.set_stall(id, None),
         ["done"] => agent.ended(id, Ending::Done),
         ["fail"] => agent.ended(id, Ending::Failed("an error".to_owned())),
+        ["differ"] => agent.ended(id, Ending::Failed(Mirror::LOST_CHANGES.to_owned())),
         ["refuse"] => agent.ended(id, Ending::Refused("the records are gone".to_owned())),
         _ => panic!("unknown command {words:?}"),
     }
