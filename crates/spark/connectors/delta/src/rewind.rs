@@ -1,5 +1,6 @@
 //! Undoes the commits that the queries of a job have made after some batch, by one new commit.
 
+pub(crate) mod later;
 pub(crate) mod summary;
 mod undo;
 

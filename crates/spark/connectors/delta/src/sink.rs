@@ -82,12 +82,22 @@ impl DeltaSink {
     }
 
     /// After a rewind to its start, a query gives the empty table that it has created the columns that it has now.
+    /// Before its first batch it does so if that would not fit, as after the correction of a refused script.
     async fn redefine(&self, session: &dyn ConnectorSession, rows: &Resolved) -> Result<(), SparkError> {
-        let Some(writes) = session.statement().writes().filter(|it| it.starts_over()) else {
+        let Some(writes) = session.statement().writes().filter(|it| it.starts_over() || it.batch() == 0) else {
             return Ok(());
         };
         let Some(table) = self.log.open().await? else { return Ok(()) };
         if !writes.has_created(table.state()?.id()) || !table.files()?.is_empty() {
+            return Ok(());
+        }
+        let columns = rows.schema()?.without_udts();
+        let first = DeltaWrite {
+            partition_by: self.partition_by.clone(),
+            merge_schema: self.merge_schema,
+            ..append(&self.path)
+        };
+        if !writes.starts_over() && WritePlan::new(session, Some(table.state()?), &columns, &first).is_ok() {
             return Ok(());
         }
         let write = DeltaWrite {
@@ -98,7 +108,7 @@ impl DeltaSink {
             streaming: Some(Default::default()),
             ..append(&self.path)
         };
-        let plan = WritePlan::new(session, Some(table.state()?), &rows.schema()?.without_udts(), &write)?;
+        let plan = WritePlan::new(session, Some(table.state()?), &columns, &write)?;
         let operation = Operation { is_always_committed: false, ..Operation::new("REPLACE COLUMNS", [], []) };
         let mut transaction = Transaction::begin_plain(session, &table).await?;
         transaction.record_read(Predicate::All, ReadFiles::Selected);
