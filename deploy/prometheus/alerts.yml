@@ -126,7 +126,7 @@ groups:
         expr: max by (cluster, job_name) (andiron_job_lost_changes) == 1
         labels: {severity: critical}
         annotations:
-          summary: "The mirror of job {{ $labels.job_name }} differs from its database; `andiron jobs describe` names its dead letters"
+          summary: "The mirror of job {{ $labels.job_name }} differs from its database; `andiron jobs describe` says why"
 
       - alert: AndironJobStalled
         expr: max by (cluster, job_name) (andiron_job_stalled) == 1

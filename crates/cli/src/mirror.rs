@@ -124,9 +124,15 @@ impl Mirror {
         let Some(planned) = mirror::plan(&definition, admin, session, &is_empty).await? else { return Ok(()) };
 
         stop_earlier_run(remote, &planned.query.query_name).await?;
-        let id = mirror::start(session, planned.query).await?;
+        let is_strict = planned.strict_query.is_some();
+        let id = mirror::start(session, planned.strict_query.unwrap_or_else(|| planned.query.clone())).await?;
         print_line(planned.summary);
-        watch::report(session, id).await
+        let outcome = watch::report(session, id).await;
+        let Some(sign) = outcome.as_ref().err().filter(|_| is_strict).and_then(mirror::divergence) else {
+            return outcome;
+        };
+        andiron_tools::print::print_error(format_args!("warning: the mirror may differ from its database. {sign}"));
+        watch::report(session, mirror::start(session, planned.query).await?).await
     }
 
     fn definition(&self) -> anyhow::Result<definition::Mirror> {

@@ -30,6 +30,7 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use crate::console::LocalEngine;
 use crate::jobs::relay::JobRelay;
+use crate::jobs::secrets::NodeSecrets;
 use crate::limits::{ENGINE_CONNECTIONS_SILENT_MAX, ENGINE_FIRST_BYTE_MAX};
 use crate::ports::PortTls;
 use crate::{SPARK_CONNECT, Token, WORKER};
@@ -168,8 +169,11 @@ impl EngineProcess {
         let (stop, stopped) = oneshot::channel();
         let workers = cluster.workers;
         let jobs = cluster.jobs;
+        let of_worker = || Arc::new(NodeSecrets::new(None, &withheld_variables));
+        let secrets = jobs.as_ref().map_or_else(of_worker, |jobs| Arc::clone(&jobs.secrets));
         let supervise =
-            Supervisor { start, withheld_variables, metrics: metrics.clone(), workers, jobs, connections }.run(stopped);
+            Supervisor { start, withheld_variables, metrics: metrics.clone(), workers, jobs, secrets, connections }
+                .run(stopped);
         Ok(Self { accepting, stop, supervising: tokio::spawn(supervise), metrics, local })
     }
 

@@ -7,7 +7,8 @@ import subprocess
 import time
 
 import pytest
-from debezium_changes import CONNECTORS, PARTITIONS, PLACEHOLDER, TYPES
+from confluent_kafka import Producer
+from debezium_changes import CONNECTORS, DAY, MIDNIGHT_US, PARTITIONS, PLACEHOLDER, TYPES
 from debezium_topics import flush, generated, ordered
 from job_commands import Jobs
 from samples import sample
@@ -32,6 +33,7 @@ class Mirror:
         words = [word for name, value in options.items() for word in ("--option", f"{name}={value}")]
         command = self.topic.command(*self.words, "--available-now", "--conf", "spark.sql.session.timeZone=Asia/Tokyo", *words)
         done = subprocess.run(command, capture_output=True, text=True, timeout=600, check=False)
+        self.has_warned = "may differ from its database" in done.stderr
         return f"{done.returncode} {done.stderr}" if done.returncode else ""
 
     def current(self, options=""):
@@ -59,6 +61,8 @@ def test_a_mirror_follows_routed_tables_through_failovers_and_replays(andiron, t
     for first in [range(PARTITIONS), [seed % PARTITIONS]]:
         mirror.table.history()
         assert not mirror.run(first, wholeSnapshots=True)
+        # A truncation in a partition that has not been read looks like a missing one.
+        assert not mirror.has_warned or len(first) < PARTITIONS
     assert not mirror.run(wholeSnapshots=True)
     mirror.check("id, n, note, tags")
     mirror.check(table=mirror.current(", wholeSnapshots = true"))
@@ -307,6 +311,26 @@ def test_a_job_reports_the_dead_letters_that_none_of_its_runs_has_reported(andir
     mirror.jobs.remove_all()
 
 
+def test_a_job_that_is_stopped_at_once_has_its_dead_letters_as_its_error(andiron, tmp_path):
+    mirror = Mirror(andiron, tmp_path)
+    mirror.table.put("c", {"id": 1, "v": 1})
+    flush(mirror.topic, mirror.table)
+    mirror.jobs.ok(*mirror.words, "--name", "hasty", "--interval", "1h", "--dead-letter-topic", mirror.topic.dead)
+
+    # The letter of another mirror gets the id of the job's query, as if the stop had come before the report of its batch.
+    mirror.topic.send([("1", "{")])
+    mirror.topic.run("mirror", mirror.topic.name, tmp_path / "other", "--available-now", "--dead-letter-topic", mirror.topic.dead)
+    [letter] = mirror.topic.read(mirror.topic.dead)
+    [query] = mirror.jobs.all()["hasty"]["queries"]
+    headers = [(name, query["id"] if "query" in name else value) for name, value in letter.headers()]
+    producer = Producer(mirror.topic.client)
+    producer.produce(mirror.topic.dead, letter.value(), headers=headers)
+    assert producer.flush(60) == 0
+    mirror.jobs.ok("jobs", "stop", "hasty")
+    assert "differs from its database" in mirror.jobs.log("hasty")[-1]
+    mirror.jobs.remove_all()
+
+
 # Each record has the task, the operation, the position, which is also the row, and the second. Only the row 9 remains.
 MYSQL_TIMES = {"snapshot in the second of an insert": ["a c 1 5", "b r 9 5"],
                "repeated truncation that has waited for a lock": ["a c 1 6", "a t 2 5", "b c 1 6", "b t 2 5", "b c 9 6"],
@@ -341,3 +365,111 @@ def test_keys_that_one_statement_of_mysql_changes_get_no_large_value_of_another_
                       for op, id, note, position, row in changes)
     assert not mirror.run()
     assert mirror.select("id, coalesce(note, 'no ' || _unavailable[0]) AS note") == [{"id": 11, "note": "one"}, {"id": 12, "note": "no note"}]
+
+
+@pytest.mark.parametrize("seed", sample(SEEDS, SEEDS[:1]))
+def test_a_mirror_follows_rows_that_take_the_keys_of_others(andiron, tmp_path, seed):
+    mirror = Mirror(andiron, tmp_path, FORMATS[seed % 7 % 2], ["schemas", "avro", "plain"][seed // 4 % 3], seed,
+                    connector=["postgresql", "oracle"][seed % 2], origins=1 + seed % 5 % 2, is_deferrable=True)
+    for first in [range(PARTITIONS), [seed % PARTITIONS]]:
+        mirror.table.history()
+        assert not mirror.run(first)
+        assert not mirror.has_warned or len(first) < PARTITIONS
+    assert not mirror.run()
+    mirror.check("id, n, note, tags")
+    mirror.check(table=mirror.current())
+
+
+@pytest.mark.parametrize("format", sample(FORMATS, FORMATS[:1]))
+@pytest.mark.parametrize("are_equal", sample([True, False], [True]))
+def test_a_row_keeps_a_key_whose_earlier_row_is_deleted_in_a_later_batch(andiron, tmp_path, format, are_equal):
+    mirror = Mirror(andiron, tmp_path, format, is_deferrable=True)
+    table = mirror.table
+    table.rows = [{"id": id, "n": 0 if are_equal else id, "note": "a", "tags": None} for id in (1, 2)]
+    table.snapshot()
+    assert not mirror.run()
+    table.commit_ms = table.now_ms
+    for row in table.rows:
+        table.update(row, {"id": row["id"] + 1})
+    table.restart(3)
+    assert not mirror.run(maxOffsetsPerTrigger=1) and not mirror.has_warned
+    mirror.check()
+
+
+@pytest.mark.parametrize("is_in_one_batch", sample([False, True], [False]))
+@pytest.mark.parametrize("count", [1, 3])
+def test_an_insert_over_a_row_is_reported_if_older_rows_stay(andiron, tmp_path, count, is_in_one_batch):
+    mirror = Mirror(andiron, tmp_path)
+    for id in range(3):
+        mirror.table.insert(id)
+    assert is_in_one_batch or not mirror.run()
+    mirror.table.recreate(count)
+    if count == 1:
+        assert "no record has deleted the earlier row" in mirror.run(onDivergence="fail")
+    assert not mirror.run()
+    assert mirror.has_warned == (count == 1)
+    assert mirror.select("id, n")[:count] == [{"id": row["id"], "n": row["n"]} for row in mirror.table.rows]
+
+
+def test_a_table_that_is_created_again_is_the_error_of_its_job(andiron, tmp_path):
+    mirror = Mirror(andiron, tmp_path)
+    words = [*mirror.words, "--name", "recreated", "--interval", "100ms"]
+    for id in range(3):
+        mirror.table.insert(id)
+    mirror.table.recreate(1)
+    flush(mirror.topic, mirror.table)
+    mirror.jobs.ok(*words)
+    mirror.jobs.wait("recreated", lambda job: "differs from its database: The row at" in str(job["error"]), state="running", restarts=1)
+    assert "differs from its database" in mirror.jobs.ok("jobs")
+    mirror.jobs.wait_for_rows(f"SELECT n FROM {mirror.name} WHERE id = 0", [{"n": mirror.table.rows[0]["n"]}])
+    mirror.jobs.remove_all()
+
+
+# Each record has the operation, the key, the value, and whether it is part of a change of the key.
+UNWRAPPED = {"shift": (["c 1 1", "c 2 2", "d 1 1 k", "c 2 1 k", "d 2 2 k", "c 3 2 k"], [(2, 1), (3, 2)], False),
+             "truncation": (["c 1 1", "c 2 2", "c 1 3"], [(1, 3), (2, 2)], True)}
+
+
+@pytest.mark.parametrize("name", sample(list(UNWRAPPED), ["truncation"]))
+def test_unwrapped_inserts_are_recognised_by_their_field_or_header(andiron, tmp_path, name):
+    mirror = Mirror(andiron, tmp_path)
+    records, rows, has_warned = UNWRAPPED[name]
+    for number, (op, id, n, *is_moved) in enumerate(map(str.split, records)):
+        headers = {"__debezium.context.runId": "a", **({"__debezium.newkey" if op == "d" else "__debezium.oldkey": "{}"} if is_moved else {})}
+        value = {"id": int(id), "n": int(n), "__deleted": op == "d", "__op": op}
+        mirror.table.records.append({"key": id, "value": json.dumps(value), "partition": 0, "headers": headers,
+                                     "timestamp": mirror.table.now_ms + number})
+    assert not mirror.run()
+    assert (mirror.select("id, n"), mirror.has_warned) == ([{"id": id, "n": n} for id, n in rows], has_warned)
+
+
+# The key and row of an insert, those of its update, and whether the update has missed the row.
+OTHER_KEYS = {"from a date to a timestamp": ({"day": DAY}, {"day": MIDNIGHT_US}, True),
+              "to a finer timestamp": ({"at": MIDNIGHT_US // 1000 + 5}, {"at": MIDNIGHT_US + 5000}, True),
+              "to another timestamp": ({"day": DAY + 1}, {"day": MIDNIGHT_US}, False),
+              "to a column in its place": ({"id": 1}, {"code": 5}, True),
+              "of an earlier build to another column": ({"id": 1, "code": 5}, {"code": 5, "id": 1}, True),
+              "of an earlier build that stays": ({"id": 1, "code": 5}, {"id": 2, "code": 5}, False)}
+
+
+@pytest.mark.parametrize("name", sample(list(OTHER_KEYS), list(OTHER_KEYS)[:1]))
+def test_a_key_of_the_same_form_that_misses_its_row_is_reported(andiron, tmp_path, name):
+    mirror = Mirror(andiron, tmp_path)
+    *rows, has_missed = OTHER_KEYS[name]
+    for lsn, (op, row) in enumerate(zip("cu", rows, strict=True)):
+        if lsn and "earlier build" in name:
+            mirror.forget_origins()
+        value = {"op": op, "after": row, "source": {"connector": "postgresql", "table": "t", "lsn": lsn}}
+        mirror.topic.send([(json.dumps(dict([next(iter(row.items()))])), json.dumps(value))], partition=0)
+        assert not mirror.run()
+    assert mirror.has_warned == has_missed
+
+
+@pytest.mark.wide
+def test_a_hint_rewrites_booleans_as_numbers(andiron, tmp_path):
+    mirror = Mirror(andiron, tmp_path, connector="mysql")
+    mirror.table.put("c", {"id": 1, "v": True}, v="boolean")
+    assert not mirror.run()
+    mirror.table.put("c", {"id": 2, "v": 2}, v="int16")
+    assert not mirror.run(schemaHints="v SMALLINT")
+    assert mirror.select("string(v) AS v") == [{"v": "1"}, {"v": "2"}]

@@ -26,6 +26,7 @@ own = [value for name, value in os.environ.items() if name.startswith("OWN_")]
 given = [*os.environ.values(), *own, *json.loads(os.environ["ANDIRON_RUN_CONF"]).values()]
 given += [parse.unquote(parse.urlsplit(value).password) for value in own if value.startswith("postgresql:")]
 given += [json.loads(value)["private_key"] for value in own if value.startswith('{"type"')]
+given += [value.split("/")[1].split("@")[0] for value in own if value.startswith("jdbc:oracle:")]
 print("visible")
 """
 
@@ -67,13 +68,15 @@ def draw(seed: int, folder: pathlib.Path) -> History:
         f"{ENV}OWN_LINES=" + reference("\n".join(secret("a line") for _ in range(3))),
         f"{ENV}OWN_PART=postgresql://etl:" + reference(in_url("a part of a URL")) + "@localhost/shop",
         f"{ENV}OWN_URL=" + reference(f"postgresql://etl:{in_url('a whole URL')}@localhost/shop"),
+        f"{ENV}OWN_LOGIN=" + reference(f"jdbc:oracle:thin:etl/{marker('a login of Oracle')}@db"),
         f"{ENV}OWN_JSON=" + reference(json.dumps({"type": "account", "private_key": "-" + secret("a key in JSON")})),
         "spark.app.sasl.jaas.config=" + jaas("PLAIN", username="etl", password=reference(marker("a login"))),
         "spark.app.pair=" + reference(secret("the first of two")) + "," + reference(secret("the second of two")),
     ]
     history.options = [word for setting in rng.sample(settings, 4) for word in ("--conf", setting)]
     literals = [f"{ENV}API_KEY=%s", f"{ENV}GITHUB_TOKEN=%s", f"{ENV}MYSQL_PWD=%s", f"{ENV}DB=postgresql://etl:%s@localhost/shop",
-                "spark.app.url=jdbc:mysql://localhost/shop?user=etl&password=%s", "spark.app.store=AccountName=a;AccountKey=%s"]
+                "spark.app.url=jdbc:mysql://localhost/shop?user=etl&password=%s", "spark.app.store=AccountName=a;AccountKey=%s",
+                "spark.app.url=jdbc:oracle:thin:etl/%s@db", f"{ENV}DSN=etl:%s@tcp(localhost)/shop", f"{ENV}DSN=etl/%s@localhost:1521/shop"]
     history.literals = [rng.choice(literals) % marker("a literal")]
 
     for _ in range(4):

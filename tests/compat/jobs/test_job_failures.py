@@ -3,11 +3,13 @@ import json
 import pathlib
 import re
 import shutil
+import time
 
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 from job_commands import Jobs, produce
 from nodes import wait_for
+from samples import sample
 from server import free_port
 
 pytestmark = pytest.mark.spark
@@ -211,3 +213,46 @@ def test_archives_and_invalid_limits_are_named(jobs, andiron):
     produce(andiron.bootstrap, "limited", [{"id": 1}])
     text = "SET spark.andiron.job.batchTimeout = soon; CREATE STREAMING TABLE limited AS SELECT id FROM STREAM kafka.limited"
     assert "must be a time such as" in jobs.refused("limited", "p.sql", text)
+
+
+# What the function does with a batch, and the end of the error if the batch must not run again.
+FUNCTIONS = {"append": ('rows.write.save(table, "delta", "append")', "appended again"),
+             "txnVersion": ('rows.write.save(table, "delta", "append", txnAppId="a", txnVersion=batch)', "would be skipped"),
+             "overwrite": ('rows.write.save(table, "delta", "overwrite")', None)}
+
+
+@pytest.mark.parametrize("name", sample(list(FUNCTIONS), ["append"]))
+def test_a_checkpoint_that_is_older_than_the_table_of_its_function_is_noticed(jobs, andiron, tmp_path, name):
+    write, error = FUNCTIONS[name]
+    topic = f"older_{name}"
+    checkpoint = tmp_path / "checkpoint"
+    produce(andiron.bootstrap, topic, [{"id": 1}])
+    jobs.submit("older", "a.py", f"""{SESSION}
+table = "{tmp_path}/table"
+writer = spark.readStream.table("kafka.{topic}").select("id").writeStream.foreachBatch(lambda rows, batch: {write})
+writer.trigger(availableNow=True).start(checkpointLocation="{checkpoint}").awaitTermination()""")
+    jobs.wait("older", state="done")
+    shutil.copytree(checkpoint, tmp_path / "backup")
+    produce(andiron.bootstrap, topic, [{"id": 2}])
+    jobs.ok("jobs", "start", "older")
+    jobs.wait("older", state="done")
+
+    shutil.rmtree(checkpoint)
+    shutil.copytree(tmp_path / "backup", checkpoint)
+    if error:
+        assert "lacks batches that the table" in jobs.error("jobs", "rewind", "older", "--to", int(time.time() * 1000))
+        assert error in jobs.error("jobs", "start", "older")
+        assert ids(jobs, f"delta.`{tmp_path}/table`") == [1, 2]
+    else:
+        jobs.ok("jobs", "start", "older")
+        assert any("already has; they run again" in line for line in jobs.log("older"))
+
+
+def test_a_corrected_script_gives_its_empty_table_other_types(jobs, andiron, tmp_path):
+    produce(andiron.bootstrap, "codes", [{"code": "SW1A"}])
+    script = f"""{SESSION}
+writer = spark.readStream.table("kafka.codes").selectExpr("%s AS code").writeStream.format("delta").trigger(availableNow=True)
+writer.toTable("codes", checkpointLocation="{tmp_path}/checkpoint").awaitTermination()"""
+    assert "CREATE TABLE codes" in jobs.refused("codes", "a.py", script % "int(raise_error(code))")
+    jobs.submit("codes", "a.py", script % "code")
+    assert jobs.rows("SELECT * FROM codes") == [{"code": "SW1A"}]

@@ -7,7 +7,7 @@ from server import Andiron
 pytestmark = pytest.mark.spark
 
 SCRIPT = """
-    import sys
+    import os, sys
     from pyspark.sql import SparkSession
 
     spark = SparkSession.builder.getOrCreate()
@@ -17,9 +17,9 @@ SCRIPT = """
         spark.conf.set(f"spark.sql.catalog.{catalog}.type", "hadoop")
         spark.conf.set(f"spark.sql.catalog.{catalog}.warehouse", f"{warehouse}/{catalog}")
 
-    def saved(form):
-        spark.range(1).write.save(f"{folder}/{form}", form)
-        return f"{folder}/{form}"
+    def saved(form, name=""):
+        spark.range(1).write.save(f"{folder}/{form}{name}", form)
+        return f"{folder}/{form}{name}"
 
     def created(name, clause=""):
         spark.sql(f"CREATE TABLE {name} (id LONG) USING iceberg {clause}")
@@ -34,7 +34,20 @@ SCRIPT = """
     def dropped(rows):
         return rows.writeStream.format("noop")
 
+    def joined(rows):
+        return dropped(spark.readStream.format("rate").load().selectExpr("value AS id").join(rows, "id"))
+
+    def linked():
+        os.makedirs(f"{folder}/target")
+        os.makedirs(shared, exist_ok=True)
+        os.symlink(f"{folder}/target", f"{shared}/link")
+        return f"{shared}/link/table"
+
     writers = {
+        "joined with delta": lambda: joined(spark.read.load(saved("delta", "static"), "delta")),
+        "joined with files": lambda: joined(spark.read.parquet(saved("parquet"))),
+        "joined with iceberg by name": lambda: joined(spark.table(created("lake.db.h"))),
+        "through a link": lambda: written("delta", path=linked()),
         "from delta": lambda: dropped(spark.readStream.load(saved("delta"), "delta")),
         "from files": lambda: dropped(spark.readStream.schema("id long").json(saved("json"))),
         "from iceberg by name": lambda: dropped(spark.readStream.table(created("lake.db.a"))),
@@ -79,6 +92,6 @@ def test_a_job_can_move_if_all_its_paths_are_shared(jobs):
     assert is_movable(jobs, shared, shared, KINDS)
 
 
-@pytest.mark.parametrize("kind", sample(KINDS, ["into iceberg by name", "into a new mirror by name", "from iceberg by name"]))
+@pytest.mark.parametrize("kind", sample(KINDS, ["into iceberg by name", "into a new mirror by name", "from iceberg by name", "joined with delta"]))
 def test_a_local_path_keeps_a_job_on_its_node(jobs, tmp_path, kind):
     assert not is_movable(jobs, jobs.folder / "shared" / tmp_path.name, tmp_path, [kind])

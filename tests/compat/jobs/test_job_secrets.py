@@ -13,6 +13,7 @@ from samples import sample
 from secret_histories import ENV, draw, leaks
 from secured import Broker
 from server import free_port
+from workers import WorkerCluster
 
 pytestmark = pytest.mark.spark
 
@@ -172,3 +173,21 @@ def test_a_stored_job_with_a_literal_secret_runs_and_does_not_show_it(binary, st
     assert "mysql://etl:[hidden]@localhost 10" in jobs.log("old")
     for text in jobs.ok("jobs", "describe", "old", "--json"), json.dumps(Api(url).get("job/definition", job="old")):
         assert "prod/db" in text and "stored-" not in text
+
+
+@pytest.mark.wide
+def test_a_worker_hides_what_a_function_prints(binary, tmp_path):
+    provider = {"config.providers": "dir", "config.providers.dir.class": "org.apache.kafka.common.config.provider.DirectoryConfigProvider"}
+    (tmp_path / "own").write_text("FirstOfItsOwn\"SecondOfItsOwn")
+    with WorkerCluster(binary, tmp_path, count=1, settings=provider) as cluster:
+        jobs = Jobs(binary, cluster.start().driver.remote, tmp_path)
+        jobs.submit("prints", "a.py", """
+            import json, os
+            from pyspark.sql import SparkSession, functions
+
+            own = os.environ["OWN"]
+            tell = functions.udf(lambda _: print("in the function", own, json.dumps(own)))
+            SparkSession.builder.getOrCreate().range(0, 2, 1, 2).select(tell("id")).collect()
+        """, "--conf", f"{ENV}OWN=${{dir:{tmp_path}:own}}")
+        output = wait_for("the worker's log", lambda: "in the function" in (text := cluster.workers[0].output()) and text, 120)
+        assert 'in the function [hidden] "[hidden]"' in output and "OfItsOwn" not in output

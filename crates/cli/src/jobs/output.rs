@@ -1,7 +1,7 @@
 //! Jobs, their logs and the plans of rewinds, as text and as JSON.
 
 use andiron_jobs::api::{JobStatus, RewindPlan, State};
-use andiron_jobs::definition::{Definition, Program};
+use andiron_jobs::definition::{Definition, Mirror, Program};
 use andiron_jobs::job::{Line, Query};
 use andiron_tools::print::table::{Cell, printable, table};
 use andiron_tools::print::{print_json, print_line};
@@ -55,7 +55,10 @@ pub(crate) fn print_table(jobs: &[JobStatus]) {
         if let Some(next) = next_run(job) {
             print_line(format_args!("{} runs next {next}", job.name));
         }
-        if let Some(error) = job.error.as_ref().filter(|_| ![State::Running, State::Done].contains(&job.state)) {
+        let is_current = |error: &&Line| {
+            error.text.starts_with(Mirror::LOST_CHANGES) || ![State::Running, State::Done].contains(&job.state)
+        };
+        if let Some(error) = job.error.as_ref().filter(is_current) {
             let first = printable(error.text.lines().next().unwrap_or_default());
             print_line(format_args!("{} failed at {}: {first}", job.name, time::text(error.time_ms)));
         }

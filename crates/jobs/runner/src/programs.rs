@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 
 use crate::checkpoints::Checkpoints;
 use crate::limits::PACKAGES_MAX;
+use crate::lost_changes::{self, DeadLetters};
 use crate::pipeline;
 use crate::rewind::{self, RewindError};
 use crate::run::{RUN_VARIABLE, Run};
@@ -44,13 +45,14 @@ pub(crate) async fn run(shared: Arc<Shared>, id: RunId, task: Task, stopped: one
 async fn drive(run: &Arc<Run>, rewind: Option<&Rewind>, queries: &[Query], stopped: oneshot::Receiver<()>) -> Ending {
     run.open();
     let mut process = None;
+    let mut letters = None;
     let work = async {
         match rewind {
             Some(rewind) => execute_rewind(run, queries, rewind).await,
-            None => execute(run, &mut process).await.map(|()| Ending::Done),
+            None => execute(run, &mut process, &mut letters).await.map(|()| Ending::Done),
         }
     };
-    let ending = tokio::select! {
+    let mut ending = tokio::select! {
         biased;
         _ = stopped => Ending::Stopped,
         ended = AssertUnwindSafe(work).catch_unwind() => match ended {
@@ -63,6 +65,11 @@ async fn drive(run: &Arc<Run>, rewind: Option<&Rewind>, queries: &[Query], stopp
         process.stop().await;
     }
     run.close().await;
+    if let Some(letters) = letters.filter(|_| ending == Ending::Stopped)
+        && let Some(error) = letters.unreported(run).await
+    {
+        ending = Ending::Failed(run.without_secrets(error.to_string()));
+    }
 
     run.print(&match &ending {
         Ending::Done => "Done".to_owned(),
@@ -72,7 +79,12 @@ async fn drive(run: &Arc<Run>, rewind: Option<&Rewind>, queries: &[Query], stopp
     ending
 }
 
-async fn execute(run: &Arc<Run>, process: &mut Option<ScriptProcess>) -> anyhow::Result<()> {
+/// Leaves what the end of the run needs in `process` and `letters`.
+async fn execute(
+    run: &Arc<Run>,
+    process: &mut Option<ScriptProcess>,
+    letters: &mut Option<DeadLetters>,
+) -> anyhow::Result<()> {
     if !run.uses_workers() && run.shared.options.engine.node().is_some_and(|node| !node.status().workers.is_empty()) {
         run.print("WARNING: a job with --requirements, --archives or a limit of memory uses no workers");
     }
@@ -98,7 +110,7 @@ async fn execute(run: &Arc<Run>, process: &mut Option<ScriptProcess>) -> anyhow:
             }
             watch.until_all_end().await
         }
-        Program::Mirror(mirror) => execute_mirror(run, mirror).await,
+        Program::Mirror(mirror) => execute_mirror(run, mirror, letters).await,
     }
 }
 
@@ -126,7 +138,7 @@ async fn execute_script(run: &Run, process: &mut ScriptProcess) -> anyhow::Resul
     failure.map_or(Ok(()), Err)
 }
 
-async fn execute_mirror(run: &Arc<Run>, mirror: &Mirror) -> anyhow::Result<()> {
+async fn execute_mirror(run: &Arc<Run>, mirror: &Mirror, letters: &mut Option<DeadLetters>) -> anyhow::Result<()> {
     let options = Options::new(mirror.options.clone());
     let client = Client::new(ClientConfig::from_properties(run.client_properties(&options)?)?);
     let session = SparkSession::connect(&run.connect_url(), &run.user).await?;
@@ -136,14 +148,19 @@ async fn execute_mirror(run: &Arc<Run>, mirror: &Mirror) -> anyhow::Result<()> {
     };
     let Some(planned) = mirror::plan(mirror, &client.admin(), &session, &on_empty).await? else { return Ok(()) };
 
-    let query = mirror::start(&session, planned.query).await?;
+    let strict_query = planned.strict_query.filter(|_| run.lossless_since_ms.lock().is_some());
+    let is_strict = strict_query.is_some();
+    let query = mirror::start(&session, strict_query.unwrap_or(planned.query)).await?;
     run.print(&planned.summary);
-    if let Some(topic) = &planned.lost_changes_topic {
-        crate::lost_changes::check_earlier_runs(run, client, topic, &query.id).await?;
-        return crate::lost_changes::watch(run).await;
-    }
-    drop(client);
-    QueryWatch::new(run).until_all_end().await
+    *letters = planned.lost_changes_topic.map(|topic| DeadLetters { client, topic, query_id: query.id });
+    let outcome = match letters {
+        Some(letters) => {
+            letters.check(run).await?;
+            lost_changes::watch(run).await
+        }
+        None => QueryWatch::new(run).until_all_end().await,
+    };
+    outcome.map_err(|error| if is_strict { lost_changes::with_divergence(run, error) } else { error })
 }
 
 async fn execute_rewind(run: &Run, queries: &[Query], rewind: &Rewind) -> anyhow::Result<Ending> {

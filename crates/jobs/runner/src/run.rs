@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use andiron_connector_api::checkpoint::CheckpointStore;
 use andiron_engine::conf::{Conf, Settings};
 use andiron_engine::job::{JobLease, JobRun, QueryMemory, StartedQuery, is_shared};
 use andiron_engine::query::StreamingQuery;
@@ -51,6 +52,8 @@ pub(crate) struct Run {
     memory: Option<QueryMemory>,
     session_settings: Settings,
     token: Secret,
+    /// The secrets that its definition has or refers to, without those that it only inherits from the node.
+    own_secrets: Vec<String>,
     pub(crate) redactor: Redactor,
     is_closed: watch::Sender<bool>,
 }
@@ -60,6 +63,9 @@ impl Run {
     pub(crate) async fn new(shared: &Arc<Shared>, id: RunId, mut definition: Definition) -> Result<Arc<Run>, JobError> {
         let secrets = shared.options.server.resolve(&id.job, &mut definition).await?;
         let mut redactor = Redactor::new(&secrets);
+        let values = Vec::from_iter(definition.configurable().map(|(_, value)| value.clone()));
+        let own_secrets =
+            Vec::from_iter(secrets.into_iter().filter(|secret| values.iter().any(|it| it.contains(secret))));
         let session_settings = session_settings(&definition.settings);
         let session_settings = session_settings.map_err(|error| JobError::Invalid(redactor.hide(error.to_string())))?;
         let folder = std::path::absolute(shared.options.dir.join(&id.job));
@@ -86,6 +92,7 @@ impl Run {
             memory,
             session_settings,
             token,
+            own_secrets,
             redactor,
             is_closed,
         }))
@@ -152,6 +159,14 @@ fn session_settings(given: &Settings) -> Result<Settings, SparkError> {
     Ok(conf.all())
 }
 
+/// The path without the symbolic links in the part of it that exists.
+#[expect(clippy::disallowed_methods, reason = "it reads no user data")]
+fn resolved(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let of_ancestor = |ancestor: &Path| Some(ancestor.canonicalize().ok()?.join(path.strip_prefix(ancestor).ok()?));
+    path.ancestors().find_map(of_ancestor).unwrap_or_else(|| path.clone())
+}
+
 impl JobLease for Run {
     fn check(&self) -> BoxFuture<'_, Result<(), SparkError>> {
         Box::pin(async move {
@@ -192,8 +207,14 @@ impl JobRun for Run {
         self.redactor.hide(text)
     }
 
+    fn own_secrets(&self) -> &[String] {
+        &self.own_secrets
+    }
+
+    /// A symbolic link may lead out of the shared folders.
     fn is_shared(&self, path: &Path) -> bool {
-        is_shared(&self.shared.options.shared_paths, path)
+        let folders = &self.shared.options.shared_paths;
+        is_shared(folders, path) && is_shared(&Vec::from_iter(folders.iter().map(|it| resolved(it))), &resolved(path))
     }
 
     fn register(&self, mut query: Query) {
@@ -228,6 +249,15 @@ impl JobRun for Run {
     fn lost_query(&self, query: &Query, path: &str) -> Option<Query> {
         let has_failed = self.started.lock().has_failed(&query.checkpoint);
         self.checkpoints.lock().as_ref()?.lost(query, path, has_failed).cloned()
+    }
+
+    fn check_function<'a>(
+        &'a self,
+        session: &'a Session,
+        checkpoint: &'a CheckpointStore,
+        query_id: &'a str,
+    ) -> BoxFuture<'a, Result<Option<SparkError>, SparkError>> {
+        crate::rewind::check_function(session, checkpoint, query_id)
     }
 
     fn watch(&self, started: StartedQuery<'_>) -> Result<(), SparkError> {

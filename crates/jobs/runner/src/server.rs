@@ -14,6 +14,8 @@ pub enum ServerCall {
     Sign(String, Definition),
     /// Checks the signatures. Is answered by [`Resolved`] or a [`JobError`].
     Resolve(String, Definition),
+    /// Keeps the secrets of another node's job out of the node's log. A node without jobs answers it too.
+    Hide(Vec<String>),
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -44,6 +46,11 @@ impl dyn Server {
     pub(crate) async fn sign(&self, name: &str, definition: &mut Definition) -> Result<(), JobError> {
         definition.signatures = self.ask(ServerCall::Sign(name.to_owned(), definition.clone())).await?;
         Ok(())
+    }
+
+    /// Returns when the server hides the secrets.
+    pub async fn hide(&self, secrets: Vec<String>) -> Result<(), JobError> {
+        self.ask(ServerCall::Hide(secrets)).await
     }
 
     /// Replaces the references to config providers, and returns the run's secrets.

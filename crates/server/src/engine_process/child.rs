@@ -15,7 +15,7 @@ use rustix::process::{Signal, getpid, kill_process_group};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Notify, mpsc};
 
-use super::jobs_channel::{JobsChannel, PendingCalls};
+use super::jobs_channel::{JobsChannel, PendingCalls, hide_secrets};
 use super::{EngineLog, channel, exit};
 use crate::workers::membership::Membership;
 use andiron_connect_client::messages::{Command, Report, Session, Start};
@@ -87,7 +87,9 @@ pub fn run_engine<F: Fn(&str) + Send + 'static>(
         io::Result::Ok((runner, Arc::clone(&has_jobs)))
     });
     let runner = runner.transpose()?;
-    let member = Membership { engine, settings: start.cluster.unwrap_or_default(), runtime: server.threads.clone() };
+    let hide_secrets = hide_secrets(Arc::new(JobsChannel { send: send.clone(), pending: pending.clone() }));
+    let settings = start.cluster.unwrap_or_default();
+    let member = Membership { engine, settings, runtime: server.threads.clone(), hide_secrets };
 
     std::thread::Builder::new().name("andiron-control".to_owned()).spawn(move || {
         while let Ok((command, connection)) = channel::receive_blocking(&socket) {

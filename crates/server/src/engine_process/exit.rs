@@ -27,7 +27,7 @@ pub(super) struct ExitWatch {
 }
 
 impl ExitWatch {
-    pub(super) fn new(output: Option<ChildStderr>, secrets: Option<Arc<NodeSecrets>>) -> Self {
+    pub(super) fn new(output: Option<ChildStderr>, secrets: Arc<NodeSecrets>) -> Self {
         let (found, fatal) = watch::channel(None);
         let copying = tokio::spawn(async move {
             let Some(mut output) = output else { return };
@@ -39,7 +39,7 @@ impl ExitWatch {
                 if let Some((_, cause)) = FATAL_MESSAGES.iter().find(|(message, _)| text.contains(message)) {
                     found.send_replace(Some(*cause));
                 }
-                pending = copy(pending, false, secrets.clone()).await;
+                pending = copy(pending, false, Arc::clone(&secrets)).await;
             }
             copy(pending, true, secrets).await;
         });
@@ -58,12 +58,9 @@ impl ExitWatch {
 }
 
 /// Returns the output that is held back.
-async fn copy(mut pending: Vec<u8>, has_ended: bool, secrets: Option<Arc<NodeSecrets>>) -> Vec<u8> {
+async fn copy(mut pending: Vec<u8>, has_ended: bool, secrets: Arc<NodeSecrets>) -> Vec<u8> {
     let write = move || {
-        let ready = match secrets {
-            Some(secrets) => secrets.take_ready(&mut pending, has_ended),
-            None => std::mem::take(&mut pending),
-        };
+        let ready = secrets.take_ready(&mut pending, has_ended);
         let _ = io::stderr().write_all(&ready);
         pending
     };

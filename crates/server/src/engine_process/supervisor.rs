@@ -20,7 +20,8 @@ use tokio::time::Instant;
 
 use super::exit::{ExitWatch, oom_kills};
 use super::{Accepted, ENGINE_COMMAND, LOG, QueryMetrics, channel};
-use crate::jobs::relay::JobRelay;
+use crate::jobs::relay::{JobRelay, answer};
+use crate::jobs::secrets::NodeSecrets;
 use crate::limits::{ENGINE_RESTART_MIN, ENGINE_STOP_MAX};
 
 /// Runs one engine process after the other, each from a client's connection until it ends. With jobs there is always one.
@@ -30,6 +31,8 @@ pub(super) struct Supervisor {
     pub(super) metrics: QueryMetrics,
     pub(super) workers: watch::Sender<Vec<String>>,
     pub(super) jobs: Option<JobRelay>,
+    /// A node without jobs has those of the jobs that it works for.
+    pub(super) secrets: Arc<NodeSecrets>,
     pub(super) connections: mpsc::Receiver<Accepted>,
 }
 
@@ -148,6 +151,13 @@ struct Commands {
     jobs_answers: mpsc::Receiver<JobsCall>,
 }
 
+/// What answers the calls of an engine process.
+struct Calls {
+    jobs: Option<JobRelay>,
+    secrets: Arc<NodeSecrets>,
+    answers: mpsc::Sender<JobsCall>,
+}
+
 /// A started engine process.
 struct Engine {
     child: Child,
@@ -166,7 +176,9 @@ struct Reported {
 }
 
 impl Engine {
-    fn spawn(Supervisor { start, withheld_variables, metrics, jobs, .. }: &Supervisor) -> io::Result<(Self, Commands)> {
+    fn spawn(
+        Supervisor { start, withheld_variables, metrics, jobs, secrets, .. }: &Supervisor,
+    ) -> io::Result<(Self, Commands)> {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
         let (reports, commands) = UnixStream::from_std(ours)?.into_split();
@@ -191,12 +203,12 @@ impl Engine {
         tracing::info!(pid = pid.as_raw_pid(), "engine process started");
         metrics.engine_started();
 
-        let exit = ExitWatch::new(child.stderr.take(), jobs.as_ref().map(|jobs| Arc::clone(&jobs.secrets)));
+        let exit = ExitWatch::new(child.stderr.take(), Arc::clone(secrets));
         let sessions = start.sessions.iter().map(|session| (session.server_side_id.clone(), session.clone())).collect();
         let (answers, jobs_answers) = mpsc::channel(1);
-        let (reported, jobs) =
-            (Reported { sessions, oom_kills: oom_kills() }, jobs.clone().map(|jobs| Arc::new((jobs, answers))));
-        let reported = tokio::spawn(receive_reports(reports, reported, metrics.clone(), jobs));
+        let reported = Reported { sessions, oom_kills: oom_kills() };
+        let calls = Arc::new(Calls { jobs: jobs.clone(), secrets: Arc::clone(secrets), answers });
+        let reported = tokio::spawn(receive_reports(reports, reported, metrics.clone(), calls));
         Ok((Self { child, pid, exit, reported }, Commands { socket: commands, jobs_answers }))
     }
 }
@@ -210,14 +222,18 @@ async fn receive_reports(
     socket: OwnedReadHalf,
     mut reported: Reported,
     metrics: QueryMetrics,
-    jobs: Option<Arc<(JobRelay, mpsc::Sender<JobsCall>)>>,
+    calls: Arc<Calls>,
 ) -> Reported {
     let (mut socket, mut answering) = (BufReader::new(socket), JoinSet::new());
     while let Ok(report) = channel::receive(&mut socket).await {
         let Report { server_side_id, session, oom_kills, queries, cluster, jobs_call } = report;
-        if let Some((JobsCall { id, json }, jobs)) = jobs_call.zip(jobs.clone()) {
+        if let Some(JobsCall { id, json }) = jobs_call {
             while answering.try_join_next().is_some() {}
-            answering.spawn(async move { jobs.1.send(JobsCall { id, json: jobs.0.answer(&json).await }).await });
+            let calls = Arc::clone(&calls);
+            answering.spawn(async move {
+                let json = answer(calls.jobs.as_ref(), &calls.secrets, &json).await;
+                calls.answers.send(JobsCall { id, json }).await
+            });
             continue;
         }
         if let Some(listed) = queries {

@@ -69,36 +69,6 @@ impl JobRelay {
         exits.drain(..exits.len().saturating_sub(JOBS_EXITS_MAX));
     }
 
-    /// Takes and returns JSON.
-    pub(crate) async fn answer(&self, call: &str) -> String {
-        let refusal = |error| serde_json::to_string(&Err::<(), JobError>(error));
-        let answer = match (serde_json::from_str(call), self.node.upgrade()) {
-            (Err(error), _) => refusal(JobError::Invalid(error.to_string())),
-            (_, None) => refusal(JobError::Unavailable("the broker is stopping".to_owned())),
-            (Ok(ServerCall::Sign(name, definition)), Some(node)) => {
-                let signed = self.with_rights(move |rights| rights.sign(node.config(), &name, definition)).await;
-                serde_json::to_string(&signed)
-            }
-            (Ok(ServerCall::Resolve(name, definition)), Some(node)) => {
-                let secrets = Arc::clone(&self.secrets);
-                let resolve = move |rights: &JobRights| {
-                    let mut resolved = rights.resolve(node.config(), &name, definition)?;
-                    secrets.add_run(&mut resolved.secrets);
-                    Ok(resolved)
-                };
-                serde_json::to_string(&self.with_rights(resolve).await)
-            }
-            (Ok(ServerCall::Coordinator(request @ Request::Heartbeat(_))), Some(node)) => {
-                let timeout = Duration::from_millis(self.member.timeout_ms.unsigned_abs());
-                serde_json::to_string(&super::call_once(&node, request, timeout).await)
-            }
-            (Ok(ServerCall::Coordinator(request)), Some(node)) => {
-                serde_json::to_string(&super::call(&node, request, JOBS_WAIT_MAX).await)
-            }
-        };
-        answer.unwrap_or_default()
-    }
-
     async fn with_rights<T: Send + 'static>(
         &self,
         work: impl FnOnce(&JobRights) -> Result<T, String> + Send + 'static,
@@ -107,4 +77,38 @@ impl JobRelay {
         let result = andiron_network::run_blocking(move || work(&rights)).await;
         result.map_err(|error| error.to_string()).flatten().map_err(JobError::Invalid)
     }
+}
+
+/// Takes and returns JSON. A node without jobs has no relay.
+pub(crate) async fn answer(relay: Option<&JobRelay>, secrets: &Arc<NodeSecrets>, call: &str) -> String {
+    let refusal = |error| serde_json::to_string(&Err::<(), JobError>(error));
+    let secrets = Arc::clone(secrets);
+    let answer = match (serde_json::from_str(call), relay.and_then(|relay| Some((relay, relay.node.upgrade()?)))) {
+        (Err(error), _) => refusal(JobError::Invalid(error.to_string())),
+        (Ok(ServerCall::Hide(mut hidden)), _) => {
+            let added = andiron_network::run_blocking(move || secrets.add_run(&mut hidden)).await;
+            serde_json::to_string(&added.map_err(|error| JobError::Failed(error.to_string())))
+        }
+        (_, None) => refusal(JobError::Unavailable("the broker is stopping".to_owned())),
+        (Ok(ServerCall::Sign(name, definition)), Some((relay, node))) => {
+            let signed = relay.with_rights(move |rights| rights.sign(node.config(), &name, definition)).await;
+            serde_json::to_string(&signed)
+        }
+        (Ok(ServerCall::Resolve(name, definition)), Some((relay, node))) => {
+            let resolve = move |rights: &JobRights| {
+                let mut resolved = rights.resolve(node.config(), &name, definition)?;
+                secrets.add_run(&mut resolved.secrets);
+                Ok(resolved)
+            };
+            serde_json::to_string(&relay.with_rights(resolve).await)
+        }
+        (Ok(ServerCall::Coordinator(request @ Request::Heartbeat(_))), Some((relay, node))) => {
+            let timeout = Duration::from_millis(relay.member.timeout_ms.unsigned_abs());
+            serde_json::to_string(&super::call_once(&node, request, timeout).await)
+        }
+        (Ok(ServerCall::Coordinator(request)), Some((_, node))) => {
+            serde_json::to_string(&super::call(&node, request, JOBS_WAIT_MAX).await)
+        }
+    };
+    answer.unwrap_or_default()
 }

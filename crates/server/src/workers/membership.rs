@@ -9,7 +9,7 @@ use tokio::runtime::Handle;
 
 use andiron_connect_client::messages::ClusterSettings;
 use andiron_engine::Engine;
-use andiron_engine::distributed::{ClusterOptions, Node};
+use andiron_engine::distributed::{ClusterOptions, HideSecrets, Node};
 
 use super::{build_id, transport};
 
@@ -18,6 +18,7 @@ pub(crate) struct Membership {
     pub(crate) settings: ClusterSettings,
     /// The runtime of queries.
     pub(crate) runtime: Handle,
+    pub(crate) hide_secrets: HideSecrets,
 }
 
 impl Membership {
@@ -48,6 +49,7 @@ impl Membership {
             shared_paths: shared_paths.into_iter().map(Into::into).collect(),
             timeout: Duration::from_millis(timeout_ms),
             transport: transport::new(tls),
+            hide_secrets: Arc::clone(&self.hide_secrets),
         })
     }
 }

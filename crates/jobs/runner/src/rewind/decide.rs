@@ -12,6 +12,7 @@ use andiron_values::SparkError;
 
 use super::folder::{Decision, QueryDecision, TableDecision};
 use super::history::{History, Target};
+use super::outdated;
 use super::sources::SourceMove;
 use super::stored_format;
 use super::tables::Tables;
@@ -145,6 +146,7 @@ impl<'a> Candidate<'a> {
     async fn query(&self, query: usize, undone: &Undone) -> Result<(QueryDecision, QueryRewind), SparkError> {
         let history = &self.histories[query];
         let target = &self.targets[query];
+        outdated::check_rewind(self.session, history, target).await?;
         let mut shown = outline(history, target)?;
         let mut decision = QueryDecision {
             checkpoint: history.query.checkpoint.clone(),

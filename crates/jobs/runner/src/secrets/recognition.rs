@@ -33,6 +33,9 @@ const ENDINGS: [&str; 13] = [
     "signingkey",
 ];
 
+/// A user follows these, and no password.
+const ADDRESS_SCHEMES: [&str; 5] = ["mailto", "sip", "sips", "xmpp", "acct"];
+
 /// Stands for a reference while a value is examined.
 const REFERENCE: char = '\0';
 
@@ -98,6 +101,8 @@ pub fn literals_of_program(program: &mut Program) -> Vec<String> {
             found.push(word.clone());
         } else if word.contains("://") {
             found.extend(literals("", word));
+        } else {
+            found.extend(logins(word).filter(|login| login.is_certain).map(|login| login.password.to_owned()));
         }
         follows_option = is_option && !word.contains('=') && !name.starts_with("--no-");
     }
@@ -157,12 +162,46 @@ pub fn without_literals(mut response: Response) -> Response {
 /// The passwords of URLs, and the values with a secret's name in connection strings, JAAS and JSON.
 fn embedded(text: &str) -> Vec<&str> {
     let passwords = text.split("://").skip(1).filter_map(url_password);
+    let passwords = passwords.chain(logins(text).filter(|login| login.is_certain).map(|login| login.password));
     let assignments = text.match_indices('=').map(|(at, _)| (&text[..at], &text[at + 1..]));
     let fields = text.match_indices("\":").map(|(at, _)| (&text[..at], text[at + 2..].trim_start()));
     let fields = fields.filter(|(_, after)| after.starts_with('"'));
     let named = assignments.chain(fields).filter_map(|(before, after)| named_secret(before, after));
-    let is_template = |value: &str| ["", "%s"].contains(&value) || (value.starts_with('{') && value.ends_with('}'));
     passwords.chain(named).filter(|value| !is_template(value)).collect()
+}
+
+fn is_template(value: &str) -> bool {
+    ["", "%s"].contains(&value) || (value.starts_with('{') && value.ends_with('}'))
+}
+
+/// An address without `://` that begins with a user and a password: `etl/hunter2@db` of Oracle, or `etl:hunter2@db`.
+struct Login<'a> {
+    password: &'a str,
+    /// False for a form that other texts have too, such as the principal `kafka/host@REALM` or `image:tag@digest`.
+    is_certain: bool,
+}
+
+/// Looks at each word, and at the value of a word such as `--db=VALUE`.
+fn logins(text: &str) -> impl Iterator<Item = Login<'_>> {
+    let value = |word| str::split_once(word, '=').map(|(_, value)| value);
+    text.split_whitespace().filter_map(move |word| login(word).or_else(|| login(value(word)?)))
+}
+
+fn login(word: &str) -> Option<Login<'_>> {
+    let word = word.trim_matches(['"', '\'']);
+    let of_oracle = word.strip_prefix("jdbc:oracle:").and_then(|rest| rest.split_once(':')).map(|(_, rest)| rest);
+    let (credentials, address) = of_oracle.unwrap_or(word).rsplit_once('@')?;
+    let (user, password) = credentials.split_once([':', '/'])?;
+    let password = password.trim_matches('"');
+    let is_name = user.starts_with(|c: char| c.is_alphabetic() || c == REFERENCE)
+        && user.chars().all(|c| c.is_alphanumeric() || "_-.$#".contains(c) || c == REFERENCE);
+    if !is_name || credentials.contains("://") || is_template(password) || ADDRESS_SCHEMES.contains(&user) {
+        return None;
+    }
+    let port = address.split(['/', '?']).next()?.split_once(':').map(|(_, port)| port);
+    let has_port = port.is_some_and(|port| port.parse::<u16>().is_ok()) && !password.contains([':', '/']);
+    let is_of_database = ["//", "tcp(", "unix(", "(DESCRIPTION"].iter().any(|start| address.starts_with(start));
+    Some(Login { password, is_certain: of_oracle.is_some() || has_port || is_of_database })
 }
 
 /// Takes what follows the scheme. A password often has characters that should have been escaped.
@@ -211,10 +250,10 @@ pub(super) fn is_random(secret: &str) -> bool {
         && (has_both_cases || is_code)
 }
 
-/// The values with a secret's name in a file of YAML, INI, TOML, JSON or XML. This accepts more than [`embedded`], because it only
+/// The values with a secret's name in a file of YAML, INI, TOML, JSON or XML, and those of logins. This accepts more than [`embedded`], because it only
 /// decides what is hidden.
 pub(super) fn entries(text: &str) -> Vec<&str> {
-    let mut found = Vec::new();
+    let mut found = Vec::from_iter(logins(text).map(|login| login.password));
     for line in text.lines() {
         for (at, sign) in line.match_indices([':', '=', '>']) {
             let name = line[..at].trim_end_matches([' ', '\t', '"', '\'']);

@@ -17,6 +17,12 @@ fn secrets_are_recognised_by_their_name_or_their_place() {
         ("s3a://id:a/b+c@bucket/path", "a/b+c"),
         ("mysql://${file:/a:user}:hunter2@${env:HOST}", "hunter2"),
         ("jdbc:mysql://db/shop?user=etl&password=hunter2&ssl=true", "hunter2"),
+        ("jdbc:oracle:thin:etl/hunter2@db", "hunter2"),
+        ("jdbc:oracle:thin:etl/\"hun@ter2\"@tcps://db:1522/shop", "hun@ter2"),
+        ("etl/hunter2@//db/shop", "hunter2"),
+        ("--dsn=etl/hunter2@db:1521/shop", "hunter2"),
+        ("etl:hunter2@tcp(db:3306)/shop", "hunter2"),
+        ("etl:hunter2@db:5432/shop", "hunter2"),
         ("Server=db;Pwd=hunter2;", "hunter2"),
         ("host=db password='a b\\' c' port=1", "a b\\' c"),
         ("https://a/b?sv=1&sig=abc%3D", "abc%3D"),
@@ -42,6 +48,13 @@ fn names_of_secrets_references_and_plain_addresses_are_no_secrets() {
         ("url", "abfss://data@account.example/a:b@c"),
         ("url", "jdbc:sqlserver://db:1433;user=etl@shop"),
         ("url", "http://[::1]:80/a@b"),
+        ("url", "jdbc:oracle:thin:@db:1521:shop"),
+        ("url", "jdbc:oracle:thin:/@wallet"),
+        ("url", "jdbc:oracle:thin:etl/${env:A}@db"),
+        ("url", "sip:ann@phone:5060"),
+        ("principal", "kafka/host@SHOP.EXAMPLE"),
+        ("image", "shop/etl:1.2@sha256:0123abcd"),
+        ("member", "user:ann@shop.example"),
         ("schemaHints", "login STRUCT<password:STRING>"),
         ("startingOffsets", r#"{"token":{"0":5}}"#),
     ] {
@@ -118,4 +131,11 @@ async fn no_division_of_a_long_line_shows_a_secret() {
         all += &line;
     }
     assert!(all.replace(' ', "") == "é[hidden].".repeat(20_000));
+}
+
+#[test]
+fn the_password_of_a_referred_login_is_hidden_on_its_own() {
+    for login in ["etl/hunter2@db", "etl:hunter2@db"] {
+        assert_eq!(Redactor::new(&[login.to_owned()]).hide("etl hunter2".to_owned()), "etl [hidden]", "{login}");
+    }
 }

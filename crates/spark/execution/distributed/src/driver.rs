@@ -66,8 +66,8 @@ impl Driver {
         })
     }
 
-    pub(crate) fn cluster(self: &Arc<Self>, user_code: UserCode) -> Arc<dyn Cluster> {
-        Arc::new(Session { driver: Arc::clone(self), user_code })
+    pub(crate) fn cluster(self: &Arc<Self>, user_code: UserCode, secrets: Option<Vec<String>>) -> Arc<dyn Cluster> {
+        Arc::new(Session { driver: Arc::clone(self), user_code, secrets })
     }
 
     pub(crate) fn status(&self) -> DriverStatus {
@@ -84,6 +84,7 @@ impl Driver {
 struct Session {
     driver: Arc<Driver>,
     user_code: UserCode,
+    secrets: Option<Vec<String>>,
 }
 
 impl Cluster for Session {

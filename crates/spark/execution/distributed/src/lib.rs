@@ -22,7 +22,7 @@ use datafusion::prelude::SessionContext;
 pub use driver::DriverStatus;
 pub use members::WorkerStatus;
 pub use network::{Connection, Transport};
-pub use options::ClusterOptions;
+pub use options::{ClusterOptions, HideSecrets};
 pub use worker::TaskCounts;
 
 /// An engine as a driver of workers, and as a worker for the connections that it is given.
@@ -45,9 +45,9 @@ impl Node {
         self.driver.members.set(addresses);
     }
 
-    /// The workers for a session.
-    pub fn cluster(&self, user_code: UserCode) -> Arc<dyn Cluster> {
-        self.driver.cluster(user_code)
+    /// The workers for a session. That of a job has `secrets`, which they keep out of their logs.
+    pub fn cluster(&self, user_code: UserCode, secrets: Option<Vec<String>>) -> Arc<dyn Cluster> {
+        self.driver.cluster(user_code, secrets)
     }
 
     /// Serves a connection to the worker port in the background. Its tasks run in the current runtime.

@@ -53,6 +53,8 @@ pub(crate) struct TaskSpec {
     pub(crate) partitions: Vec<usize>,
     pub(crate) output: Output,
     pub(crate) batch_rows: usize,
+    /// Set for a job.
+    pub(crate) secrets: Option<Vec<String>>,
 }
 
 /// The plan that the library sends. It would encode the functions of a real one by their names alone.

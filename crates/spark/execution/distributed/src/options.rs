@@ -4,7 +4,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use crate::network::Transport;
+
+/// Completes when the node's log hides these secrets of a job, and the token of its run.
+pub type HideSecrets = Arc<dyn Fn(&[String]) -> BoxFuture<'static, ()> + Send + Sync>;
 
 #[derive(Clone)]
 pub struct ClusterOptions {
@@ -19,4 +24,5 @@ pub struct ClusterOptions {
     /// A node that is silent for so long is lost.
     pub timeout: Duration,
     pub transport: Arc<dyn Transport>,
+    pub hide_secrets: HideSecrets,
 }

@@ -29,7 +29,7 @@ use tonic::codegen::Service;
 use crate::failure::{self, FILES_MISSING};
 use crate::message::{Envelope, EnvelopeCodec, WorkerInfo};
 use crate::network::{Network, VERSION_HEADER};
-use crate::options::ClusterOptions;
+use crate::options::{ClusterOptions, HideSecrets};
 
 /// Takes the number of a task past the library, which gives the builder of its session only the headers.
 const TASK_HEADER: &str = "andiron-task";
@@ -50,6 +50,7 @@ pub(crate) struct Worker {
     session: SessionState,
     context: Arc<TaskContext>,
     singletons: Singletons,
+    hide_secrets: HideSecrets,
     /// By the hash of their files; the one that was used last comes last.
     calls: Mutex<IndexMap<Vec<u8>, Arc<CallCodec>>>,
     tasks: Mutex<Tasks>,
@@ -96,7 +97,8 @@ impl Worker {
             let sessions = move |query| std::future::ready(task_session(&own, query));
             let service = datafusion_distributed::Worker::from_session_builder(sessions).with_version(info);
             let ((singletons, calls, tasks), connections) = (Default::default(), Mutex::new(Some(JoinSet::new())));
-            Self { service, network, codecs, session, context, singletons, calls, tasks, connections }
+            let hide_secrets = Arc::clone(&options.hide_secrets);
+            Self { service, network, codecs, session, context, singletons, hide_secrets, calls, tasks, connections }
         }))
     }
 

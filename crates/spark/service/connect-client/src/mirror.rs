@@ -32,12 +32,26 @@ const CHANGES_PER_BATCH_MAX: u32 = 250_000;
 /// The option with the topic of dead letters. It takes precedence over the definition's.
 pub const DEAD_LETTER_TOPIC: &str = "deadLetterTopic";
 
+/// The writer's option for the signs that the table differs from its database, and the class of its error.
+const ON_DIVERGENCE: &str = "onDivergence";
+const DIVERGED: &str = "[MIRROR_DIVERGED] ";
+
 pub struct Planned {
     pub query: WriteStreamOperationStart,
     /// The line for the user once it has started.
     pub summary: String,
     /// The topic of dead letters, if the table has the rows of a database and goes on without such changes.
     pub lost_changes_topic: Option<String>,
+    /// The query with a failure at the first [`divergence`], where it would only log that. The caller tells the user, and goes
+    /// on with `query`.
+    pub strict_query: Option<WriteStreamOperationStart>,
+}
+
+/// The sign of a difference from the database, if that is the error of a query.
+pub fn divergence(error: &anyhow::Error) -> Option<String> {
+    let text = format!("{error:#}");
+    let line = text.split_once(DIVERGED)?.1.lines().next()?;
+    Some(line.split(" SQLSTATE").next()?.to_owned())
 }
 
 /// Waits for the first record of an empty topic, after a call of `on_empty`. None if the mirror is to stop at the topic's end
@@ -75,6 +89,11 @@ pub async fn plan(
     let letters = options.iter().find(|(key, _)| key.eq_ignore_ascii_case(DEAD_LETTER_TOPIC));
     let lost_changes_topic = letters.filter(|_| is_captured && upserts).map(|(_, topic)| topic.clone());
     let query = query(mirror, options, upserts, checkpoint);
+    let strict_query = (is_captured && upserts && !query.options.contains_key(ON_DIVERGENCE)).then(|| {
+        let mut strict = query.clone();
+        strict.options.insert(ON_DIVERGENCE.to_owned(), "fail".to_owned());
+        strict
+    });
     let what = match (is_captured, upserts) {
         (true, true) => ", the rows of the table that Debezium captures",
         (true, false) => ", the changes that Debezium captures",
@@ -82,7 +101,7 @@ pub async fn plan(
         (false, false) => "",
     };
     let summary = format!("Mirroring {topic} to {path}{what}");
-    Ok(Some(Planned { query, summary, lost_changes_topic }))
+    Ok(Some(Planned { query, summary, lost_changes_topic, strict_query }))
 }
 
 pub async fn start(
@@ -202,10 +221,12 @@ fn query(
         ("mergeSchema", true.to_string()),
         ("latestPerKey", upserts.to_string()),
     ];
+    let on_divergence = mirror.options.iter().rfind(|(key, _)| key.eq_ignore_ascii_case(ON_DIVERGENCE));
+    let options = options.into_iter().chain(on_divergence.map(|(_, value)| (ON_DIVERGENCE, value.clone())));
     WriteStreamOperationStart {
         input,
         format: mirror.format.name().to_owned(),
-        options: options.map(|(key, value)| (key.to_owned(), value)).into(),
+        options: options.map(|(key, value)| (key.to_owned(), value)).collect(),
         partitioning_column_names: mirror.partition_by.clone(),
         query_name: format!("mirror {} to {}", mirror.topic, mirror.path),
         trigger: Some(match &mirror.interval {

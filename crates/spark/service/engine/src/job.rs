@@ -5,6 +5,7 @@ mod writes;
 use std::path::Path;
 use std::sync::Arc;
 
+use andiron_connector_api::checkpoint::CheckpointStore;
 use andiron_connector_api::connector::Pending;
 use andiron_jobs::job::{Position, Query};
 use andiron_python::Launcher;
@@ -16,6 +17,7 @@ pub use andiron_operators::codec::is_shared;
 pub use andiron_operators::memory::QueryMemory;
 
 pub(crate) use self::writes::write_of;
+use crate::Session;
 use crate::query_manager::StreamingQuery;
 
 /// A query that is about to run.
@@ -40,6 +42,11 @@ pub trait JobRun: JobLease {
     /// A text as it may be shown outside the run.
     fn without_secrets(&self, text: String) -> String;
 
+    /// What a worker must keep out of its log while it runs the job's functions.
+    fn own_secrets(&self) -> &[String] {
+        &[]
+    }
+
     /// Whether all nodes see the same files under a local path.
     fn is_shared(&self, path: &Path) -> bool;
 
@@ -60,6 +67,16 @@ pub trait JobRun: JobLease {
     /// The earlier query whose batches this one would repeat, given that its checkpoint has none. `path` is the checkpoint as the
     /// program has written it.
     fn lost_query(&self, query: &Query, path: &str) -> Option<Query>;
+
+    /// The refusal of a query whose `foreachBatch` has written later batches than its checkpoint has.
+    fn check_function<'a>(
+        &'a self,
+        _session: &'a Session,
+        _checkpoint: &'a CheckpointStore,
+        _query_id: &'a str,
+    ) -> Pending<'a, Option<SparkError>> {
+        Box::pin(async { Ok(None) })
+    }
 
     /// Lets the run follow a query, also beyond the end of its session. Fails if the settings for that are invalid.
     fn watch(&self, started: StartedQuery<'_>) -> Result<(), SparkError>;

@@ -99,6 +99,7 @@ impl Attempt {
             partitions: (0..stage.tasks.len()).filter(|partition| stage.tasks[*partition] == task_number).collect(),
             output: stage.output.clone(),
             batch_rows: self.batch_rows,
+            secrets: self.session.secrets.clone(),
         };
         let worker = Arc::clone(&stage.workers[task_number]);
         let needs_files = self.resends_files || !worker.state.lock().files.contains(&self.files_hash);

@@ -19,6 +19,7 @@ use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder, MetricsSet};
 use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
 use datafusion_distributed::{ExecuteTaskRequest, MaybeEncoded, ProducerHead, TaskKey};
+use futures::future::{BoxFuture, OptionFuture, Shared};
 use futures::{FutureExt, TryStreamExt};
 use tokio::sync::mpsc::Sender;
 use uuid::Uuid;
@@ -50,6 +51,8 @@ struct Running {
     /// For each partition, if the output is stored.
     stored: Vec<OnceLock<PendingRows>>,
     reporters: Reporters,
+    /// Precedes the first row, since a Python function may print the secrets of its job.
+    secrets_hidden: Option<Shared<BoxFuture<'static, ()>>>,
 }
 
 pub(super) fn open(envelope: Envelope, context: &TaskContext) -> Result<Plan> {
@@ -70,7 +73,9 @@ pub(super) fn open(envelope: Envelope, context: &TaskContext) -> Result<Plan> {
     let config = config.clone().with_batch_size(spec.batch_rows);
     let context = Arc::new(TaskContext::default().with_session_config(config).with_runtime(context.runtime_env()));
     let (partitions, schema) = (partition_count(&plan), plan.schema());
-    let running = Arc::new(Running { spec, plan, context, stored: vec![OnceLock::new(); partitions], reporters });
+    let secrets_hidden = spec.secrets.as_deref().map(|secrets| (worker.hide_secrets)(secrets).shared());
+    let stored = vec![OnceLock::new(); partitions];
+    let running = Arc::new(Running { spec, plan, context, stored, reporters, secrets_hidden });
     let task = Task {
         running: Arc::downgrade(&running),
         worker: running.spec.worker.clone(),
@@ -99,6 +104,7 @@ impl Running {
     }
 
     async fn send(&self, partition: usize, output: Sender<Result<RecordBatch>>) -> Result<()> {
+        OptionFuture::from(self.secrets_hidden.clone()).await;
         let (schema, context) = (self.plan.schema(), Arc::clone(&self.context));
         let mut rows = if let Output::Stored = self.spec.output {
             let own = partitions_of(&self.plan, vec![partition]);

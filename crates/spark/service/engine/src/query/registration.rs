@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use andiron_catalog::bindings::{StaticRead, static_reads};
 use andiron_connector_api::checkpoint::CheckpointStore;
 use andiron_connector_api::connector::{Capability, Connector, MicroBatchSink, Pending};
 use andiron_jobs::api::job_of_user;
 use andiron_jobs::job::Query;
 use andiron_plan::spec::{StreamTarget, WriteStreamStart};
+use andiron_planner::Resolved;
 use andiron_store::Location;
 use andiron_streaming::machine::OffsetText;
 use andiron_streaming::recovery::Start;
@@ -38,10 +40,30 @@ pub(super) async fn announce_table(
     Ok(())
 }
 
+/// The paths and URLs of the files and tables that each batch reads as a whole.
+async fn static_locations(session: &Session, rows: &Resolved) -> Result<Vec<String>, SparkError> {
+    let mut locations = Vec::new();
+    for StaticRead { format, paths } in static_reads(rows)? {
+        let tables = session.connectors().table_format(format).and_then(|format| format.rewindable());
+        for path in paths.into_iter().filter(|path| !path.is_empty()) {
+            // In a format with catalogs, a table's name stands in the place of its path.
+            match tables {
+                Some(tables) if !path.contains('/') => {
+                    let found = tables.find(session.for_connectors(), &path).await;
+                    locations.extend(found.ok().flatten().map(|table| table.url));
+                }
+                _ => locations.push(path),
+            }
+        }
+    }
+    Ok(locations)
+}
+
 /// A query that has passed its checks, and has not run yet.
 pub(super) struct JobQuery<'a> {
     pub query: &'a Arc<StreamingQuery>,
     pub start: &'a WriteStreamStart,
+    pub rows: &'a Resolved,
     pub connector: &'a dyn Connector,
     pub store: &'a CheckpointStore,
     pub is_temporary: bool,
@@ -66,7 +88,8 @@ impl JobQuery<'_> {
         let checkpoint = self.store.root().plain();
         let has_batches = !self.is_temporary && self.store.next_batch().await? != (0, false);
         if !self.is_temporary {
-            let stored = Query { has_batches, ..self.stored(&**job, conf) };
+            let stored =
+                Query { has_batches, ..self.stored(&**job, conf, &static_locations(session, self.rows).await?) };
             if !has_batches && let Some(lost) = path.as_ref().and_then(|path| job.lost_query(&stored, path)) {
                 let is_repeated = self.keeps_rows() && sink.has_output(&lost.id).await?;
                 if is_repeated {
@@ -79,6 +102,11 @@ impl JobQuery<'_> {
             }
             if let Some(batch) = self.skipped_batch(sink).await? {
                 return Err(self.refuse(&**job, conf, self.outdated_checkpoint(batch)));
+            }
+            if self.start.foreach_batch.is_some()
+                && let Some(error) = job.check_function(session, self.store, self.query.id()).await?
+            {
+                return Err(self.refuse(&**job, conf, error));
             }
             job.register(stored);
             job.check().await?;
@@ -152,10 +180,15 @@ impl JobQuery<'_> {
         descriptions.sink_topic.as_ref().map_or_else(|| descriptions.sink.clone(), |topic| format!("the topic {topic}"))
     }
 
-    fn stored(&self, job: &dyn JobRun, conf: &Conf) -> Query {
+    fn stored(&self, job: &dyn JobRun, conf: &Conf, static_locations: &[String]) -> Query {
         let descriptions = self.query.descriptions();
         // A URL that does not parse with the session's settings is not local.
-        let locations = self.query.endpoints().locations().filter_map(|path| Location::parse(path, conf).ok());
+        let locations = self
+            .query
+            .endpoints()
+            .locations()
+            .chain(static_locations)
+            .filter_map(|path| Location::parse(path, conf).ok());
         let is_shared = |location: Location| location.local().is_none_or(|path| job.is_shared(path));
         Query {
             id: self.query.id().to_owned(),

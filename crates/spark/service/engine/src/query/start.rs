@@ -140,7 +140,7 @@ pub(super) async fn prepare(
     };
 
     let batch_duration = real_time.as_ref().map(|real_time| real_time.batch_duration);
-    let new = JobQuery { query: &query, start, connector, store: &store, is_temporary, batch_duration };
+    let new = JobQuery { query: &query, start, rows: &rows, connector, store: &store, is_temporary, batch_duration };
     observers.extend(new.register(session, &mut *sink).await?);
     Ok(Driver {
         progress: ProgressReporter::new(Arc::clone(&query)),

@@ -47,7 +47,9 @@ impl PlanRunner for Runner {
         self.context.get_or_init(|| {
             let context = self.engine.context(self.memory(), self.rules);
             if let Some(node) = self.engine.node().filter(|_| self.job.as_ref().is_none_or(|job| job.uses_workers())) {
-                context.state_ref().write().config_mut().set_extension(Arc::new(node.cluster(self.user_code.clone())));
+                let cluster =
+                    node.cluster(self.user_code.clone(), self.job.as_ref().map(|job| job.own_secrets().to_vec()));
+                context.state_ref().write().config_mut().set_extension(Arc::new(cluster));
             }
             context
         })
