@@ -367,7 +367,7 @@ def test_keys_that_one_statement_of_mysql_changes_get_no_large_value_of_another_
     assert mirror.select("id, coalesce(note, 'no ' || _unavailable[0]) AS note") == [{"id": 11, "note": "one"}, {"id": 12, "note": "no note"}]
 
 
-@pytest.mark.parametrize("seed", sample(SEEDS, SEEDS[:1]))
+@pytest.mark.parametrize("seed", sample(SEEDS, SEEDS[1:2] or SEEDS))
 def test_a_mirror_follows_rows_that_take_the_keys_of_others(andiron, tmp_path, seed):
     mirror = Mirror(andiron, tmp_path, FORMATS[seed % 7 % 2], ["schemas", "avro", "plain"][seed // 4 % 3], seed,
                     connector=["postgresql", "oracle"][seed % 2], origins=1 + seed % 5 % 2, is_deferrable=True)

@@ -241,10 +241,12 @@ writer.trigger(availableNow=True).start(checkpointLocation="{checkpoint}").await
     shutil.copytree(tmp_path / "backup", checkpoint)
     if error:
         assert "lacks batches that the table" in jobs.error("jobs", "rewind", "older", "--to", int(time.time() * 1000))
-        assert error in jobs.error("jobs", "start", "older")
+        jobs.run("jobs", "start", "older")
+        assert error in jobs.wait("older", lambda job: job["error"] or job["state"] == "done")["error"]
         assert ids(jobs, f"delta.`{tmp_path}/table`") == [1, 2]
     else:
         jobs.ok("jobs", "start", "older")
+        jobs.wait("older", state="done")
         assert any("already has; they run again" in line for line in jobs.log("older"))
 
 
