@@ -328,6 +328,7 @@ def test_a_job_that_is_stopped_at_once_has_its_dead_letters_as_its_error(andiron
     assert producer.flush(60) == 0
     mirror.jobs.ok("jobs", "stop", "hasty")
     assert "differs from its database" in mirror.jobs.log("hasty")[-1]
+    assert "differs from its database" in mirror.jobs.wait("hasty", state="stopped")["error"]
     mirror.jobs.remove_all()
 
 
@@ -463,6 +464,18 @@ def test_a_key_of_the_same_form_that_misses_its_row_is_reported(andiron, tmp_pat
         mirror.topic.send([(json.dumps(dict([next(iter(row.items()))])), json.dumps(value))], partition=0)
         assert not mirror.run()
     assert mirror.has_warned == has_missed
+
+
+@pytest.mark.parametrize("order", sample([1, -1], [1]))
+def test_a_boolean_of_mysql_may_come_in_both_forms(andiron, tmp_path, order):
+    mirror = Mirror(andiron, tmp_path, connector="mysql")
+    for id, (value, of) in enumerate([(1, "int16"), (True, "boolean")][::order]):
+        mirror.table.put("c", {"id": id, "v": value}, v=of)
+        assert not mirror.run()
+    assert mirror.select("string(v) AS v") == [{"v": "1" if order == 1 else "true"}] * 2
+    mirror.table.put("c", {"id": 2, "v": 2}, v="int16")
+    assert not mirror.run(schemaHints="v SMALLINT")
+    assert mirror.select("string(v) AS v") == [{"v": "1"}, {"v": "1"}, {"v": "2"}]
 
 
 @pytest.mark.wide
