@@ -2,6 +2,7 @@
 //! request keeps the image it started with.
 
 mod apply;
+mod delta;
 mod events;
 mod topic;
 
@@ -12,15 +13,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use andiron_protocol::Uuid;
-use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
+use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 pub use apply::ApplyError;
+pub use delta::ImageDelta;
 pub use events::{BrokerEvent, MetadataEvent, PartitionEvent};
 pub use topic::{
     DATA_LOSS_DIRECTORY, LOST_DIRECTORY, NO_LEADER, Partition, RECOVERED, RECOVERING, Topic, UNASSIGNED_DIRECTORY,
     UNOPENED_DIRECTORY_FLAG,
 };
 
+use self::delta::History;
 use crate::acl::AclIndex;
 use crate::records::{
     AccessControlEntryRecord, DelegationTokenRecord, Endpoint, RegisterControllerRecord, SupportedFeature,
@@ -29,6 +32,9 @@ use crate::records::{
 
 /// The name of the worker port among a broker's endpoints. Clients learn only the endpoints of their own listener.
 pub const WORKER_ENDPOINT: &str = "ANDIRON_WORKER";
+
+/// A map whose clones share their entries, for what is derived from each image.
+pub type PersistentMap<K, V> = HashTrieMapSync<K, V>;
 
 /// A config resource type, with Kafka's numeric id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -131,6 +137,8 @@ pub struct Image {
     epoch: i32,
     topics: RedBlackTreeMapSync<Arc<str>, Arc<Topic>>,
     names: HashTrieMapSync<Uuid, Arc<str>>,
+    /// The names that have a period or an underscore, each after its spelling in metrics.
+    metric_names: RedBlackTreeSetSync<(String, Arc<str>)>,
     brokers: RedBlackTreeMapSync<i32, Arc<Broker>>,
     controllers: RedBlackTreeMapSync<i32, Arc<RegisterControllerRecord>>,
     configs: RedBlackTreeMapSync<Resource, Arc<Configs>>,
@@ -140,6 +148,7 @@ pub struct Image {
     tokens: RedBlackTreeMapSync<String, Arc<DelegationTokenRecord>>,
     quotas: RedBlackTreeMapSync<QuotaEntity, Arc<BTreeMap<String, f64>>>,
     next_producer_id: i64,
+    history: History,
 }
 
 impl Image {
@@ -152,6 +161,7 @@ impl Image {
             epoch: -1,
             topics: RedBlackTreeMapSync::new_sync(),
             names: HashTrieMapSync::new_sync(),
+            metric_names: RedBlackTreeSetSync::new_sync(),
             brokers: RedBlackTreeMapSync::new_sync(),
             controllers: RedBlackTreeMapSync::new_sync(),
             configs: RedBlackTreeMapSync::new_sync(),
@@ -161,6 +171,7 @@ impl Image {
             tokens: RedBlackTreeMapSync::new_sync(),
             quotas: RedBlackTreeMapSync::new_sync(),
             next_producer_id: 0,
+            history: History::new(),
         }
     }
 
@@ -208,6 +219,13 @@ impl Image {
     /// All topics by name.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.topics.values()
+    }
+
+    /// The names of the topics that have a period or an underscore, and that equal `name` if both count as the same.
+    pub fn colliding_topics(&self, name: &str) -> Vec<&Arc<str>> {
+        let first: (String, Arc<str>) = (name.replace('.', "_"), "".into());
+        let colliding = self.metric_names.range(first.clone()..).take_while(|(spelling, _)| *spelling == first.0);
+        colliding.map(|(_, name)| name).collect()
     }
 
     /// The topics whose names sort after `name`, which need not exist.

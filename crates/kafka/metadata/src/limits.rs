@@ -26,3 +26,6 @@ pub const FENCING_RETRY_MS: i64 = 1_000;
 
 /// The different leader and ISR changes between two images that get an event each; more are only counted.
 pub const LEADER_EVENTS_MAX: usize = 12;
+
+/// The changes that an image remembers. With the next one it begins again, and is once compared in full with its predecessor.
+pub const CHANGE_HISTORY_MAX: usize = 8_192;

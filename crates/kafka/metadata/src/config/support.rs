@@ -1,7 +1,5 @@
 //! What becomes of each setting: it is honoured, harmless or refused. The class of a key is a column of its table.
 
-use std::sync::Arc;
-
 use super::broker::{BrokerConfig, known};
 use super::definition::{self, Definition, Support, elements};
 use super::security::{AUTHORIZER_KEYS, STORE_KEYS, SecurityProtocol};
@@ -175,10 +173,8 @@ impl BrokerConfig {
         }
 
         let node = self.node_id().to_string();
-        for (resource, configs) in image.all_configs() {
-            if before.configs(resource).is_some_and(|old| Arc::ptr_eq(old, configs)) {
-                continue;
-            }
+        for resource in &image.delta_since(before).configs {
+            let Some(configs) = image.configs(resource) else { continue };
             for (key, value) in configs.iter().filter(|(key, value)| before.config(resource, key) != Some(value)) {
                 let refusal = match resource.kind {
                     ResourceKind::BROKER if resource.name.is_empty() || resource.name[..] == node => {

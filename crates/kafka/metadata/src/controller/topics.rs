@@ -52,11 +52,9 @@ pub(super) fn create(
     request.topics.iter().for_each(|topic| *count.entry(topic.name.as_str()).or_default() += 1);
     let mut told = BTreeSet::new();
     // The metrics of a.b and a_b would be the same, so only one of them may be. Those of this request count too.
-    let mut colliding: BTreeMap<String, String> = BTreeMap::new();
-    if request.topics.iter().any(|topic| topic.name.contains(['.', '_'])) {
-        let names = image.topics().filter(|topic| topic.name.contains(['.', '_']));
-        colliding.extend(names.map(|topic| (topic.name.replace('.', "_"), topic.name.to_string())));
-    }
+    let similar = request.topics.iter().flat_map(|topic| image.colliding_topics(&topic.name));
+    let mut colliding: BTreeMap<String, String> =
+        similar.map(|name| (name.replace('.', "_"), name.to_string())).collect();
     let mut partitions = 0;
     for (topic, id) in request.topics.iter().zip(ids.iter().copied().map(Some).chain(std::iter::repeat(None))) {
         let name = topic.name.as_str();

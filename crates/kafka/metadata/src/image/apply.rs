@@ -6,7 +6,9 @@ use std::sync::Arc;
 use andiron_protocol::Uuid;
 
 use super::{Broker, Image, Partition, Resource, ResourceKind, Topic};
-use crate::records::{BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord, Record, RegisterBrokerRecord};
+use crate::records::{
+    BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord, Record, RegisterBrokerRecord, TopicRecord,
+};
 
 /// A record that does not fit the image before it: the log is not whole.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -40,12 +42,7 @@ impl Image {
             Record::UnregisterController(record) => {
                 self.controllers.remove_mut(&record.controller_id);
             }
-            Record::Topic(record) => {
-                let name: Arc<str> = record.name.as_str().into();
-                let topic = Topic { name: name.clone(), id: record.topic_id, partitions: Vec::new() };
-                self.names.insert_mut(record.topic_id, name.clone());
-                self.topics.insert_mut(name, Arc::new(topic));
-            }
+            Record::Topic(record) => self.add_topic(record),
             Record::Partition(record) => {
                 let wrong = ApplyError::Partition(record.topic_id, record.partition_id);
                 let topic = self.topic_mut(record.topic_id)?;
@@ -64,12 +61,7 @@ impl Image {
                 let partition = topic.partitions.get_mut(number);
                 partition.ok_or(ApplyError::Partition(record.topic_id, record.partition_id))?.change(record);
             }
-            Record::RemoveTopic(record) => {
-                let name = self.names.get(&record.topic_id).ok_or(ApplyError::Topic(record.topic_id))?.clone();
-                self.configs.remove_mut(&Resource { kind: ResourceKind::TOPIC, name: name.clone() });
-                self.names.remove_mut(&record.topic_id);
-                self.topics.remove_mut(&name);
-            }
+            Record::RemoveTopic(record) => self.remove_topic(record.topic_id)?,
             Record::ClearElr(record) => self.clear_elr(&record.topic_name),
             Record::Config(record) => self.set_config(record),
             Record::FeatureLevel(record) => {
@@ -107,8 +99,30 @@ impl Image {
         Ok(())
     }
 
+    fn add_topic(&mut self, record: &TopicRecord) {
+        let name: Arc<str> = record.name.as_str().into();
+        let topic = Topic { name: name.clone(), id: record.topic_id, partitions: Vec::new() };
+        self.history.note_topic(&name);
+        if name.contains(['.', '_']) {
+            self.metric_names.insert_mut((name.replace('.', "_"), name.clone()));
+        }
+        self.names.insert_mut(record.topic_id, name.clone());
+        self.topics.insert_mut(name, Arc::new(topic));
+    }
+
+    fn remove_topic(&mut self, id: Uuid) -> Result<(), ApplyError> {
+        let name = self.names.get(&id).ok_or(ApplyError::Topic(id))?.clone();
+        self.history.note_topic(&name);
+        self.configs.remove_mut(&Resource { kind: ResourceKind::TOPIC, name: name.clone() });
+        self.names.remove_mut(&id);
+        self.topics.remove_mut(&name);
+        self.metric_names.remove_mut(&(name.replace('.', "_"), name));
+        Ok(())
+    }
+
     fn topic_mut(&mut self, id: Uuid) -> Result<&mut Topic, ApplyError> {
         let name = self.names.get(&id).ok_or(ApplyError::Topic(id))?;
+        self.history.note_topic(name);
         self.topics.get_mut(name).map(Arc::make_mut).ok_or(ApplyError::Topic(id))
     }
 
@@ -160,6 +174,7 @@ impl Image {
         };
         for name in names {
             let Some(topic) = self.topics.get_mut(&name) else { continue };
+            self.history.note_topic(&name);
             for partition in &mut Arc::make_mut(topic).partitions {
                 partition.elr.clear();
                 partition.last_known_elr.clear();
@@ -169,6 +184,7 @@ impl Image {
 
     fn set_config(&mut self, record: &ConfigRecord) {
         let resource = Resource::new(ResourceKind(record.resource_type), &record.resource_name);
+        self.history.note(resource.clone());
         let mut configs = self.configs.get(&resource).cloned().unwrap_or_default();
         let map = Arc::make_mut(&mut configs);
         match &record.value {

@@ -111,20 +111,18 @@ fn leader_events(changes: LeaderChanges<'_>) -> Vec<MetadataEvent> {
 impl Image {
     /// Returns the changes from `before` to this image.
     pub fn events_since(&self, before: &Image) -> Vec<MetadataEvent> {
-        let deleted = before.topics().filter(|topic| self.topic_by_id(topic.id).is_none());
+        let delta = self.delta_since(before);
+        let deleted = delta.deleted_topics.into_iter();
         let mut events = self.broker_events(before);
         events.extend(deleted.map(|topic| MetadataEvent::TopicDeleted { topic: Arc::clone(topic) }));
         let mut leaders = LeaderChanges::new();
         let mut others: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for topic in self.topics() {
+        for topic in delta.new_topics {
             let Some(old) = before.topic_by_id(topic.id) else {
                 let configs = self.configs(&Resource::new(ResourceKind::TOPIC, &topic.name)).cloned();
                 events.push(MetadataEvent::TopicCreated { topic: Arc::clone(topic), configs });
                 continue;
             };
-            if Arc::ptr_eq(old, topic) {
-                continue;
-            }
             if topic.partitions.len() > old.partitions.len() {
                 events
                     .push(MetadataEvent::PartitionsAdded { topic: Arc::clone(topic), previous: old.partitions.len() });
@@ -145,9 +143,7 @@ impl Image {
         events.extend(
             others.into_iter().map(|(event, partitions)| MetadataEvent::PartitionsChanged { event, partitions }),
         );
-        if !self.configs.ptr_eq(&before.configs) {
-            self.config_events(before, &mut events);
-        }
+        self.config_events(before, &delta.configs, &mut events);
         events
     }
 
@@ -174,9 +170,8 @@ impl Image {
             .collect()
     }
 
-    fn config_events(&self, before: &Image, events: &mut Vec<MetadataEvent>) {
-        let removed = before.configs.keys().filter(|resource| self.configs(resource).is_none());
-        for resource in self.configs.keys().chain(removed) {
+    fn config_events(&self, before: &Image, resources: &[Resource], events: &mut Vec<MetadataEvent>) {
+        for resource in resources {
             let (old, new) = (before.configs(resource), self.configs(resource));
             let topic_id = |image: &Image| image.topic(&resource.name).map(|topic| topic.id);
             // The configuration of a created or deleted topic belongs to that event.

@@ -184,3 +184,58 @@ fn config_events_hide_passwords() {
         assert_eq!(before.events_since(&image), [event(None)]);
     }
 }
+
+/// A record about one of a few topics, which fits the image.
+fn arbitrary_record(image: &Image, number: u64) -> Record {
+    let name = ["a.b", "a_b", "a_c", "d", "e"][(number % 5) as usize];
+    let config =
+        |resource_type, value| ConfigRecord { resource_type, resource_name: name.into(), value, ..Default::default() };
+    match (image.topic(name), number / 5 % 8) {
+        (None, _) => TopicRecord { name: name.into(), topic_id: Uuid::from_u128(image.offset() as u64 as u128) }.into(),
+        (Some(topic), 0) => RemoveTopicRecord { topic_id: topic.id }.into(),
+        (Some(_), 1) => config(2, Some(number.to_string())).into(),
+        (Some(_), 2) => config(2, None).into(),
+        (Some(_), 3) => config(32, Some(number.to_string())).into(),
+        (Some(_), 4) => ClearElrRecord { topic_name: if name == "d" { "" } else { name }.into() }.into(),
+        (Some(topic), 5) if !topic.partitions.is_empty() => Partition::no_change(topic.id, 0).into(),
+        (Some(topic), _) => Partition::default().to_record(topic.id, topic.partitions.len() as i32).into(),
+    }
+}
+
+#[test]
+fn the_delta_of_any_two_images_is_that_of_a_full_comparison() {
+    let mut state = 1_u64;
+    let mut random = || {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        state >> 33
+    };
+    let mut images = vec![Image::new("c"); 4];
+    for _ in 0..3 * crate::limits::CHANGE_HISTORY_MAX {
+        // The first image goes on; the others are its earlier versions, or branch off from those.
+        let (changed, other) = (usize::from(random() % 4 == 0), 1 + random() as usize % 3);
+        let record = arbitrary_record(&images[changed], random());
+        apply(&mut images[changed], vec![record]);
+        if random() % 4 == 0 {
+            let (image, before) = (&images[0], &images[other]);
+            let full = image.compare(before, image.all_resources().chain(before.all_resources()).collect());
+            assert_eq!(image.delta_since(before), full);
+            let colliding = image.topics().map(|topic| &topic.name).filter(|name| name.replace('.', "_") == "a_b");
+            assert_eq!(image.colliding_topics("a.b"), colliding.collect::<Vec<_>>());
+            images[other] = images[0].clone();
+        }
+    }
+}
+
+#[test]
+fn only_the_topics_of_the_records_between_two_images_are_compared() {
+    let topic = |number: u128| TopicRecord { name: format!("t{number}"), topic_id: Uuid::from_u128(number) }.into();
+    let mut before = Image::new("c");
+    apply(&mut before, (1..1_000).map(topic).collect());
+    let mut image = before.clone();
+    apply(&mut image, vec![topic(1_000), RemoveTopicRecord { topic_id: Uuid::from_u128(7) }.into()]);
+
+    assert_eq!(image.history.since(&before.history).map(|compared| compared.len()), Some(2));
+    let delta = image.delta_since(&before);
+    assert_eq!(delta.new_topics, [image.topic("t1000").unwrap()]);
+    assert_eq!(delta.deleted_topics, [before.topic("t7").unwrap()]);
+}

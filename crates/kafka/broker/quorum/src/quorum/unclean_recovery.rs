@@ -2,12 +2,13 @@
 //! eligible replicas have all stopped uncleanly.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use andiron_broker_context::Component as _;
 use andiron_broker_context::gather::Gather;
 use andiron_broker_context::network::{DEBUGGING_REPLICA, Endpoint, LIST_OFFSETS_VERSION};
 use andiron_metadata::controller::{ReplicaLogEnd, Request, recovery_candidates};
-use andiron_metadata::image::{Broker, Image};
+use andiron_metadata::image::{Broker, Image, Topic};
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use andiron_protocol::messages::{BrokerId, ListOffsetsRequest, ListOffsetsResponse, TopicName};
@@ -23,8 +24,8 @@ const RETRY_MS: i64 = 500;
 pub(super) enum UncleanRecovery {
     #[default]
     Due,
-    /// The image at this offset has nothing to recover.
-    NotNeeded(i64),
+    /// This image has nothing to recover.
+    NotNeeded(Box<Image>),
     InFlight,
     RetryAt(i64),
 }
@@ -38,19 +39,25 @@ impl UncleanRecovery {
 impl Driver {
     pub(super) fn poll_unclean_recovery(&mut self, quorum: &Quorum) {
         let image = self.loader.image();
-        match self.recovery {
+        match &self.recovery {
             UncleanRecovery::InFlight => return,
-            UncleanRecovery::NotNeeded(offset) if offset == image.offset() => return,
-            UncleanRecovery::RetryAt(at) if self.now < at => return,
-            _ => self.recovery = UncleanRecovery::Due,
+            UncleanRecovery::NotNeeded(checked) if checked.offset() == image.offset() => return,
+            UncleanRecovery::RetryAt(at) if self.now < *at => return,
+            _ => {}
         }
+        let previous = std::mem::take(&mut self.recovery);
         if self.controller.is_none() || !image.elr_enabled() {
             return;
         }
 
-        let requests = requests(image);
+        let requests = match &previous {
+            UncleanRecovery::NotNeeded(checked) if image.has_same_brokers(checked) => {
+                requests(image, image.delta_since(checked).new_topics)
+            }
+            _ => requests(image, image.topics().collect()),
+        };
         if requests.is_empty() {
-            self.recovery = UncleanRecovery::NotNeeded(image.offset());
+            self.recovery = UncleanRecovery::NotNeeded(Box::new(image.clone()));
             return;
         }
 
@@ -114,9 +121,9 @@ fn send_to_first(
 }
 
 /// The partitions to ask each broker about.
-fn requests(image: &Image) -> BTreeMap<i32, Vec<ListOffsetsTopic>> {
+fn requests(image: &Image, topics: Vec<&Arc<Topic>>) -> BTreeMap<i32, Vec<ListOffsetsTopic>> {
     let mut requests: BTreeMap<i32, Vec<_>> = BTreeMap::new();
-    for topic in image.topics() {
+    for topic in topics {
         let mut by_broker: BTreeMap<i32, Vec<_>> = BTreeMap::new();
         for (index, partition) in (0..).zip(&topic.partitions) {
             for broker in recovery_candidates(image, partition) {
