@@ -45,6 +45,7 @@ use crate::record::Record;
 use crate::record::consumer::ConsumerGroupMetadataValue;
 use crate::record::membership::Change;
 use crate::timers::{Timer, Timers};
+use crate::topic_index::TopicKey;
 use crate::topics::Topics;
 use member::{Assignment, EpochAssignment, Member, change};
 
@@ -359,12 +360,13 @@ impl ModernGroup for Group {
         self.tombstones(None, records);
     }
 
-    /// If a member reads one of them, the group looks at its topics again.
-    fn topics_changed(&mut self, changed: &BTreeSet<&str>) {
-        if self.subscribed_topics().iter().any(|topic| changed.contains(topic)) {
-            self.checked_until = 0;
-            self.checked_epoch = 0;
-        }
+    fn topics(&self) -> BTreeSet<TopicKey> {
+        self.subscribed_topics().into_iter().map(|name| TopicKey::Name(name.into())).collect()
+    }
+
+    fn topics_changed(&mut self) {
+        self.checked_until = 0;
+        self.checked_epoch = 0;
     }
 
     /// Members that must revoke partitions get a full rebalance timeout.

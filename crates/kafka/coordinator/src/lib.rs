@@ -31,6 +31,7 @@ mod share_group;
 mod streams;
 mod timers;
 mod topic_filter;
+mod topic_index;
 mod topics;
 
 pub use andiron_replication::machine::{Decision, StateMachine, Ticket};

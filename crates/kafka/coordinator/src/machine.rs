@@ -24,11 +24,13 @@ use crate::effects::{Call, Effects, Reply, Request, Response};
 use crate::error::{JoinError, SyncError, of_failed_append};
 use crate::events::{GroupEvent, RebalanceReason, RemovalReason};
 use crate::limits::{DEADLINES_PER_CALL_MAX, EXPIRED_OFFSETS_PER_CALL_MAX};
+use crate::modern::ModernGroup as _;
 use crate::offsets::Offsets;
 use crate::record::Record;
 use crate::share_group;
 use crate::streams;
 use crate::timers::{Timer, Timers};
+use crate::topic_index::{TopicIndex, TopicKey};
 use crate::topics::Topics;
 
 /// All groups of one partition of `__consumer_offsets`. Make one when the partition's leadership is won, `replay` the
@@ -49,6 +51,8 @@ pub struct GroupCoordinator {
     state_work: BTreeMap<Arc<str>, share_states::PendingWork>,
     streams_groups: BTreeMap<Arc<str>, streams::Group>,
     topics: Topics,
+    /// Of the groups that are not classic.
+    topic_index: TopicIndex,
     offsets: Offsets,
     timers: Timers,
     foreign_records: u64,
@@ -67,6 +71,7 @@ impl GroupCoordinator {
             state_work: BTreeMap::new(),
             streams_groups: BTreeMap::new(),
             topics: Topics::default(),
+            topic_index: TopicIndex::default(),
             offsets: Offsets::default(),
             timers: Timers::default(),
             foreign_records: 0,
@@ -86,9 +91,13 @@ impl GroupCoordinator {
     /// The metadata from now on. `changed` are the topics that came, went or changed since the last image, `grown` says
     /// whether any came. Groups that read them see it with the next heartbeat.
     pub fn set_image(&mut self, image: Image, changed: &BTreeSet<&str>, grown: bool) {
+        if !image.has_same_brokers(self.topics.image()) {
+            // The hash of a topic has the racks of its replicas.
+            self.share_groups.values_mut().for_each(share_group::Group::topics_changed);
+        }
         self.topics.update(image, grown);
-        for group in self.modern_groups_mut().filter(|_| !changed.is_empty()) {
-            group.topics_changed(changed);
+        for id in self.groups_of_topics(changed.iter().map(|name| TopicKey::Name((*name).into())).collect()) {
+            self.modern_mut(&id).into_iter().for_each(|group| group.topics_changed());
         }
     }
 
@@ -165,6 +174,7 @@ impl GroupCoordinator {
         };
         if let Some(group) = self.consumer_groups.remove(id) {
             group.cancel_timers(&mut self.timers);
+            self.note_replayed(id);
         }
         if let Some(group) = self.converted.remove(id) {
             self.groups.insert(group.id.clone(), group);
@@ -303,6 +313,9 @@ impl StateMachine for GroupCoordinator {
             Record::ShareGroup(change) => self.replay_share_group(change),
             Record::StreamsGroup(change) => self.replay_streams_group(change),
             Record::Other { .. } => self.foreign_records += 1,
+        }
+        if let Some(id) = record.modern_group() {
+            self.note_replayed(id);
         }
     }
 

@@ -13,6 +13,7 @@ use crate::group_kind::GroupKind;
 use crate::record::Record;
 use crate::timers::Timers;
 use crate::topic_filter::TopicFilter;
+use crate::topic_index::TopicKey;
 use crate::topics::Topics;
 
 /// An OffsetCommit or TxnOffsetCommit, as far as its group judges it.
@@ -52,8 +53,11 @@ pub(crate) trait ModernGroup {
     /// Adds the records that remove the group.
     fn delete(&self, records: &mut Vec<Record>);
 
-    /// These topics came, went or changed.
-    fn topics_changed(&mut self, changed: &BTreeSet<&str>);
+    /// The topics that concern it. Only its records change them.
+    fn topics(&self) -> BTreeSet<TopicKey>;
+
+    /// A topic whose name is among [`ModernGroup::topics`] came, went or changed.
+    fn topics_changed(&mut self);
 
     /// Sets the group's timers after loading, and after a failed append, whose decision may have cancelled some.
     fn start_sessions(&self, now: i64, config: &GroupConfig, topics: &Topics, timers: &mut Timers);

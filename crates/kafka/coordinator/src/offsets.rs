@@ -60,6 +60,8 @@ type OffsetKey = (Arc<str>, Arc<str>, i32);
 #[derive(Debug, Default)]
 pub(crate) struct Offsets {
     groups: BTreeMap<Arc<str>, Topics>,
+    /// The groups that have an offset of each topic.
+    by_topic: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
     /// Written by producers whose transaction is open.
     open: BTreeMap<i64, BTreeMap<OffsetKey, CommittedOffset>>,
 }
@@ -104,7 +106,11 @@ impl Offsets {
     }
 
     fn put(&mut self, group: Arc<str>, topic: Arc<str>, partition: i32, offset: CommittedOffset) {
-        self.groups.entry(group).or_default().entry(topic).or_default().insert(partition, offset);
+        let partitions = self.groups.entry(group.clone()).or_default().entry(topic.clone()).or_default();
+        if partitions.is_empty() {
+            self.by_topic.entry(topic).or_default().insert(group);
+        }
+        partitions.insert(partition, offset);
     }
 
     fn take(&mut self, group: &str, topic: &str, partition: i32) {
@@ -113,6 +119,9 @@ impl Offsets {
             partitions.remove(&partition);
             if partitions.is_empty() {
                 topics.remove(topic);
+                if self.by_topic.get_mut(topic).is_some_and(|groups| groups.remove(group) && groups.is_empty()) {
+                    self.by_topic.remove(topic);
+                }
             }
         }
         if topics.is_empty() {
@@ -157,13 +166,11 @@ impl Offsets {
 
     /// Removes what the partition has, in every group and in open transactions.
     pub fn tombstones_of_partition(&self, topic: &str, partition: i32, records: &mut Vec<Record>) {
-        let committed = self
-            .groups
-            .iter()
-            .filter(|(_, topics)| topics.get(topic).is_some_and(|partitions| partitions.contains_key(&partition)));
+        let committed = self.by_topic.get(topic).into_iter().flatten();
+        let committed = committed.filter(|group| self.get(group, topic, partition).is_some());
         let open = self.open.values().flat_map(BTreeMap::keys);
         let open = open.filter(|(_, of, at)| *at == partition && &**of == topic);
-        let groups: BTreeSet<_> = committed.map(|(group, _)| group).chain(open.map(|(group, ..)| group)).collect();
+        let groups: BTreeSet<_> = committed.chain(open.map(|(group, ..)| group)).collect();
         records.extend(groups.into_iter().map(|group| Record::offset_tombstone(group, topic, partition)));
     }
 

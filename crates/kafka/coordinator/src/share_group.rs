@@ -11,7 +11,7 @@ pub(crate) use heartbeat::check;
 pub(crate) use states::States;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::share_group_describe_response as described;
@@ -25,6 +25,7 @@ use crate::modern::{Commit, ModernGroup};
 use crate::record::Record;
 use crate::record::share::Change;
 use crate::timers::{Timer, Timers};
+use crate::topic_index::TopicKey;
 use crate::topics::Topics;
 
 /// The only assignor of share groups.
@@ -104,7 +105,18 @@ struct Member {
     current: Current,
 }
 
-/// One group. All of it is in the log.
+/// How far the share state and the target assignment cover the topics that the members subscribe to.
+#[derive(Debug)]
+struct Coverage {
+    metadata_hash: i64,
+    /// The partitions that have share state.
+    ready: Partitions,
+    missing: Partitions,
+    /// The target assignment has exactly the partitions that are ready.
+    is_assigned: bool,
+}
+
+/// One group. All of it is in the log, or follows from that and the image.
 #[derive(Debug)]
 pub(crate) struct Group {
     pub id: Arc<str>,
@@ -115,6 +127,8 @@ pub(crate) struct Group {
     members: BTreeMap<Arc<str>, Member>,
     target: BTreeMap<Arc<str>, Partitions>,
     pub states: States,
+    /// Kept between heartbeats, until a record or an image may change it.
+    coverage: OnceLock<Coverage>,
 }
 
 impl Group {
@@ -129,6 +143,7 @@ impl Group {
             members: BTreeMap::new(),
             target: BTreeMap::new(),
             states: States::default(),
+            coverage: OnceLock::new(),
         }
     }
 
@@ -205,8 +220,15 @@ impl ModernGroup for Group {
         records.extend(gone.map(|change| self.record(change)));
     }
 
-    /// Every heartbeat looks at the group's topics.
-    fn topics_changed(&mut self, _: &BTreeSet<&str>) {}
+    fn topics(&self) -> BTreeSet<TopicKey> {
+        let names: BTreeSet<_> = self.members.values().flat_map(|member| &member.subscription.topics).collect();
+        let names = names.into_iter().map(|name| TopicKey::Name(name.as_str().into()));
+        names.chain(self.states.topics().into_iter().map(TopicKey::Id)).collect()
+    }
+
+    fn topics_changed(&mut self) {
+        self.coverage.take();
+    }
 
     fn start_sessions(&self, now: i64, config: &GroupConfig, topics: &Topics, timers: &mut Timers) {
         let session_ms = config.session_timeout_ms(GroupKind::Share, topics.image(), &self.id);

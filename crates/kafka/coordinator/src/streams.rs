@@ -35,6 +35,7 @@ use crate::record::streams::{
     Change, GroupChange, StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMetadataValue,
 };
 use crate::timers::{Timer, Timers};
+use crate::topic_index::TopicKey;
 use crate::topics::Topics;
 use configure::Configured;
 use member::{Member, MemberState};
@@ -231,9 +232,13 @@ impl ModernGroup for Group {
         );
     }
 
-    fn topics_changed(&mut self, changed: &BTreeSet<&str>) {
-        let mut required = self.topology.iter().flat_map(|topology| &topology.required_topics);
-        self.soft.topics_changed |= required.any(|topic| changed.contains(topic.as_str()));
+    fn topics(&self) -> BTreeSet<TopicKey> {
+        let required = self.topology.iter().flat_map(|topology| &topology.required_topics);
+        required.map(|name| TopicKey::Name(name.as_str().into())).collect()
+    }
+
+    fn topics_changed(&mut self) {
+        self.soft.topics_changed = true;
     }
 
     fn start_sessions(&self, now: i64, config: &GroupConfig, topics: &Topics, timers: &mut Timers) {

@@ -14,7 +14,7 @@ use andiron_broker_partitions::replicas::ReplicaManager;
 use andiron_broker_quorum::Quorum;
 use andiron_coordinator::routing::partition_for;
 use andiron_coordinator::{Call as GroupCall, EndOfTransaction, GroupCoordinator, Record, Response};
-use andiron_metadata::image::{Image, Topic};
+use andiron_metadata::image::{Image, ImageDelta};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::{BatchHeader, BatchOptions, ControlType, EndTxnMarker};
 use andiron_protocol::topic::OFFSETS_TOPIC;
@@ -89,16 +89,9 @@ impl Groups {
         if coordinators.is_empty() {
             return;
         }
-        let deleted: Vec<&Arc<Topic>> = before.topics().filter(|topic| image.topic_by_id(topic.id).is_none()).collect();
-        let mut changed: BTreeSet<&str> = deleted.iter().map(|topic| &*topic.name).collect();
-        let mut any_created = false;
-        for topic in image.topics() {
-            let known = before.topic_by_id(topic.id);
-            any_created |= known.is_none();
-            if known.is_none_or(|known| !Arc::ptr_eq(known, topic)) {
-                changed.insert(&topic.name);
-            }
-        }
+        let ImageDelta { new_topics, deleted_topics: deleted, .. } = image.delta_since(before);
+        let changed: BTreeSet<&str> = deleted.iter().chain(&new_topics).map(|topic| &*topic.name).collect();
+        let any_created = new_topics.iter().any(|topic| before.topic_by_id(topic.id).is_none());
         let partitions =
             deleted.iter().flat_map(|topic| (0..).zip(&topic.partitions).map(|(index, _)| (&*topic.name, index)));
         let partitions: Vec<(&str, i32)> = partitions.collect();

@@ -57,8 +57,7 @@ impl ShareStates {
     /// Gives the coordinators the image that has replaced `before`.
     pub(crate) fn update_topics(&self, before: &Image, image: &Image, now: i64) {
         let coordinators = self.runtimes.all();
-        let any_deleted =
-            !coordinators.is_empty() && before.topics().any(|topic| image.topic_by_id(topic.id).is_none());
+        let any_deleted = !coordinators.is_empty() && !image.delta_since(before).deleted_topics.is_empty();
         for coordinator in coordinators.into_values() {
             coordinator.decide(now, |machine| {
                 machine.set_image(image.clone(), any_deleted, now);

@@ -1,20 +1,13 @@
 //! Which kind of group an id has. The only file that lists all the coordinator's maps of groups.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::GroupCoordinator;
 use crate::group_kind::GroupKind;
 use crate::modern::ModernGroup;
 use crate::record::Record;
-
-/// All groups of the coordinator that are not classic, borrowed by `$iter` as `$as`.
-macro_rules! modern_groups {
-    ($coordinator:expr, $iter:ident, $as:ty) => {
-        ($coordinator.consumer_groups.$iter().map(|group| group as $as))
-            .chain($coordinator.share_groups.$iter().map(|group| group as $as))
-            .chain($coordinator.streams_groups.$iter().map(|group| group as $as))
-    };
-}
+use crate::topic_index::{TopicIndex, TopicKey};
 
 impl GroupCoordinator {
     /// The kind of the group with this id, if there is one.
@@ -30,14 +23,39 @@ impl GroupCoordinator {
     }
 
     pub(super) fn modern_groups(&self) -> impl Iterator<Item = &dyn ModernGroup> {
-        modern_groups!(self, values, &dyn ModernGroup)
+        (self.consumer_groups.values().map(|group| group as &dyn ModernGroup))
+            .chain(self.share_groups.values().map(|group| group as &dyn ModernGroup))
+            .chain(self.streams_groups.values().map(|group| group as &dyn ModernGroup))
     }
 
-    pub(super) fn modern_groups_mut(&mut self) -> impl Iterator<Item = &mut dyn ModernGroup> {
-        modern_groups!(self, values_mut, &mut dyn ModernGroup)
+    pub(super) fn modern_mut(&mut self, id: &str) -> Option<&mut dyn ModernGroup> {
+        (self.consumer_groups.get_mut(id).map(|group| group as &mut dyn ModernGroup))
+            .or(self.share_groups.get_mut(id).map(|group| group as &mut dyn ModernGroup))
+            .or(self.streams_groups.get_mut(id).map(|group| group as &mut dyn ModernGroup))
+    }
+
+    /// A record may have changed the topics of this group, or removed it.
+    pub(super) fn note_replayed(&mut self, id: &str) {
+        match self.modern(id) {
+            Some(_) => self.topic_index.mark_outdated(id),
+            None => self.topic_index.remove(id),
+        }
+    }
+
+    /// The groups that one of these topics concerns, apart from classic ones.
+    pub(super) fn groups_of_topics(&mut self, topics: Vec<TopicKey>) -> BTreeSet<Arc<str>> {
+        if topics.is_empty() {
+            return BTreeSet::new();
+        }
+        for id in self.topic_index.take_outdated() {
+            let topics = self.modern(&id).map(ModernGroup::topics).unwrap_or_default();
+            self.topic_index.set(id, topics);
+        }
+        self.topic_index.groups_of(topics.into_iter())
     }
 
     pub(super) fn clear_modern_groups(&mut self) {
+        self.topic_index = TopicIndex::default();
         self.consumer_groups.clear();
         self.share_groups.clear();
         self.streams_groups.clear();
@@ -68,5 +86,52 @@ impl GroupCoordinator {
             group.delete(&mut records);
         }
         records
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use andiron_replication::machine::StateMachine as _;
+    use andiron_simulator::Random;
+
+    use super::*;
+    use crate::record::consumer::ConsumerGroupMemberMetadataValue;
+    use crate::record::share::ShareGroupMemberMetadataValue;
+    use crate::record::{membership, share};
+
+    /// A member subscribes or leaves, or its group is deleted. Groups with even numbers are share groups.
+    fn arbitrary_record(random: &mut Random) -> Record {
+        let (number, member) = (random.below(6), random.below(3).to_string());
+        let topics = (!random.one_in(3)).then(|| vec![random.below(8).to_string()]);
+        let (group, is_deleted) = (number.to_string(), random.one_in(10));
+        if number % 2 == 0 {
+            let value = topics.map(|subscribed_topic_names| ShareGroupMemberMetadataValue {
+                subscribed_topic_names,
+                ..Default::default()
+            });
+            let change = if is_deleted { share::Change::Epoch(None) } else { share::Change::Member(member, value) };
+            return Record::ShareGroup(share::GroupChange { group, change });
+        }
+        let value = topics.map(|subscribed_topic_names| ConsumerGroupMemberMetadataValue {
+            subscribed_topic_names,
+            ..Default::default()
+        });
+        let change =
+            if is_deleted { membership::Change::Epoch(None) } else { membership::Change::Member(member, value) };
+        Record::ConsumerGroup(membership::GroupChange { group, change })
+    }
+
+    #[test]
+    fn a_topic_that_changes_visits_exactly_the_groups_that_read_it() {
+        let (mut machine, mut random) = (GroupCoordinator::new(Default::default()), Random::new(1));
+        for offset in 0..5_000 {
+            machine.replay(offset, &arbitrary_record(&mut random));
+            if random.one_in(3) {
+                let topic = random.below(8).to_string();
+                let readers = machine.modern_groups().filter(|group| group.is_subscribed_to(&topic));
+                let readers: BTreeSet<_> = readers.map(|group| group.id().clone()).collect();
+                assert_eq!(machine.groups_of_topics(vec![TopicKey::Name(topic.into())]), readers);
+            }
+        }
     }
 }

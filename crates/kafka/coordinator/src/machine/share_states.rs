@@ -24,6 +24,7 @@ use crate::events::GroupEventKind;
 use crate::modern::ModernGroup as _;
 use crate::share_group::{Group, ShareGroupError};
 use crate::share_state::StateError;
+use crate::topic_index::TopicKey;
 
 /// The partitions whose change has failed.
 type Failures = BTreeMap<(Uuid, i32), StateError>;
@@ -218,7 +219,8 @@ impl GroupCoordinator {
 
     /// Share groups forget these deleted topics. The effects go to `ReplicatedMachine::carry_out`.
     pub fn topics_deleted(&mut self, topics: &[Uuid]) -> Effects {
-        let groups = self.share_groups.values();
+        let ids = self.groups_of_topics(topics.iter().copied().map(TopicKey::Id).collect());
+        let groups = ids.iter().filter_map(|id| self.share_groups.get(id));
         let forget =
             |group: &Group| group.states_record(&self.topics, |states| topics.iter().for_each(|id| states.forget(*id)));
         Effects { records: groups.filter_map(forget).collect(), ..Effects::default() }

@@ -7,7 +7,7 @@ use andiron_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeat
 use uuid::Uuid;
 
 use super::assign::{MemberSpec, assign};
-use super::{ASSIGNOR, Current, Group, Member, Partitions, ShareGroupError, Subscription, by_topic, each};
+use super::{ASSIGNOR, Coverage, Current, Group, Member, Partitions, ShareGroupError, Subscription, by_topic, each};
 use crate::effects::{RequestContext, StateChange, StateChanges, text};
 use crate::events::{GroupEventKind, RebalanceReason, RemovalReason};
 use crate::group_kind::GroupKind;
@@ -59,17 +59,29 @@ impl Group {
         }
 
         let subscription = updated(&member.subscription, context, request);
-        let mut reason = self.note_subscription(id, &subscription, cx);
-        let mut subscriptions = self.subscriptions();
-        subscriptions.insert(id, &subscription.topics);
-        let names = topic_names(&subscriptions);
-        let (ready, mut missing) = self.split_by_state(&names, cx.topics);
-        missing.retain(|_, _| may_initialize);
-        let hash = cx.topics.hash(names.into_iter());
-        reason = reason.or_else(|| self.reason_to_rebalance(hash, &ready, &missing));
-        let epoch = reason.map_or(self.epoch, |reason| self.bump_epoch(hash, reason, cx));
+        let reason = self.note_subscription(id, &subscription, cx);
+        let subscriptions = || {
+            let mut all = self.subscriptions();
+            all.insert(id, &subscription.topics);
+            all
+        };
+        // The new subscription counts only if its record is written.
+        let tentative = reason.is_some().then(|| self.coverage(&subscriptions(), cx.topics));
+        let coverage = match &tentative {
+            Some(coverage) => coverage,
+            None => self.coverage.get_or_init(|| self.coverage(&self.subscriptions(), cx.topics)),
+        };
+        let missing = if may_initialize { &coverage.missing } else { &Partitions::new() };
+        let reason = reason.or_else(|| self.reason_to_rebalance(coverage, missing));
+        let epoch = reason.map_or(self.epoch, |reason| self.bump_epoch(coverage.metadata_hash, reason, cx));
 
-        let (target_epoch, mut target) = self.next_target(epoch, id, &subscriptions, &ready, cx);
+        // A new target needs a new epoch, and the last one must be old enough.
+        let (target_epoch, mut target) =
+            if self.target_epoch < epoch && cx.may_assign(GroupKind::Share, &self.id, self.target_made_at) {
+                (epoch, self.next_target(epoch, id, &subscriptions(), &coverage.ready, cx))
+            } else {
+                (self.target_epoch, self.target.get(id).cloned().unwrap_or_default())
+            };
         target.retain(|topic, _| cx.topics.name(*topic).is_some_and(|name| subscription.topics.contains(&*name)));
         let before = &member.current;
         let previous_epoch = if target_epoch == before.epoch { before.previous_epoch } else { before.epoch };
@@ -77,7 +89,9 @@ impl Group {
         if current != *before {
             cx.records.push(self.current_record(id, &current));
         }
-        cx.records.extend(self.states_record(cx.topics, |states| states.begin_initializing(each(&missing))));
+        if !missing.is_empty() {
+            cx.records.extend(self.states_record(cx.topics, |states| states.begin_initializing(each(missing))));
+        }
 
         let session_ms = cx.config.session_timeout_ms(GroupKind::Share, cx.topics.image(), &self.id);
         cx.timers.set(self.session(id), cx.now.saturating_add(session_ms.into()));
@@ -89,7 +103,7 @@ impl Group {
             .with_member_epoch(current.epoch)
             .with_heartbeat_interval_ms(cx.config.heartbeat_interval_ms(GroupKind::Share, cx.topics.image(), &self.id))
             .with_assignment(tells.then(|| wire_assignment(&current.partitions)));
-        Ok((response, self.initializations(&missing, epoch)))
+        Ok((response, self.initializations(missing, epoch)))
     }
 
     /// The member that may send a heartbeat with this epoch; none for a new one.
@@ -131,21 +145,24 @@ impl Group {
         Some(RebalanceReason::MemberJoined)
     }
 
-    /// The partitions of these topics that have share state, and the others.
-    fn split_by_state(&self, names: &BTreeSet<&str>, topics: &Topics) -> (Partitions, Partitions) {
+    /// Visits all partitions of these subscriptions.
+    fn coverage(&self, subscriptions: &Subscriptions<'_>, topics: &Topics) -> Coverage {
+        let names = topic_names(subscriptions);
         let all = names.iter().filter_map(|name| topics.id(name)).flat_map(|topic| topics.partitions(topic));
         let (ready, missing): (Vec<_>, Vec<_>) = all.partition(|partition| has(&self.states.initialized, *partition));
-        (by_topic(ready), by_topic(missing))
+        let ready = by_topic(ready);
+        let is_assigned = by_topic(self.target.values().flat_map(each)) == ready;
+        Coverage { metadata_hash: topics.hash(names.into_iter()), ready, missing: by_topic(missing), is_assigned }
     }
 
     /// Why the group needs a new epoch although its subscriptions are the same.
-    fn reason_to_rebalance(&self, hash: i64, ready: &Partitions, missing: &Partitions) -> Option<RebalanceReason> {
-        if hash != self.metadata_hash {
+    fn reason_to_rebalance(&self, coverage: &Coverage, missing: &Partitions) -> Option<RebalanceReason> {
+        if coverage.metadata_hash != self.metadata_hash {
             Some(RebalanceReason::TopicsChanged)
         } else if each(missing).any(|partition| has(&self.states.initializing, partition)) {
             // The group epoch is the state epoch, so a request of the earlier attempt that arrives late is fenced.
             Some(RebalanceReason::InitializationRetried)
-        } else if self.target_epoch >= self.epoch && by_topic(self.target.values().flat_map(each)) != *ready {
+        } else if self.target_epoch >= self.epoch && !coverage.is_assigned {
             Some(RebalanceReason::PartitionsInitialized)
         } else {
             None
@@ -160,7 +177,7 @@ impl Group {
         epoch
     }
 
-    /// The member's target and its epoch: a new one if the group has moved on and the last one is old enough.
+    /// Records the target assignment of this epoch, and returns the member's part.
     fn next_target(
         &self,
         epoch: i32,
@@ -168,10 +185,7 @@ impl Group {
         subscriptions: &Subscriptions<'_>,
         ready: &Partitions,
         cx: &mut GroupContext<'_>,
-    ) -> (i32, Partitions) {
-        if self.target_epoch >= epoch || !cx.may_assign(GroupKind::Share, &self.id, self.target_made_at) {
-            return (self.target_epoch, self.target.get(member).cloned().unwrap_or_default());
-        }
+    ) -> Partitions {
         let specs = subscriptions.iter().map(|(id, names)| MemberSpec {
             topics: names.iter().filter_map(|name| cx.topics.id(name)).collect(),
             had: self.target.get(*id).cloned().unwrap_or_default(),
@@ -188,7 +202,7 @@ impl Group {
         cx.records.push(self.target_epoch_record(epoch, cx.timers.timestamp(cx.now)));
         let (members, assignor) = (subscriptions.len(), Some(ASSIGNOR.into()));
         cx.events.push(GroupEventKind::RebalanceCompleted { generation: epoch, members, assignor }.of(&self.id));
-        (epoch, own)
+        own
     }
 
     /// Partitions that were added to a topic of the group are read from their start, so that none of their records is missed.

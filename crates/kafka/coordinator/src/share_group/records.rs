@@ -60,6 +60,9 @@ impl Group {
 
     /// Applies a record. False if it said that the group is gone.
     pub(crate) fn replay(&mut self, change: &Change) -> bool {
+        if !matches!(change, Change::Current(..) | Change::Epoch(_) | Change::TargetEpoch(_)) {
+            self.coverage.take();
+        }
         match change {
             Change::Epoch(None) => return false,
             Change::Epoch(Some(value)) => (self.epoch, self.metadata_hash) = (value.epoch, value.metadata_hash),

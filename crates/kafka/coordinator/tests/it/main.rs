@@ -9,6 +9,7 @@ mod consumer_words;
 mod limits;
 mod replay;
 mod scenarios;
+mod share_coverage;
 mod share_partition;
 mod share_state;
 mod share_words;
