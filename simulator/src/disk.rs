@@ -610,6 +610,25 @@ impl Disk for SimDisk {
         Ok(())
     }
 
+    fn sync_file_systems(&self, dirs: &[PathBuf]) -> io::Result<()> {
+        let mut inner = self.lock();
+        dirs.iter().try_for_each(|dir| inner.check_writable(dir))?;
+        inner.count(Operation::Sync)?;
+        // The directories may be on different file systems, so nothing else becomes durable.
+        let mut nodes: Vec<usize> = dirs.iter().filter_map(|dir| inner.find(dir)).collect();
+        while let Some(node) = nodes.pop() {
+            match &mut inner.nodes[node] {
+                Node::File { durable, pending, .. } => pending.drain(..).for_each(|change| change.apply(durable)),
+                Node::Dir { durable, current, pending } => {
+                    durable.clone_from(current);
+                    pending.clear();
+                    nodes.extend(current.values());
+                }
+            }
+        }
+        Ok(())
+    }
+
     fn exists(&self, path: &Path) -> bool {
         self.lock().find(path).is_some()
     }

@@ -73,7 +73,14 @@ pub fn add_node() -> Result<(RealDisk, Permit), TooFewFiles> {
     if connections_max(limit, nodes, false) < nodes * DESCRIPTORS_OF_NODE {
         return Err(TooFewFiles { limit });
     }
+    lend_spare_descriptors(limit);
     Ok((disk, permit))
+}
+
+/// Lets the logs use half of the descriptors that are left for further connections.
+fn lend_spare_descriptors(limit: usize) {
+    let max = connections_max(limit, NODES.load(Ordering::Relaxed), false);
+    DISK.lend_descriptors(max.saturating_sub(CONNECTIONS.load(Ordering::Relaxed)) / 2);
 }
 
 /// Allows a response to keep a file open, outside the pool, while it waits for a slow client.
@@ -105,6 +112,7 @@ pub async fn accept(listener: &TcpListener, name: &str, is_internal: bool) -> (T
         // The limit can be changed from outside while the process runs.
         let limit = open_files_limit();
         let max = connections_max(limit, NODES.load(Ordering::Relaxed), is_internal);
+        lend_spare_descriptors(limit);
         match Permit::acquire(&CONNECTIONS, max) {
             Some(permit) => return (stream, peer, permit),
             None => REFUSED.warn(format_args!(

@@ -4,11 +4,12 @@
 
 use std::fs::File;
 use std::io::{self, IoSlice};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::limits::COPY_STEP_BYTES;
 
+mod file_system;
 mod real;
 mod secrets;
 mod shortage;
@@ -68,6 +69,11 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
     /// Makes a directory's entries durable (fsync).
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
+    /// Makes these directories and all files in them durable, by one sync of each file system that has any (syncfs). That also
+    /// waits for the writes of other programs. After an error, which may be `Unsupported`, the caller syncs each file.
+    fn sync_file_systems(&self, _dirs: &[PathBuf]) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Whether the path exists.
     fn exists(&self, path: &Path) -> bool;
     /// Length of a file, without opening it.

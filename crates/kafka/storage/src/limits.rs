@@ -1,8 +1,10 @@
 //! Limits of the storage crate.
 
-/// The largest size of the [`crate::RealDisk`] descriptor pool.
-pub const OPEN_FILES_MAX: usize = 4_000;
-/// The pool takes at most the process's limit of open files divided by this value. Connections need the rest.
+/// The descriptors that the pool of a [`crate::RealDisk`] can always use, if its share of the limit has so many.
+pub const OPEN_FILES_RESERVED: usize = 4_000;
+/// The largest size of the pool, with the descriptors that it borrows. Each costs kernel memory.
+pub const OPEN_FILES_MAX: usize = 250_000;
+/// The pool reserves at most the process's limit of open files divided by this value. Connections need the rest.
 pub const OPEN_FILES_SHARE: usize = 4;
 /// The pause between attempts to open a file while no descriptor can be freed.
 pub const OPEN_RETRY_MS: u64 = 10;
@@ -27,6 +29,8 @@ pub const MARKS_MAX: usize = 32;
 pub const COPIED_READ_BYTES_MAX: usize = 32 << 10;
 /// Bytes that are copied at once when a log moves to another directory.
 pub const COPY_STEP_BYTES: usize = 1 << 20;
+/// The amendments of a checkpoint of recovery points; further ones cause it to be written again.
+pub const AMENDMENTS_MAX: usize = 1_000;
 /// The maximum size of a checkpoint or metadata text file.
 pub const TEXT_FILE_BYTES_MAX: u64 = 64 << 20;
 /// The maximum number of pending transaction verifications per partition. Beyond it the oldest is evicted and its records are

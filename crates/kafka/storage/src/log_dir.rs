@@ -11,6 +11,7 @@ use uuid::Uuid;
 use crate::checkpoint;
 use crate::disk::{DirLock, Disk, is_no_space, read_small, replace_small};
 use crate::free_space::FreeSpace;
+use crate::limits::AMENDMENTS_MAX;
 use crate::types::TopicPartition;
 
 #[cfg(test)]
@@ -19,11 +20,21 @@ mod tests;
 const META_PROPERTIES: &str = "meta.properties";
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
+const AMENDMENTS: &str = "andiron-recovery-point-amendments";
 const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 const CLEANED_OFFSETS: &str = "cleaner-offset-checkpoint";
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
 const INCARNATIONS: &str = "andiron-incarnations";
 const LOST_REPLICAS: &str = "andiron-lost-replicas";
+
+/// A change of the partitions that the checkpoint of recovery points lists, stored beside it until it is written again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Amendment {
+    /// The log is new and its folder is durable.
+    Created = 0,
+    /// The log was deleted. All checkpoints must be written again before another log gets its name.
+    Deleted = -1,
+}
 
 /// `meta.properties` (version 1).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -243,14 +254,44 @@ impl LogDir {
         self.path.join(partition.dir_name())
     }
 
-    /// Reads `recovery-point-offset-checkpoint`.
+    /// Reads `recovery-point-offset-checkpoint` with its amendments.
     pub fn recovery_points(&self) -> Result<BTreeMap<TopicPartition, i64>, LogDirError> {
-        self.read_offsets(RECOVERY_POINTS)
+        let mut offsets = self.read_offsets(RECOVERY_POINTS)?;
+        for (partition, amendment) in self.read_offsets(AMENDMENTS)? {
+            // The checkpoint may be the newer file: after a crash, or because Apache Kafka has written it.
+            if amendment == Amendment::Created as i64 {
+                offsets.entry(partition).or_insert(0);
+            } else if !self.disk.exists(&self.partition_dir(&partition)) {
+                offsets.remove(&partition);
+            }
+        }
+        Ok(offsets)
     }
 
-    /// Writes `recovery-point-offset-checkpoint`.
+    /// Writes `recovery-point-offset-checkpoint`, and removes its amendments.
     pub fn write_recovery_points(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), LogDirError> {
-        self.write_offsets(RECOVERY_POINTS, offsets)
+        self.write_offsets(RECOVERY_POINTS, offsets)?;
+        if self.has_amendments() { self.remove_durably(&[AMENDMENTS]) } else { Ok(()) }
+    }
+
+    /// Whether [`LogDir::amend_recovery_points`] was called since they were last written.
+    pub fn has_amendments(&self) -> bool {
+        self.disk.exists(&self.path.join(AMENDMENTS))
+    }
+
+    /// Durably adds partitions to the recovery points or removes them, without rewriting the others. Returns false and
+    /// changes nothing if the amendments would be too many.
+    pub fn amend_recovery_points(
+        &self,
+        partitions: &[TopicPartition],
+        amendment: Amendment,
+    ) -> Result<bool, LogDirError> {
+        let mut amendments = self.read_offsets(AMENDMENTS)?;
+        amendments.extend(partitions.iter().map(|partition| (partition.clone(), amendment as i64)));
+        if amendments.len() > AMENDMENTS_MAX {
+            return Ok(false);
+        }
+        self.write_offsets(AMENDMENTS, &amendments).map(|()| true)
     }
 
     /// Reads `replication-offset-checkpoint`: high watermarks.
@@ -276,7 +317,7 @@ impl LogDir {
     /// Removes the recovery point, log start offset and high watermark checkpoints. Crash recovery then scans each log from the
     /// start.
     pub fn remove_checkpoints(&self) -> Result<(), LogDirError> {
-        self.remove_durably(&[RECOVERY_POINTS, LOG_STARTS, HIGH_WATERMARKS])
+        self.remove_durably(&[RECOVERY_POINTS, LOG_STARTS, HIGH_WATERMARKS, AMENDMENTS])
     }
 
     fn remove_durably(&self, names: &[&str]) -> Result<(), LogDirError> {

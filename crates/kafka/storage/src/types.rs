@@ -345,6 +345,11 @@ impl SyncTicket {
         self.files.len()
     }
 
+    /// The directories that will be synced.
+    pub fn dirs(&self) -> &[PathBuf] {
+        &self.dirs
+    }
+
     /// Runs the syncs. This blocks, so call it on a helper thread. Never retry after an error; take the log directory offline.
     pub fn run(&self) -> io::Result<()> {
         self.files.iter().try_for_each(|file| unless_gone(file.sync_data()))?;

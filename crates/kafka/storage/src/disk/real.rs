@@ -3,11 +3,12 @@
 //! Running out of descriptors is never reported as an error of the disk: the pool closes files of its own and tries again, and
 //! if it has none the operation waits, as it would for a slow disk.
 
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
-use std::os::unix::fs::{FileExt, OpenOptionsExt as _};
+use std::os::unix::fs::{FileExt, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -15,8 +16,8 @@ use parking_lot::Mutex;
 use rustix::fs::FlockOperation;
 
 use super::shortage::{ShortageLog, is_shortage, open_files_limit};
-use super::{DirEntry, DirLock, Disk, DiskFile, OpenMode, Space, secrets};
-use crate::limits::{OPEN_FILES_MAX, OPEN_FILES_SHARE, OPEN_RETRY_MS};
+use super::{DirEntry, DirLock, Disk, DiskFile, OpenMode, Space, file_system, secrets};
+use crate::limits::{OPEN_FILES_MAX, OPEN_FILES_RESERVED, OPEN_FILES_SHARE, OPEN_RETRY_MS};
 
 /// The maximum number of buffers per `pwritev` (`IOV_MAX` on Linux).
 const PARTS_MAX: usize = 1_024;
@@ -30,19 +31,29 @@ pub struct RealDisk {
 impl RealDisk {
     /// A disk whose pool is sized by the process's limit of open files. Clones share the pool.
     pub fn new() -> Self {
-        Self::with_open_files_max(OPEN_FILES_MAX.min(open_files_limit() / OPEN_FILES_SHARE))
+        Self::with_open_files_max(OPEN_FILES_RESERVED.min(open_files_limit() / OPEN_FILES_SHARE))
     }
 
     /// A disk whose pool holds up to `max` descriptors.
     pub fn with_open_files_max(max: usize) -> Self {
-        RealDisk {
-            pool: Arc::new(OpenFilePool { max: max.max(1), clock: AtomicU64::new(0), open: Mutex::new(Vec::new()) }),
-        }
+        let reserved = max.max(1);
+        let pool = OpenFilePool { reserved, max: reserved.into(), clock: AtomicU64::new(0), open: Mutex::default() };
+        RealDisk { pool: Arc::new(pool) }
     }
 
-    /// The size of the pool.
+    /// The size of the pool without borrowed descriptors.
     pub fn open_files_max(&self) -> usize {
-        self.pool.max
+        self.pool.reserved
+    }
+
+    /// Lets the pool use so many further descriptors from now on. It closes files if it has more.
+    pub fn lend_descriptors(&self, count: usize) {
+        let max = self.pool.reserved.saturating_add(count).min(OPEN_FILES_MAX).max(self.pool.reserved);
+        let mut open = self.pool.open.lock();
+        self.pool.max.store(max, Ordering::Relaxed);
+        while open.len() > max {
+            self.pool.make_room(&mut open);
+        }
     }
 
     /// Descriptors open now.
@@ -60,7 +71,9 @@ impl Default for RealDisk {
 /// An LRU pool of open descriptors. A descriptor in use by sendfile stays open after eviction until it is released.
 #[derive(Debug)]
 pub struct OpenFilePool {
-    max: usize,
+    reserved: usize,
+    /// With the borrowed descriptors.
+    max: AtomicUsize,
     clock: AtomicU64,
     open: Mutex<Vec<Weak<PooledFile>>>,
 }
@@ -69,13 +82,19 @@ impl OpenFilePool {
     /// Adds a newly opened file, evicting the least recently used ones if the pool is full.
     fn admit(&self, file: &Arc<PooledFile>) {
         let mut open = self.open.lock();
-        if open.len() >= self.max {
-            open.retain(is_open);
-        }
-        if open.len() >= self.max {
-            self.evict(&mut open);
+        if open.len() >= self.max.load(Ordering::Relaxed) {
+            self.make_room(&mut open);
         }
         open.push(Arc::downgrade(file));
+    }
+
+    /// Frees at least a sixteenth of the pool, so that the next files are admitted without a search.
+    fn make_room(&self, open: &mut Vec<Weak<PooledFile>>) {
+        open.retain(is_open);
+        let max = self.max.load(Ordering::Relaxed);
+        if open.len() >= max - max / 16 {
+            self.evict(open);
+        }
     }
 
     /// Closes the least recently used files, a sixteenth of the pool at a time to amortize the search.
@@ -83,7 +102,7 @@ impl OpenFilePool {
         let mut by_age: Vec<(u64, Arc<PooledFile>)> =
             open.iter().filter_map(|f| f.upgrade().map(|f| (f.used.load(Ordering::Relaxed), f))).collect();
         by_age.sort_unstable_by_key(|(used, _)| *used);
-        by_age.iter().take(self.max / 16 + 1).for_each(|(_, old)| old.close());
+        by_age.iter().take(open.len() / 16 + 1).for_each(|(_, old)| old.close());
         open.retain(is_open);
     }
 
@@ -291,6 +310,12 @@ impl Disk for RealDisk {
         self.pool.with_descriptor(|| File::open(dir))?.sync_all()
     }
 
+    fn sync_file_systems(&self, dirs: &[PathBuf]) -> io::Result<()> {
+        let by_device = dirs.iter().map(|dir| Ok((std::fs::metadata(dir)?.dev(), dir)));
+        let by_device = by_device.collect::<io::Result<BTreeMap<_, _>>>()?;
+        by_device.into_values().try_for_each(|dir| file_system::sync(&self.pool.with_descriptor(|| File::open(dir))?))
+    }
+
     fn exists(&self, path: &Path) -> bool {
         path.exists()
     }
@@ -335,5 +360,22 @@ impl Disk for RealDisk {
             Err(rustix::io::Errno::ACCESS | rustix::io::Errno::AGAIN) => Ok(None),
             Err(e) => Err(e.into()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pool_keeps_files_open_with_borrowed_descriptors_and_returns_them() {
+        let (folder, disk) = (tempfile::tempdir().unwrap(), RealDisk::with_open_files_max(8));
+        disk.lend_descriptors(92);
+        let open = |number: u8| disk.open(&folder.path().join(number.to_string()), OpenMode::Create).unwrap();
+        let files: Vec<_> = (0..100).map(open).collect();
+        assert_eq!(disk.open_files(), 100);
+
+        disk.lend_descriptors(2);
+        assert!(files.iter().all(|file| disk.open_files() <= 10 && file.size().is_ok()));
     }
 }
