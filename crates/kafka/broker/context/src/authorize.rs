@@ -136,6 +136,17 @@ impl Permissions {
         self.0.is_none()
     }
 
+    /// Whether both are known to make the same decisions.
+    pub fn are_same_as(&self, other: &Permissions) -> bool {
+        match (&self.0, &other.0) {
+            (Some(a), Some(b)) => {
+                (&a.user, a.address, a.acls.as_ref().map(Arc::as_ptr))
+                    == (&b.user, b.address, b.acls.as_ref().map(Arc::as_ptr))
+            }
+            (a, b) => a.is_none() && b.is_none(),
+        }
+    }
+
     /// Whether they depend on ACLs that the node has yet to load. Everything is denied until then.
     pub fn are_pending(&self) -> bool {
         self.0.as_ref().is_some_and(|request| request.acls.is_none())

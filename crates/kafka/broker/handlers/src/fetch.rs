@@ -12,8 +12,10 @@ use andiron_broker_context::purgatory::{DelayedOperation, Ticket};
 use andiron_broker_context::quotas::Flow;
 use andiron_broker_context::response::{Responder, ResponseFrame};
 use andiron_broker_partitions::errors::{self, PartitionReadError};
-use andiron_broker_partitions::fetch_session::{FetchContext, FetchSessionRequest, PartitionFetch};
-use andiron_broker_partitions::partition::{Isolation, Partition, ReadLimits, ReadListener};
+use andiron_broker_partitions::fetch_session::{
+    FetchContext, FetchSessionRequest, PartitionFetch, PartitionRead, Positioned, ReadScope, SessionListener,
+};
+use andiron_broker_partitions::partition::{Isolation, LogOffsetSnapshot, Partition, ReadLimits, ReadListener};
 use andiron_broker_partitions::replicas::ReplicaManager;
 use andiron_broker_partitions::topics::MetadataCache;
 use andiron_metadata::config::Effective;
@@ -26,7 +28,7 @@ use andiron_storage::DiskFile;
 use crate::call::Call;
 use crate::duplicates;
 use crate::offset_for_leader_epoch::epoch_end;
-use crate::replica_choice::{LeaderHints, follower_in_rack};
+use crate::replica_choice::{LeaderHints, followers_in_rack, preferred_follower};
 
 type Topic = FetchTopic<Arc<dyn DiskFile>>;
 type PartitionResponse = FetchPartition<Arc<dyn DiskFile>>;
@@ -41,18 +43,23 @@ const LEADER_HINTS_FROM: i16 = 16;
 const STORAGE_ERROR_FROM: i16 = 6;
 
 /// One partition of a fetch, with its replica or the error.
+#[derive(Clone)]
 struct FetchedPartition {
+    position: u64,
     wanted: PartitionFetch,
-    name: StrBytes,
     partition: Result<Arc<Partition>, ErrorCode>,
     /// The follower that the consumer is sent to.
     preferred: Option<i32>,
+    /// The consumer's rack has a follower, whose progress may cause the consumer to be sent there.
+    has_follower_in_rack: bool,
 }
 
 /// A consumer's Fetch, until its response is sent.
 struct DelayedFetch {
     replicas: Arc<ReplicaManager>,
-    items: Vec<FetchedPartition>,
+    context: FetchContext,
+    /// By position. The idle partitions of a session are added when they change.
+    items: Mutex<Arc<[FetchedPartition]>>,
     bytes_max: usize,
     bytes_min: usize,
     isolation: Isolation,
@@ -68,7 +75,6 @@ struct DelayedFetch {
 
 struct PendingResponse {
     responder: Responder,
-    context: FetchContext,
     ticket: Option<Ticket>,
     waits: bool,
 }
@@ -81,7 +87,9 @@ impl std::fmt::Debug for DelayedFetch {
 
 /// The result of reading all partitions once.
 struct ReadResult {
-    partitions: Vec<PartitionResponse>,
+    items: Arc<[FetchedPartition]>,
+    /// For each item the response, and the partition's offsets if it has nothing to return until they change.
+    partitions: Vec<(PartitionResponse, Option<LogOffsetSnapshot>)>,
     bytes: usize,
     /// The response must not wait: it has an error, a diverging epoch or a preferred read replica.
     urgent: bool,
@@ -111,21 +119,29 @@ impl DelayedFetch {
 
     fn read_all(&self, purpose: Purpose) -> ReadResult {
         let size_only = purpose == Purpose::Measure;
-        let mut read =
-            ReadResult { partitions: Vec::with_capacity(self.items.len()), bytes: 0, urgent: false, is_loading: false };
-        for item in &self.items {
+        let items = self.items();
+        let partitions = Vec::with_capacity(items.len());
+        let mut read = ReadResult { items: Arc::clone(&items), partitions, bytes: 0, urgent: false, is_loading: false };
+        for item in items.iter() {
             let left = self.bytes_max.saturating_sub(read.bytes);
             let bytes_max = left.min(usize::try_from(item.wanted.bytes_max).unwrap_or(0));
             let limits = ReadLimits { bytes_max, at_least_one: read.bytes == 0, size_only };
-            let partition = self.read_one(item, limits, &mut read.is_loading);
+            let mut idle = None;
+            let partition = self.read_one(item, limits, &mut read.is_loading, &mut idle);
             read.bytes += partition.record_bytes();
             read.urgent |= !partition.error.is_none() || partition.diverging.is_some() || item.preferred.is_some();
-            read.partitions.push(partition);
+            read.partitions.push((partition, idle));
         }
         read
     }
 
-    fn read_one(&self, item: &FetchedPartition, limits: ReadLimits, is_loading: &mut bool) -> PartitionResponse {
+    fn read_one(
+        &self,
+        item: &FetchedPartition,
+        limits: ReadLimits,
+        is_loading: &mut bool,
+        idle: &mut Option<LogOffsetSnapshot>,
+    ) -> PartitionResponse {
         let wanted = &item.wanted;
         let partition = match &item.partition {
             Ok(partition) => partition,
@@ -149,6 +165,9 @@ impl DelayedFetch {
         match partition.read(wanted.offset, limits, self.isolation, epoch, self.any_replica) {
             Ok(read) => {
                 *is_loading |= read.is_loading;
+                let is_at_end = wanted.offset >= read.bounds.readable_end(self.isolation).max(read.bounds.local_start);
+                let may_idle = is_at_end && read.parts.is_empty() && diverging.is_none() && !item.has_follower_in_rack;
+                *idle = may_idle.then_some(read.bounds);
                 PartitionResponse {
                     aborted: read.aborted,
                     records: read.parts,
@@ -157,7 +176,7 @@ impl DelayedFetch {
             }
             Err(refused) => {
                 if matches!(refused, PartitionReadError::Log(_)) {
-                    tracing::debug!(topic = %item.name, partition = wanted.partition, ?refused, "read refused");
+                    tracing::debug!(topic = %wanted.name, partition = wanted.partition, ?refused, "read refused");
                 }
                 let error = match errors::read(&refused) {
                     // Older clients do not know this code, and would not retry.
@@ -180,7 +199,7 @@ impl DelayedFetch {
 
     fn complete(&self, mut read: ReadResult, now: i64) {
         let Some(pending) = self.pending.lock().take() else { return };
-        if self.bytes_min > 1 && self.partitions().any(|partition| partition.is_replicated()) {
+        if self.bytes_min > 1 && replicas_of(&read.items).any(|partition| partition.is_replicated()) {
             read = self.read_all(Purpose::Send);
         }
         let bytes = read.bytes;
@@ -188,18 +207,21 @@ impl DelayedFetch {
             if let Some(ticket) = pending.ticket {
                 self.replicas.scheduler().purgatory.remove(ticket);
             }
-            for partition in self.items.iter().filter_map(|item| item.partition.as_ref().ok()) {
-                partition.forget(self);
-            }
+            replicas_of(&self.items()).for_each(|partition| partition.forget(self));
         }
 
-        let session_id = pending.context.session_id();
-        let wanted = pending.context.changed(&read.partitions, self.items.iter().map(|i| &i.wanted), now);
+        let session_id = self.context.session_id();
+        let reads = read.items.iter().zip(&read.partitions).map(|(item, (response, idle))| PartitionRead {
+            wanted: &item.wanted,
+            response,
+            idle: item.partition.as_ref().ok().zip(*idle),
+        });
+        let listed = self.context.complete(reads, now);
         let mut topics: Vec<Topic> = Vec::new();
         let (snapshot, mut hints) = (self.replicas.snapshot(), LeaderHints::default());
-        for (index, (item, mut response)) in self.items.iter().zip(read.partitions).enumerate() {
+        for ((item, (mut response, _)), is_listed) in read.items.iter().zip(read.partitions).zip(listed) {
             item.partition.iter().for_each(|partition| partition.traffic.record_fetch(&response));
-            if !wanted.get(index).copied().unwrap_or(true) {
+            if !is_listed {
                 continue;
             }
             let moved = matches!(response.error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch);
@@ -208,12 +230,14 @@ impl DelayedFetch {
                 response.current_leader = topic.and_then(|topic| hints.add(topic, response.partition));
             }
             match topics.last_mut() {
-                Some(last) if last.id == item.wanted.topic_id && last.name == item.name => {
+                Some(last) if last.id == item.wanted.topic_id && last.name == item.wanted.name => {
                     last.partitions.push(response);
                 }
-                _ => {
-                    topics.push(Topic { name: item.name.clone(), id: item.wanted.topic_id, partitions: vec![response] })
-                }
+                _ => topics.push(Topic {
+                    name: item.wanted.name.clone(),
+                    id: item.wanted.topic_id,
+                    partitions: vec![response],
+                }),
             }
         }
 
@@ -232,10 +256,42 @@ impl DelayedFetch {
         self.replicas.context().quotas.record(&snapshot.image, Flow::Fetch, user, client, bytes as f64, now);
     }
 
-    /// The partitions whose appends may complete the fetch.
-    pub(crate) fn partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
-        self.items.iter().filter_map(|item| item.partition.as_ref().ok())
+    fn items(&self) -> Arc<[FetchedPartition]> {
+        Arc::clone(&self.items.lock())
     }
+
+    /// Adds the idle partitions that have changed to those that are read, and returns them.
+    fn add_changed(&self) -> Vec<FetchedPartition> {
+        let mut items = self.items.lock();
+        let changed = self.context.take_changed().into_iter().map(|((position, wanted), partition)| FetchedPartition {
+            position,
+            wanted,
+            partition: Ok(partition),
+            preferred: None,
+            has_follower_in_rack: false,
+        });
+        let changed: Vec<_> = changed.collect();
+        if !changed.is_empty() {
+            let mut all = [&items[..], &changed[..]].concat();
+            all.sort_by_key(|item| item.position);
+            *items = all.into();
+        }
+        changed
+    }
+
+    /// Reads a delayed fetch again, and completes it if that is enough or it cannot wait.
+    fn poll(self: &Arc<Self>, can_wait: bool, now: i64) {
+        let can_wait = can_wait & replicas_of(&self.add_changed()).all(|partition| partition.wait(self));
+        let read = self.read();
+        if !can_wait || read.is_enough(self.bytes_min) {
+            self.complete(read, now);
+        }
+    }
+}
+
+/// The partitions whose appends may complete a fetch.
+fn replicas_of(items: &[FetchedPartition]) -> impl Iterator<Item = &Arc<Partition>> {
+    items.iter().filter_map(|item| item.partition.as_ref().ok())
 }
 
 impl ReadListener for DelayedFetch {
@@ -245,10 +301,19 @@ impl ReadListener for DelayedFetch {
         }
         // Waking a fetch unregisters it. Register again before reading, so that no append is missed.
         woken_by.wait(&self);
-        let read = self.read();
-        if read.is_enough(self.bytes_min) {
-            self.complete(read, now);
+        self.poll(true, now);
+    }
+}
+
+impl SessionListener for DelayedFetch {
+    fn idle_partition_readable(self: Arc<Self>, now: i64) {
+        if self.pending.lock().is_some() {
+            self.poll(true, now);
         }
+    }
+
+    fn superseded(&self, now: i64) {
+        self.expire(now);
     }
 }
 
@@ -257,6 +322,7 @@ impl DelayedOperation for DelayedFetch {
         if self.pending.lock().is_none() {
             return;
         }
+        self.add_changed();
         let read = self.read();
         self.complete(read, now);
     }
@@ -313,18 +379,22 @@ pub(crate) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
         return call.services.follower_sessions.fetch(&call.services.replicas, replica, &request, responder, call.now);
     }
 
-    let context = match open_session(call, &mut request, responder.throttle_ms) {
+    let rack_aware = call.services.follower_sessions.rack_aware && call.version >= FOLLOWER_READS_FROM;
+    let rack =
+        (rack_aware && !request.rack_id.is_empty()).then(|| (request.rack_id.to_string(), snapshot.image.offset()));
+    let scope = ReadScope { permissions: call.permissions.clone(), replica, version: call.version, isolation, rack };
+    let context = match open_session(call, &mut request, scope, responder.throttle_ms) {
         Ok(context) => context,
         Err((error, session_id)) => return responder.send_empty_fetch(error, session_id),
     };
 
-    let rack_aware = call.services.follower_sessions.rack_aware && call.version >= FOLLOWER_READS_FROM;
     let rack = Some(request.rack_id.as_str()).filter(|rack| rack_aware && !rack.is_empty());
     let items = find_partitions(call, &snapshot, &context.wanted(), as_follower, rack);
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(call.config().fetch_max_bytes);
     let fetch = Arc::new(DelayedFetch {
         replicas: Arc::clone(&call.services.replicas),
-        items,
+        context,
+        items: Mutex::new(items.into()),
         bytes_max,
         bytes_min: usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max),
         isolation,
@@ -334,7 +404,7 @@ pub(crate) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
         version: call.version,
         // Copied: the decoded client id would keep the whole request frame in memory.
         reader: (Arc::clone(&call.session.principal.name), StrBytes::from_string(call.client_id.to_string())),
-        pending: Mutex::new(Some(PendingResponse { responder, context, ticket: None, waits: false })),
+        pending: Mutex::new(Some(PendingResponse { responder, ticket: None, waits: false })),
     });
 
     let read = fetch.read();
@@ -343,7 +413,7 @@ pub(crate) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
         let effective = Effective::new(&call.config().settings, &snapshot.image);
         wait_ms = wait_ms.max(effective.broker_long("remote.fetch.max.wait.ms"));
     }
-    if read.is_enough(fetch.bytes_min) || wait_ms <= 0 || fetch.items.is_empty() {
+    if read.is_enough(fetch.bytes_min) || wait_ms <= 0 || fetch.context.is_empty() {
         fetch.complete(read, call.now);
         return;
     }
@@ -355,6 +425,7 @@ pub(crate) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
 fn open_session(
     call: &Call<'_>,
     request: &mut FetchRequest,
+    scope: ReadScope,
     throttle_ms: i32,
 ) -> Result<FetchContext, (ErrorCode, i32)> {
     // A session has each partition once already.
@@ -370,7 +441,7 @@ fn open_session(
         return Err((ErrorCode::None, 0));
     }
 
-    let request = FetchSessionRequest::from_request(request, call.version, Arc::clone(&call.session.principal.name));
+    let request = FetchSessionRequest::from_request(request, Arc::clone(&call.session.principal.name), scope);
     let context = call.services.fetch_sessions.open(request, call.now).map_err(|error| (error, 0))?;
     if throttle_ms > 0 { Err((ErrorCode::None, context.session_id())) } else { Ok(context) }
 }
@@ -386,36 +457,37 @@ fn wait(call: &Call<'_>, fetch: &Arc<DelayedFetch>, max_wait_ms: i64) {
         }
         None => call.context().scheduler.purgatory.remove(ticket),
     }
-    let is_registered = fetch.partitions().all(|partition| partition.wait(fetch));
-    let read = fetch.read();
-    if !is_registered || read.is_enough(fetch.bytes_min) {
-        fetch.complete(read, call.now);
-    }
+    let is_registered = replicas_of(&fetch.items()).all(|partition| partition.wait(fetch))
+        && fetch.context.wait(Arc::<DelayedFetch>::downgrade(fetch));
+    fetch.poll(is_registered, call.now);
 }
 
-/// Authorizes every request again, also for the partitions that only its session names. `as_follower` is the decision for a
+/// Authorizes the partitions again, also those that only the session names. `as_follower` is the decision for a
 /// request with a replica id, which holds for all topics.
 fn find_partitions(
     call: &Call<'_>,
     snapshot: &MetadataCache,
-    wanted: &[PartitionFetch],
+    wanted: &[Positioned],
     as_follower: Option<Result<(), ErrorCode>>,
     rack: Option<&str>,
 ) -> Vec<FetchedPartition> {
     let mut items = Vec::with_capacity(wanted.len());
-    for of_topic in wanted.chunk_by(|a, b| a.topic_id == b.topic_id && a.name == b.name) {
-        let (name, id) = (&of_topic[0].name, (call.version >= TOPIC_IDS_FROM).then_some(of_topic[0].topic_id));
+    for of_topic in wanted.chunk_by(|(_, a), (_, b)| a.topic_id == b.topic_id && a.name == b.name) {
+        let (_, first) = &of_topic[0];
+        let (name, id) = (&first.name, (call.version >= TOPIC_IDS_FROM).then_some(first.topic_id));
         let entry = match as_follower {
             None => snapshot.authorized_topic(name, id, &call.permissions, Operation::Read),
             Some(Ok(())) => snapshot.authorized_topic(name, id, &Permissions::ALL, Operation::Read),
             Some(Err(_)) => Err(ErrorCode::TopicAuthorizationFailed),
         };
 
-        items.extend(of_topic.iter().cloned().map(|wanted| {
+        items.extend(of_topic.iter().cloned().map(|(position, wanted)| {
             let partition = entry.and_then(|entry| entry.served(wanted.partition).cloned());
-            let preferred =
-                rack.and_then(|rack| follower_in_rack(&snapshot.image, partition.as_ref().ok()?, rack, wanted.offset));
-            FetchedPartition { name: name.clone(), wanted, partition, preferred }
+            let in_rack =
+                rack.zip(partition.as_ref().ok()).map(|(rack, it)| followers_in_rack(&snapshot.image, it, rack));
+            let followers = in_rack.unwrap_or_default();
+            let preferred = preferred_follower(&followers, wanted.offset);
+            FetchedPartition { position, wanted, partition, preferred, has_follower_in_rack: !followers.is_empty() }
         }));
     }
     items

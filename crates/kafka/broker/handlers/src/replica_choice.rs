@@ -1,6 +1,7 @@
 //! Refers clients to another broker: to the current leader after an error (KIP-951), or to a follower in their rack (KIP-392).
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use andiron_broker_partitions::partition::Partition;
 use andiron_metadata::image::{Image, Topic};
@@ -56,15 +57,17 @@ pub(crate) fn add_produce_hints(response: &mut ProduceResponse, image: &Image, l
     response.node_endpoints = hints.endpoints(image, listener).into_iter().map(convert).collect();
 }
 
-/// The most advanced in-sync follower in `rack` that has `offset`, unless the leader is in that rack or is not this node.
-pub(crate) fn follower_in_rack(image: &Image, partition: &Partition, rack: &str, offset: i64) -> Option<i32> {
-    let registration = image.partition(&partition.topic, partition.index)?;
+/// The in-sync followers in `rack` with the offsets that they have, unless the leader is in that rack or is not this node.
+pub(crate) fn followers_in_rack(image: &Image, partition: &Partition, rack: &str) -> Vec<(i32, RangeInclusive<i64>)> {
     let in_rack = |id: &i32| image.broker(*id).is_some_and(|broker| broker.rack.as_deref() == Some(rack));
-    if in_rack(&registration.leader) {
-        return None;
-    }
-    let followers =
-        registration.isr.iter().copied().filter(in_rack).filter_map(|id| Some((id, partition.follower(id)?)));
-    let usable = followers.filter(|(_, position)| (position.log_start.max(0)..=position.log_end).contains(&offset));
-    usable.max_by_key(|(_, position)| position.log_end).map(|(id, _)| id)
+    let registration = image.partition(&partition.topic, partition.index).filter(|it| !in_rack(&it.leader));
+    let ids = registration.into_iter().flat_map(|registration| registration.isr.iter().copied()).filter(in_rack);
+    let followers = ids.filter_map(|id| Some((id, partition.follower(id)?)));
+    followers.map(|(id, position)| (id, position.log_start.max(0)..=position.log_end)).collect()
+}
+
+/// The most advanced of these followers that has `offset`.
+pub(crate) fn preferred_follower(followers: &[(i32, RangeInclusive<i64>)], offset: i64) -> Option<i32> {
+    let usable = followers.iter().filter(|(_, offsets)| offsets.contains(&offset));
+    usable.max_by_key(|(_, offsets)| *offsets.end()).map(|(id, _)| *id)
 }

@@ -9,7 +9,7 @@ use andiron_broker_partitions::partition::{Following, Partition};
 use andiron_broker_partitions::replicas::ChangedReplicas;
 use andiron_broker_partitions::topics::MetadataCache;
 use andiron_broker_quorum::{ImageApplier, directories};
-use andiron_metadata::image::{self, Image, NO_LEADER};
+use andiron_metadata::image::{self, Image, NO_LEADER, ResourceKind};
 
 use crate::node::Node;
 
@@ -39,6 +39,14 @@ impl ImageApplier for Node {
     }
 }
 
+/// New topics do not concern the share partitions that are loaded.
+fn affects_share_partitions(image: &Image, before: &Image) -> bool {
+    let delta = image.delta_since(before);
+    !delta.old_topics.is_empty()
+        || delta.configs.iter().any(|resource| resource.kind != ResourceKind::TOPIC)
+        || image.features() != before.features()
+}
+
 impl Node {
     /// Loads and unloads coordinators after a change that no image caused.
     pub(crate) fn reconcile_coordinators(&self, now: i64) {
@@ -53,9 +61,8 @@ impl Node {
         self.replicas.between_images(|| {
             let before = self.replicas.snapshot();
             // Compared with an empty image, every topic counts as changed.
-            let (image, topics, by_id) =
-                (Image::new(before.image.cluster_id()), before.topics.clone(), before.by_id.clone());
-            self.reconcile(&before.image, &MetadataCache { image, topics, by_id }, now);
+            let image = Image::new(before.image.cluster_id());
+            self.reconcile(&before.image, &MetadataCache { image, ..MetadataCache::clone(&before) }, now);
             if self.replicas.unopened.lock().is_none() {
                 self.replicas.finish_journal_recovery(now);
             }
@@ -81,7 +88,9 @@ impl Node {
         }
 
         self.services.coordinators.reconcile(&before.image, now);
-        self.services.share_delivery.reconcile(now);
+        if affects_share_partitions(image, &before.image) {
+            self.services.share_delivery.reconcile(now);
+        }
         self.tier.iter().for_each(|tier| tier.reconcile(now));
         self.retire(image, &removed, now);
     }

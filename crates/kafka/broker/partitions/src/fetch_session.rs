@@ -1,18 +1,26 @@
 //! Incremental fetch sessions (KIP-227): the broker caches a consumer's partitions, so that requests and responses
-//! carry only changes.
+//! carry only changes. So does the work: a partition at whose end the consumer stands is idle, and is not read again until it
+//! changes, a request names it, or the [`ReadScope`] is another.
 
-use std::collections::HashMap;
-use std::sync::Arc;
+mod idle;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Weak};
 
 use indexmap::IndexMap;
 use parking_lot::Mutex;
 
+use andiron_broker_context::authorize::Permissions;
 use andiron_protocol::frame::fetch::FetchPartition;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::FetchRequest;
 use andiron_protocol::{ErrorCode, Uuid};
 
+use self::idle::{IdlePartition, Inbox};
 use crate::limits::FETCH_SESSION_EVICTION_MS_MIN;
+use crate::partition::{Isolation, LogOffsetSnapshot, Partition};
+
+pub use idle::SessionListener;
 
 /// The epoch of a request that creates a session.
 pub(crate) const INITIAL_EPOCH: i32 = 0;
@@ -36,10 +44,39 @@ pub struct PartitionFetch {
     pub last_fetched_epoch: i32,
 }
 
+/// What the read of a partition depends on besides that partition and its [`PartitionFetch`].
+pub struct ReadScope {
+    pub permissions: Permissions,
+    pub replica: i32,
+    pub version: i16,
+    pub isolation: Isolation,
+    /// The rack of a consumer that may be sent to a follower, and the offset of the image that decides on it.
+    pub rack: Option<(String, i64)>,
+}
+
+impl ReadScope {
+    fn is_same_as(&self, other: &ReadScope) -> bool {
+        (self.replica, self.version, self.isolation, &self.rack)
+            == (other.replica, other.version, other.isolation, &other.rack)
+            && self.permissions.are_same_as(&other.permissions)
+    }
+}
+
+/// The read of one partition for a response.
+pub struct PartitionRead<'a, F> {
+    pub wanted: &'a PartitionFetch,
+    pub response: &'a FetchPartition<F>,
+    /// The partition and its offsets, if the same read returns nothing for as long as it has these.
+    pub idle: Option<(&'a Arc<Partition>, LogOffsetSnapshot)>,
+}
+
+/// A partition to read, after its position in the order of a response.
+pub type Positioned = (u64, PartitionFetch);
+
 /// What a Fetch request says about its session and its partitions.
-#[derive(Debug)]
 pub struct FetchSessionRequest {
     user: Arc<str>,
+    scope: ReadScope,
     session_id: i32,
     epoch: i32,
     by_id: bool,
@@ -56,7 +93,8 @@ fn key(wanted: &PartitionFetch) -> Key {
 
 impl FetchSessionRequest {
     /// Reads the request.
-    pub fn from_request(request: &FetchRequest, version: i16, user: Arc<str>) -> FetchSessionRequest {
+    pub fn from_request(request: &FetchRequest, user: Arc<str>, scope: ReadScope) -> FetchSessionRequest {
+        let version = scope.version;
         let mut partitions = Vec::new();
         for topic in &request.topics {
             for partition in &topic.partitions {
@@ -78,20 +116,20 @@ impl FetchSessionRequest {
         }
         let (session_id, epoch) =
             if version >= 7 { (request.session_id, request.session_epoch) } else { (0, FINAL_EPOCH) };
-        FetchSessionRequest { user, session_id, epoch, by_id: version >= 13, partitions, forgotten }
+        FetchSessionRequest { user, scope, session_id, epoch, by_id: version >= 13, partitions, forgotten }
     }
 }
 
 /// A partition of a session, with the offsets that the consumer was sent last.
-#[derive(Debug)]
 struct CachedPartition {
     wanted: PartitionFetch,
     high_watermark: i64,
     log_start: i64,
+    position: u64,
+    idle: Option<IdlePartition>,
 }
 
 /// A consumer's session.
-#[derive(Debug)]
 pub(crate) struct Session {
     id: i32,
     /// Ids are easy to guess, and responses name the topics. For other users the session does not exist.
@@ -99,12 +137,19 @@ pub(crate) struct Session {
     epoch: i32,
     by_id: bool,
     used_at: i64,
+    scope: ReadScope,
     partitions: IndexMap<Key, CachedPartition>,
+    /// Those that are not idle, by position.
+    active: BTreeMap<u64, Key>,
+    next_position: u64,
+    inbox: Arc<Inbox>,
 }
 
 /// The session that a request runs in.
 pub struct FetchContext {
     kind: Kind,
+    /// The session's next epoch, for as long as this is its latest request.
+    epoch: i32,
 }
 
 enum Kind {
@@ -143,14 +188,18 @@ impl FetchSessions {
                 sessions.by_id.remove(&request.session_id);
             }
             if request.epoch == FINAL_EPOCH || !sessions.make_room(now, self.max) {
-                return Ok(FetchContext { kind: Kind::Sessionless(request.partitions) });
+                return Ok(FetchContext { kind: Kind::Sessionless(request.partitions), epoch: FINAL_EPOCH });
             }
-            return Ok(FetchContext { kind: Kind::Full(sessions.create(request, now)) });
+            return Ok(FetchContext {
+                kind: Kind::Full(sessions.create(request, now)),
+                epoch: next_epoch(INITIAL_EPOCH),
+            });
         }
 
         let session = sessions.by_id.get(&request.session_id).cloned().ok_or(ErrorCode::FetchSessionIdNotFound)?;
         drop(sessions);
-        {
+        let epoch = next_epoch(request.epoch);
+        let earlier = {
             let mut session = session.lock();
             if session.user != request.user {
                 return Err(ErrorCode::FetchSessionIdNotFound);
@@ -161,16 +210,15 @@ impl FetchSessions {
             if session.by_id != request.by_id {
                 return Err(ErrorCode::FetchSessionTopicIdError);
             }
-            session.epoch = next_epoch(session.epoch);
+            session.epoch = epoch;
             session.used_at = now;
-            for key in &request.forgotten {
-                session.partitions.shift_remove(key);
-            }
-            for wanted in request.partitions {
-                session.put(wanted);
-            }
+            session.update(request);
+            session.inbox.waiting.lock().take()
+        };
+        if let Some(earlier) = earlier.and_then(|fetch| fetch.upgrade()) {
+            earlier.superseded(now);
         }
-        Ok(FetchContext { kind: Kind::Incremental(session) })
+        Ok(FetchContext { kind: Kind::Incremental(session), epoch })
     }
 
     /// How many sessions there are.
@@ -207,7 +255,11 @@ impl Sessions {
             epoch: 1,
             by_id: request.by_id,
             used_at: now,
+            scope: request.scope,
             partitions: IndexMap::new(),
+            active: BTreeMap::new(),
+            next_position: 0,
+            inbox: Arc::default(),
         };
         for wanted in request.partitions {
             session.put(wanted);
@@ -219,83 +271,148 @@ impl Sessions {
 }
 
 impl Session {
+    fn update(&mut self, request: FetchSessionRequest) {
+        for key in &request.forgotten {
+            if let Some(cached) = self.partitions.swap_remove(key) {
+                self.active.remove(&cached.position);
+            }
+        }
+        for wanted in request.partitions {
+            self.put(wanted);
+        }
+        self.activate_changed();
+        if !self.scope.is_same_as(&request.scope) {
+            self.scope = request.scope;
+            for (key, cached) in &mut self.partitions {
+                cached.idle = None;
+                self.active.insert(cached.position, key.clone());
+            }
+        }
+    }
+
     fn put(&mut self, mut wanted: PartitionFetch) {
         let key = key(&wanted);
         wanted.name = key.0.clone();
-        match self.partitions.get_mut(&key) {
-            Some(cached) => cached.wanted = wanted,
-            None => {
-                self.partitions.insert(key, CachedPartition { wanted, high_watermark: -1, log_start: -1 });
-            }
+        if let Some(cached) = self.partitions.get_mut(&key) {
+            cached.wanted = wanted;
+            cached.idle = None;
+            self.active.insert(cached.position, key);
+            return;
         }
+        let position = self.next_position;
+        self.next_position += 1;
+        self.active.insert(position, key.clone());
+        self.partitions
+            .insert(key, CachedPartition { wanted, high_watermark: -1, log_start: -1, position, idle: None });
+    }
+
+    /// Returns the idle partitions that have changed, which are idle no more.
+    fn activate_changed(&mut self) -> Vec<(Positioned, Arc<Partition>)> {
+        let changed = std::mem::take(&mut *self.inbox.changed.lock());
+        let activate = |key: Key| {
+            let cached = self.partitions.get_mut(&key)?;
+            let idle = cached.idle.take()?;
+            self.active.insert(cached.position, key);
+            Some(((cached.position, cached.wanted.clone()), idle.partition))
+        };
+        changed.into_iter().filter_map(activate).collect()
+    }
+
+    /// Notes what the consumer is sent. Returns whether it has not been sent that before.
+    fn record<F>(&mut self, read: &PartitionRead<'_, F>, is_latest: bool) -> bool {
+        let PartitionRead { wanted, response, idle } = *read;
+        let key = (wanted.name.clone(), wanted.topic_id, wanted.partition);
+        let Some(cached) = self.partitions.get_mut(&key) else { return false };
+        let has_records = response.record_bytes() > 0;
+        let is_changed = has_records
+            || !response.error.is_none()
+            || response.diverging.is_some()
+            || response.preferred_read_replica.is_some()
+            || cached.high_watermark != response.high_watermark
+            || cached.log_start != response.log_start_offset;
+        // An error is repeated in every response while it lasts.
+        cached.high_watermark = if response.error.is_none() { response.high_watermark } else { -1 };
+        cached.log_start = response.log_start_offset;
+
+        self.active.remove(&cached.position);
+        if has_records {
+            // It moves to the end, so that a busy partition cannot starve the others.
+            cached.position = self.next_position;
+            self.next_position += 1;
+        }
+        if is_latest {
+            cached.idle =
+                idle.and_then(|(partition, seen)| IdlePartition::new(partition, seen, key.clone(), &self.inbox));
+        } else if cached.idle.is_some() {
+            // A newer request has left it idle, and these offsets may be older than that one's.
+            self.inbox.changed.lock().push(key.clone());
+        }
+        if cached.idle.is_none() {
+            self.active.insert(cached.position, key);
+        }
+        is_changed
     }
 }
 
 impl FetchContext {
+    fn session(&self) -> Option<&Mutex<Session>> {
+        match &self.kind {
+            Kind::Sessionless(_) => None,
+            Kind::Full(session) | Kind::Incremental(session) => Some(session),
+        }
+    }
+
     /// The session id of the response; 0 without a session.
     pub fn session_id(&self) -> i32 {
+        self.session().map_or(0, |session| session.lock().id)
+    }
+
+    /// Whether the request is for no partition, not even an idle one.
+    pub fn is_empty(&self) -> bool {
         match &self.kind {
-            Kind::Sessionless(_) => 0,
-            Kind::Full(session) | Kind::Incremental(session) => session.lock().id,
+            Kind::Sessionless(wanted) => wanted.is_empty(),
+            Kind::Full(session) | Kind::Incremental(session) => session.lock().partitions.is_empty(),
         }
     }
 
     /// The partitions to read, in order.
-    pub fn wanted(&self) -> Vec<PartitionFetch> {
+    pub fn wanted(&self) -> Vec<Positioned> {
         match &self.kind {
-            Kind::Sessionless(wanted) => wanted.clone(),
+            Kind::Sessionless(wanted) => (0..).zip(wanted.iter().cloned()).collect(),
             Kind::Full(session) | Kind::Incremental(session) => {
-                session.lock().partitions.values().map(|cached| cached.wanted.clone()).collect()
+                let session = session.lock();
+                let active = session.active.values().filter_map(|key| session.partitions.get(key));
+                active.map(|cached| (cached.position, cached.wanted.clone())).collect()
             }
         }
     }
 
+    /// Registers the delayed fetch for the idle partitions. Returns false if the session has a newer request.
+    pub fn wait(&self, fetch: Weak<dyn SessionListener>) -> bool {
+        let Some(session) = self.session().map(Mutex::lock) else { return true };
+        if session.epoch == self.epoch {
+            *session.inbox.waiting.lock() = Some(fetch);
+        }
+        session.epoch == self.epoch
+    }
+
+    /// The idle partitions that have changed since the request arrived, each once. The caller reads them from now on.
+    pub fn take_changed(&self) -> Vec<(Positioned, Arc<Partition>)> {
+        let latest = self.session().map(Mutex::lock).filter(|session| session.epoch == self.epoch);
+        latest.map(|mut session| session.activate_changed()).unwrap_or_default()
+    }
+
     /// Returns for each partition whether the response must list it, and records its offsets in the session.
-    pub fn changed<'w, F>(
-        &self,
-        found: &[FetchPartition<F>],
-        wanted: impl Iterator<Item = &'w PartitionFetch>,
-        now: i64,
-    ) -> Vec<bool> {
-        let (session, full) = match &self.kind {
-            Kind::Sessionless(_) => return vec![true; found.len()],
-            Kind::Full(session) => (session, true),
-            Kind::Incremental(session) => (session, false),
-        };
-        let mut session = session.lock();
+    pub fn complete<'a, F: 'a>(&self, reads: impl Iterator<Item = PartitionRead<'a, F>>, now: i64) -> Vec<bool> {
+        let Some(mut session) = self.session().map(Mutex::lock) else { return reads.map(|_| true).collect() };
         session.used_at = session.used_at.max(now);
-
-        let mut served = Vec::new();
-        let mut changed = Vec::with_capacity(found.len());
-        for (partition, wanted) in found.iter().zip(wanted) {
-            let key = (wanted.name.clone(), wanted.topic_id, wanted.partition);
-            let Some(cached) = session.partitions.get_mut(&key) else {
-                changed.push(full);
-                continue;
-            };
-            let records = partition.record_bytes() > 0;
-            let is_changed = records
-                || !partition.error.is_none()
-                || partition.diverging.is_some()
-                || partition.preferred_read_replica.is_some()
-                || cached.high_watermark != partition.high_watermark
-                || cached.log_start != partition.log_start_offset;
-            // An error is repeated in every response while it lasts.
-            cached.high_watermark = if partition.error.is_none() { partition.high_watermark } else { -1 };
-            cached.log_start = partition.log_start_offset;
-            if records {
-                served.push(key);
-            }
-            changed.push(full || is_changed);
+        // A newer request may have another position or scope.
+        let is_latest = session.epoch == self.epoch;
+        if is_latest {
+            *session.inbox.waiting.lock() = None;
         }
-
-        // Partitions that returned records move to the end, so that a busy one cannot starve the others.
-        for key in served {
-            if let Some((key, cached)) = session.partitions.shift_remove_entry(&key) {
-                session.partitions.insert(key, cached);
-            }
-        }
-        changed
+        let is_full = matches!(self.kind, Kind::Full(_));
+        reads.map(|read| session.record(&read, is_latest) || is_full).collect()
     }
 }
 

@@ -62,6 +62,12 @@ impl<L: JournaledLog> Journals<L> {
         self.dirs.get(dir).map_or((None, None), |dir| (dir.written.clone(), dir.journal_recovery.lock().clone()))
     }
 
+    /// The logs with entries in the previous process's journals.
+    pub(crate) fn recovered_logs(&self) -> Vec<(Uuid, i32)> {
+        let recoveries: Vec<_> = self.dirs.iter().filter_map(|dir| dir.journal_recovery.lock().clone()).collect();
+        recoveries.iter().flat_map(|recovery| recovery.logs()).collect()
+    }
+
     /// Removes the previous process's journals once the logs of the first image are open. One is kept if a log with
     /// entries in it failed to open.
     pub(crate) fn finish_recovery(&self, is_recovered: impl Fn(Uuid, i32) -> bool) {

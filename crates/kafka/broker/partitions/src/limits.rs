@@ -66,6 +66,9 @@ pub(crate) fn log_threads(logs: usize) -> usize {
     (logs / LOGS_PER_THREAD_MIN).clamp(1, LOG_THREADS_MAX)
 }
 
+/// From so many recovered logs on, their file system is synced as a whole. Fewer do not wait for other programs' writes.
+pub(crate) const LOGS_SYNCED_TOGETHER_MIN: usize = 256;
+
 /// Directories of deleted logs that are removed in one round of maintenance.
 pub(crate) const DELETIONS_PER_ROUND_MAX: usize = 16;
 

@@ -11,8 +11,10 @@ mod read;
 mod scan;
 mod tiered;
 mod time_bound;
+mod watch;
 
 use std::collections::VecDeque;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -25,7 +27,7 @@ use andiron_broker_context::wall_clock::WallClock;
 use andiron_protocol::frame::fetch::FetchPartition;
 use andiron_protocol::{ErrorCode, Uuid};
 use andiron_replication::partition::{Effect, Event, Refusal, ReplicaState};
-use andiron_storage::{AppendOrigin, Log, LogError, Tail, Unsynced};
+use andiron_storage::{AppendOrigin, Log, LogError, SyncTicket, Tail, Unsynced};
 
 use crate::holds::HoldsCallback;
 use crate::journal::{DirJournal, JournalMark, JournaledLog};
@@ -43,6 +45,7 @@ pub use read::ReadLimits;
 pub use scan::{BatchScan, ScannedBatch};
 pub(crate) use tiered::TierStatus;
 pub use tiered::{PartitionTier, TierWork};
+pub(crate) use watch::ChangeListener;
 
 /// A topic id and a partition index.
 pub type PartitionId = (Uuid, i32);
@@ -201,7 +204,7 @@ pub struct Partition {
     retired: AtomicBool,
     /// A compaction failed; none is tried again.
     uncleanable: AtomicBool,
-    core: Mutex<State>,
+    core: watch::StateLock,
 }
 
 struct State {
@@ -226,6 +229,7 @@ struct State {
     /// The last retriable refusal of an append to a replicated partition, and its time.
     last_refusal: Option<(Refusal, i64)>,
     readers: Vec<Weak<dyn ReadListener>>,
+    watchers: Option<watch::Watchers>,
     listener: Option<Weak<dyn HighWatermarkListener>>,
     /// The journal of the log's directory.
     journal: Option<Arc<DirJournal<Partition>>>,
@@ -378,7 +382,7 @@ impl Partition {
             maintenance: Mutex::new(()),
             retired: AtomicBool::new(false),
             uncleanable: AtomicBool::new(false),
-            core: Mutex::new(State {
+            core: watch::StateLock::new(State {
                 corrupt_offset: None,
                 log: Some(log),
                 replica,
@@ -394,6 +398,7 @@ impl Partition {
                 writeback_runs: false,
                 last_refusal: None,
                 readers: Vec::new(),
+                watchers: None,
                 listener: None,
                 journal,
                 needs_close,
@@ -458,6 +463,18 @@ impl Partition {
     /// readable, so that records derived from them cannot be committed first.
     pub(crate) fn request_sync(self: &Arc<Self>) {
         self.syncs.push(self);
+    }
+
+    /// What a sync of the log must make durable, if anything, and the log's folder.
+    pub(crate) fn begin_sync(&self) -> Option<(SyncTicket, PathBuf)> {
+        let mut core = self.core.lock();
+        let log = core.log.as_mut()?;
+        Some((log.sync_ticket()?, log.dir().to_path_buf()))
+    }
+
+    /// Records that all of the ticket is durable.
+    pub(crate) fn end_sync(&self, ticket: &SyncTicket) {
+        self.core.lock().log.iter_mut().for_each(|log| log.synced(ticket));
     }
 
     /// Whether the log has records that no sync round will bring into its own files.
@@ -548,11 +565,7 @@ impl SyncedLog for Partition {
         };
         let Some(ticket) = ticket else { return (0, 0) };
         match ticket.run() {
-            Ok(()) => {
-                if let Some(log) = self.core.lock().log.as_mut() {
-                    log.synced(&ticket);
-                }
-            }
+            Ok(()) => self.end_sync(&ticket),
             Err(error) => {
                 tracing::error!(topic = %self.topic, partition = self.index, %error, "fdatasync failed; partition taken offline until restart");
                 self.set_offline(now());

@@ -1,7 +1,9 @@
 //! The replicas of a node: its log directories, the logs in them, and the image that they belong to.
 
+mod checkpoints;
 mod cleaner_offsets;
 mod dirs;
+mod homes;
 mod logs;
 mod lost_replicas;
 mod maintenance;
@@ -10,7 +12,7 @@ mod recovery;
 mod stored;
 mod strays;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
@@ -23,6 +25,7 @@ use andiron_metadata::config::Effective;
 use andiron_metadata::image::{Broker, Image};
 use andiron_storage::{Disk, LogDir, LogError, TopicPartition};
 
+use self::checkpoints::Checkpointing;
 use self::maintenance::Maintenance;
 use crate::holds::HoldsRequest;
 use crate::journal::Journals;
@@ -51,6 +54,8 @@ pub struct ReplicaManager {
     journals: Journals<Partition>,
     traffic: Traffic,
     maintenance: Mutex<Maintenance>,
+    /// Held from collecting a checkpoint's offsets until it is written, so that older offsets never replace newer ones.
+    checkpointing: Mutex<Checkpointing>,
     /// That of the check of retention.
     holds_request: HoldsRequest,
     /// Why a log could not be opened, if a later attempt may find space.
@@ -100,7 +105,7 @@ impl ReplicaManager {
     ) -> Arc<ReplicaManager> {
         let StoredLogs { journals, mut maintenance, cleaned } = stored;
         maintenance.schedule(&context.config, context.scheduler.now());
-        let image = Image::new(&context.cluster_id);
+        let snapshot = MetadataCache::new(&context.cluster_id);
         Arc::new_cyclic(|me| ReplicaManager {
             me: me.clone(),
             context,
@@ -108,12 +113,13 @@ impl ReplicaManager {
             disk,
             dirs,
             unopened_dirs,
-            snapshot: ArcSwap::from_pointee(MetadataCache { image, topics: HashMap::new(), by_id: HashMap::new() }),
+            snapshot: ArcSwap::from_pointee(snapshot),
             applying: Mutex::new(()),
             syncs: Arc::new(SyncQueue::new()),
             journals,
             traffic: Traffic::default(),
             maintenance: Mutex::new(maintenance),
+            checkpointing: Mutex::default(),
             holds_request: HoldsRequest::default(),
             unopened: Mutex::new(None),
             cleaner_offsets: Mutex::new(cleaned),

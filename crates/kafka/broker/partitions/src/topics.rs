@@ -1,11 +1,11 @@
-//! The metadata cache: the committed image and this node's partitions. It is rebuilt whenever the image changes;
-//! handlers read it without a lock.
+//! The metadata cache: the committed image and this node's partitions. Each image gets a new one, which shares
+//! the entries of unchanged topics; handlers read it without a lock.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use andiron_broker_context::authorize::{Operation, Permissions, Resource};
-use andiron_metadata::image::Image;
+use andiron_metadata::image::{Image, PersistentMap};
 use andiron_protocol::{ErrorCode, Uuid};
 
 use crate::partition::{Partition, PartitionId};
@@ -68,13 +68,23 @@ impl TopicEntry {
 }
 
 /// The image and the partitions that belong to it.
+#[derive(Clone)]
 pub struct MetadataCache {
     pub image: Image,
-    pub topics: HashMap<Arc<str>, Arc<TopicEntry>>,
-    pub by_id: HashMap<Uuid, Arc<TopicEntry>>,
+    pub topics: PersistentMap<Arc<str>, Arc<TopicEntry>>,
+    pub by_id: PersistentMap<Uuid, Arc<TopicEntry>>,
 }
 
 impl MetadataCache {
+    /// The cache before the first image.
+    pub(crate) fn new(cluster_id: &str) -> MetadataCache {
+        MetadataCache {
+            image: Image::new(cluster_id),
+            topics: PersistentMap::new_sync(),
+            by_id: PersistentMap::new_sync(),
+        }
+    }
+
     /// The topic of this name.
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicEntry>> {
         self.topics.get(name)

@@ -32,6 +32,10 @@ pub(super) fn write(snapshot: &MetadataCache, out: &mut Exposition) {
     family("bytesout", "Bytes sent to consumers.", |topic| &topic.bytes_out);
     family("totalproducerequests", "Appends to a partition.", |topic| &topic.appends);
     family("failedproducerequests", "Appends that failed.", |topic| &topic.failed_appends);
-    family("totalfetchrequests", "Reads of a partition by consumers.", |topic| &topic.fetches);
+    family(
+        "totalfetchrequests",
+        "Reads of a partition by consumers. A fetch session skips those without a change.",
+        |topic| &topic.fetches,
+    );
     family("failedfetchrequests", "Reads by consumers that failed in the log.", |topic| &topic.failed_fetches);
 }

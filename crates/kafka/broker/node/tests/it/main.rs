@@ -8,6 +8,8 @@ mod coordinators;
 mod corrupt_metadata;
 mod deposed;
 mod full_disk;
+mod growth;
+mod idle_partitions;
 mod journal;
 mod lost_disks;
 mod mixed_versions;

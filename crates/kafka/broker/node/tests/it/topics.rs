@@ -77,15 +77,11 @@ fn a_topic_of_an_old_name_begins_at_0_whatever_crashes_between() {
         let old = checkpoints.map(|name| std::fs::read_to_string(path(&f, name)).unwrap());
         assert_eq!(old, ["0\n1\norders 0 3\n", "0\n1\norders 0 2\n", "0\n1\norders 0 3\n"]);
         f.ask(4, &DeleteTopicsRequest::default().with_topic_names(vec![name_of("orders")]));
-        assert_eq!(checkpoints.map(|name| std::fs::read_to_string(path(&f, name)).unwrap()), ["0\n0\n"; 3]);
         if crash_before_recreation {
-            // The power went before they were written.
-            for (name, old) in checkpoints.iter().zip(&old) {
-                std::fs::write(path(&f, name), old).unwrap();
-            }
             f.crash(&[]);
         }
         f.metadata(&["orders"]);
+        assert_eq!(checkpoints.map(|name| std::fs::read_to_string(path(&f, name)).unwrap()), ["0\n0\n"; 3]);
         assert_eq!(append_200_bytes(&f), 0);
         f.crash(&[]);
         let answer = f.ask(11, &fetch_request(0, 0, (0, -1)));

@@ -18,7 +18,22 @@ fn wanted(partition: i32, offset: i64) -> PartitionFetch {
 }
 
 fn asked(session_id: i32, epoch: i32, partitions: Vec<PartitionFetch>) -> FetchSessionRequest {
-    FetchSessionRequest { user: "alice".into(), session_id, epoch, by_id: false, partitions, forgotten: Vec::new() }
+    let scope = ReadScope {
+        permissions: Permissions::ALL,
+        replica: -1,
+        version: 12,
+        isolation: Isolation::Uncommitted,
+        rack: None,
+    };
+    FetchSessionRequest {
+        user: "alice".into(),
+        scope,
+        session_id,
+        epoch,
+        by_id: false,
+        partitions,
+        forgotten: Vec::new(),
+    }
 }
 
 fn found(partition: i32, high_watermark: i64) -> FetchPartition<()> {
@@ -33,7 +48,8 @@ fn found(partition: i32, high_watermark: i64) -> FetchPartition<()> {
 
 fn changed(context: &FetchContext, found: &[FetchPartition<()>]) -> Vec<bool> {
     let wanted = context.wanted();
-    context.changed(found, wanted.iter(), 0)
+    let reads = wanted.iter().zip(found).map(|((_, wanted), response)| PartitionRead { wanted, response, idle: None });
+    context.complete(reads, 0)
 }
 
 #[test]
@@ -43,7 +59,7 @@ fn a_session_is_answered_in_full_once_and_then_only_with_what_is_new() {
     let id = first.session_id();
     assert_eq!(changed(&first, &[found(0, 5), found(1, 5)]), [true, true]);
     let second = sessions.open(asked(id, 1, vec![wanted(1, 5)]), 0).unwrap();
-    assert_eq!(second.wanted(), [wanted(0, 0), wanted(1, 5)]);
+    assert_eq!(second.wanted(), [(0, wanted(0, 0)), (1, wanted(1, 5))]);
     assert_eq!(changed(&second, &[found(0, 6), found(1, 5)]), [true, false]);
     let refused = FetchPartition::refused(0, ErrorCode::NotLeaderOrFollower);
     let third = sessions.open(asked(id, 2, vec![]), 0).unwrap();
@@ -56,7 +72,7 @@ fn a_forgotten_partition_is_not_read_again() {
     let id = sessions.open(asked(0, 0, vec![wanted(0, 0), wanted(1, 0)]), 0).unwrap().session_id();
     let mut forget = asked(id, 1, vec![]);
     forget.forgotten.push((StrBytes::from_static_str("orders"), Uuid::nil(), 0));
-    assert_eq!(sessions.open(forget, 0).unwrap().wanted(), [wanted(1, 0)]);
+    assert_eq!(sessions.open(forget, 0).unwrap().wanted(), [(1, wanted(1, 0))]);
 }
 
 #[test]
@@ -90,5 +106,5 @@ fn another_user_can_neither_use_nor_close_a_session() {
 
     assert_eq!(of_bob(1).err(), Some(ErrorCode::FetchSessionIdNotFound));
     of_bob(FINAL_EPOCH).unwrap();
-    assert_eq!(sessions.open(asked(id, 1, vec![]), 0).unwrap().wanted(), [wanted(0, 0)]);
+    assert_eq!(sessions.open(asked(id, 1, vec![]), 0).unwrap().wanted(), [(0, wanted(0, 0))]);
 }

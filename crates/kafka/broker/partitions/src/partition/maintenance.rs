@@ -163,10 +163,10 @@ impl Partition {
     pub(crate) fn retire(&self, now: i64, wake_cleaner: impl Fn()) -> Option<Log> {
         self.retired.store(true, Ordering::Release);
         let _maintenance = loop {
-            wake_cleaner();
             if let Some(guard) = self.maintenance.try_lock_for(RETIREMENT_WAKE_INTERVAL) {
                 break guard;
             }
+            wake_cleaner();
         };
         self.update(now, |core, deferred| {
             // The waiting requests of a deleted partition's state machine are failed when it is unloaded.

@@ -176,6 +176,7 @@ impl ReplicaManager {
             // A partition that was deleted meanwhile has no directory.
             if partition.checkpoint().is_some() {
                 maintenance.homes.insert(name.clone(), to);
+                maintenance.unverified_topics.insert(Arc::clone(&name.topic));
             }
         }
 
@@ -252,7 +253,9 @@ impl ReplicaManager {
         let mut maintenance = self.maintenance.lock();
         let snapshot = self.snapshot();
         let mut misplaced = Vec::new();
-        for topic in snapshot.image.topics() {
+        let mut unverified = std::mem::take(&mut maintenance.unverified_topics);
+        unverified.extend(maintenance.lost.iter().map(|name| Arc::clone(&name.topic)));
+        for topic in unverified.iter().filter_map(|name| snapshot.image.topic(name)) {
             for (index, registration) in (0..).zip(&topic.partitions) {
                 let Some(assigned) = registration.directory(self.config().node_id) else { continue };
                 let name = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
@@ -263,6 +266,9 @@ impl ReplicaManager {
                 } else {
                     home.and_then(|at| self.dirs.get(*at)).map_or(LOST_DIRECTORY, |dir| dir.id())
                 };
+                if actual != assigned || actual == DATA_LOSS_DIRECTORY {
+                    maintenance.unverified_topics.insert(name.topic);
+                }
                 if actual != assigned && misplaced.len() < PARTITION_CHANGES_MAX {
                     misplaced.push((actual, (topic.id, index)));
                 }

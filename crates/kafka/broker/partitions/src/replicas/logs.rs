@@ -1,13 +1,13 @@
 //! Opens and deletes the logs that an image assigns to this node or takes from it, and publishes the image to handlers.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use andiron_broker_context::Component as _;
 use andiron_broker_context::config::BrokerConfig;
 use andiron_metadata::config::Effective;
-use andiron_metadata::image::{self, Image, Topic};
+use andiron_metadata::image::{self, Image, ImageDelta, ResourceKind, Topic};
 use andiron_protocol::Uuid;
 use andiron_replication::partition::{Durability, Leadership, ReplicaState};
 use andiron_storage::{Log, LogConfig, LogDir, LogError, OpenLog, TopicPartition};
@@ -49,41 +49,68 @@ impl ReplicaManager {
     /// Opens the new logs and takes the new leaderships of an image, then publishes it. Returns the replicas whose metadata
     /// changed, and whether any log was to be opened.
     pub fn publish<'a>(&self, image: &'a Image, before: &MetadataCache, now: i64) -> (ChangedReplicas<'a>, bool) {
-        self.remove_unopened(image, before, now);
-        let mut opened = self.open_missing(image, before, now);
+        let delta = image.delta_since(&before.image);
+        self.remove_unopened(image, before, &delta.old_topics, now);
+        let mut opened = self.open_missing(image, before, &delta.new_topics, now);
         let any_opened = !opened.is_empty();
         let is_replicated = |&(id, index): &(Uuid, i32)| {
             image.topic_by_id(id).and_then(|topic| topic.partition(index)).is_some_and(|it| it.replicas.len() > 1)
         };
         // The next start takes a replica for lost if the checkpoint lists it and its folder is missing.
         let must_list = opened.keys().any(is_replicated) && self.sync_log_dirs();
+        let new_logs = opened.values().flatten().map(|it| TopicPartition::new(&it.topic, it.index));
+        let to_list: Option<Vec<_>> = must_list.then(|| new_logs.collect());
         if before.image.offset() < 0 {
             self.store_lost_replicas(image);
             self.log_lost_replicas();
         }
 
-        let mut topics = HashMap::with_capacity(image.topic_count());
-        let mut by_id = HashMap::with_capacity(image.topic_count());
-        let mut changed = Vec::new();
-        for topic in image.topics() {
-            let entry = self.entry(image, topic, before, now, &mut opened, &mut changed);
-            topics.insert(Arc::clone(&topic.name), Arc::clone(&entry));
-            by_id.insert(topic.id, entry);
+        let mut cache = MetadataCache { image: image.clone(), ..before.clone() };
+        for old in &delta.deleted_topics {
+            cache.topics.remove_mut(&old.name);
+            cache.by_id.remove_mut(&old.id);
         }
-        self.snapshot.store(Arc::new(MetadataCache { image: image.clone(), topics, by_id }));
+        let mut changed = Vec::new();
+        for topic in self.affected_topics(image, &delta) {
+            let entry = self.entry(image, topic, before, now, &mut opened, &mut changed);
+            cache.topics.insert_mut(Arc::clone(&topic.name), Arc::clone(&entry));
+            cache.by_id.insert_mut(topic.id, entry);
+        }
+        self.snapshot.store(Arc::new(cache));
 
-        if std::mem::take(&mut self.maintenance.lock().checkpoints.too_high) {
-            self.renew_checkpoints();
-        } else if must_list {
-            self.write_recovery_points();
+        let mut maintenance = self.maintenance.lock();
+        for old in &delta.deleted_topics {
+            maintenance.unverified_topics.remove(&old.name);
+        }
+        maintenance.unverified_topics.extend(delta.new_topics.iter().map(|topic| Arc::clone(&topic.name)));
+        maintenance.unverified_topics.extend(changed.iter().map(|(partition, _)| Arc::clone(&partition.topic)));
+        let too_high = std::mem::take(&mut maintenance.checkpoints.too_high);
+        drop(maintenance);
+        match to_list {
+            _ if too_high => self.renew_checkpoints(),
+            Some(_) if before.image.offset() < 0 => _ = self.write_recovery_points(),
+            Some(new_logs) => self.list_new_logs(&new_logs),
+            None => {}
         }
         (changed, any_opened)
+    }
+
+    /// The topics that are new, or have other partitions or settings, in the order of their names.
+    fn affected_topics<'a>(&self, image: &'a Image, delta: &ImageDelta<'_>) -> Vec<&'a Arc<Topic>> {
+        let configured = |kind| delta.configs.iter().filter(move |it| it.kind == kind).map(|it| &*it.name);
+        let node = self.config().node_id.to_string();
+        if configured(ResourceKind::BROKER).any(|broker| broker.is_empty() || broker == node) {
+            return image.topics().collect();
+        }
+        let changed = delta.new_topics.iter().map(|topic| &*topic.name);
+        let names: BTreeSet<&str> = changed.chain(configured(ResourceKind::TOPIC)).collect();
+        names.into_iter().filter_map(|name| image.topic(name)).collect()
     }
 
     /// The local replicas that were deleted or reassigned.
     pub fn removed_replicas(&self, image: &Image, before: &MetadataCache) -> Vec<Arc<Partition>> {
         let mut removed = Vec::new();
-        for old in before.image.topics().filter(|old| !has_unchanged(image, old)) {
+        for old in image.delta_since(&before.image).old_topics {
             let new = image.topic_by_id(old.id);
             let is_removed = |partition: &&Arc<Partition>| {
                 let registration = new.and_then(|topic| topic.partition(partition.index));
@@ -106,9 +133,6 @@ impl ReplicaManager {
     ) -> Arc<TopicEntry> {
         let known = before.topic_by_id(topic.id);
         let same_configs = !self.config().configs_changed(&before.image, image, &topic.name);
-        if let Some(known) = known.filter(|_| same_configs && has_unchanged(&before.image, topic)) {
-            return Arc::clone(known);
-        }
         let old = before.image.topic_by_id(topic.id).filter(|_| same_configs);
         let (log_config, min_isr) = self.config().topic(image, &topic.name);
         let flush_policy = FlushPolicy::of_topic(self.config(), image, &topic.name);
@@ -176,9 +200,15 @@ impl ReplicaManager {
 
     /// Opens the logs that this image has and the one before had not, on several threads if they are many: a log that was
     /// not closed cleanly is read through, and each waits for the disk.
-    fn open_missing(&self, image: &Image, before: &MetadataCache, now: i64) -> OpenedPartitions {
+    fn open_missing(
+        &self,
+        image: &Image,
+        before: &MetadataCache,
+        changed: &[&Arc<Topic>],
+        now: i64,
+    ) -> OpenedPartitions {
         let mut missing = Vec::new();
-        for topic in image.topics().filter(|topic| !has_unchanged(&before.image, topic)) {
+        for topic in changed {
             let known = before.topic_by_id(topic.id);
             let mut log_config = None;
             for (number, partition) in (0..).zip(&topic.partitions) {
@@ -195,6 +225,9 @@ impl ReplicaManager {
             }
         }
 
+        if self.checkpoints_list_deleted(missing.iter().map(|(name, ..)| name)) {
+            self.renew_checkpoints();
+        }
         if !missing.is_empty() && self.maintenance.lock().checkpoints.list_deleted {
             self.prune_checkpoints();
         }
@@ -209,7 +242,11 @@ impl ReplicaManager {
             ((*id, name.partition), opened)
         };
         // The logs of a thread that panicked are opened again one by one, which reports the error.
-        self.map_logs(&missing, open_one).into_iter().collect()
+        let opened = self.map_logs(&missing, open_one);
+        if at_startup && !self.maintenance.lock().checkpoints.clean {
+            self.sync_recovered(opened.iter().filter_map(|(_, opened)| opened.as_ref().ok()));
+        }
+        opened.into_iter().collect()
     }
 
     /// Calls `work` for each log, on several threads if they are many. The results of a thread that panics are missing.
@@ -318,9 +355,7 @@ impl ReplicaManager {
         }
         let usable = (0..self.config().log_dirs.len()).filter(|at| !maintenance.failed_dirs.contains(at));
         let cordoned = self.cordoned_dirs(image);
-        let rank = |at: &usize| (cordoned.contains(at), maintenance.homes.values().filter(|home| *home == at).count());
-        // Unlike `min_by_key`, this counts nothing if there is only one directory.
-        let at = usable.min_by(|a, b| rank(a).cmp(&rank(b))).unwrap_or(0);
+        let at = usable.min_by_key(|at| (cordoned.contains(at), maintenance.homes.count(*at))).unwrap_or(0);
         maintenance.homes.insert(partition.clone(), at);
         (at, &self.dirs[at])
     }
@@ -328,7 +363,8 @@ impl ReplicaManager {
     /// Deletes replicas. Their files are removed after a delay, so that reads in progress can finish.
     pub fn retire(&self, image: &Image, partitions: &[Arc<Partition>], now: i64) {
         self.map_logs(partitions, |partition| self.retire_one(image, partition, now));
-        self.renew_checkpoints();
+        let names: Vec<_> = partitions.iter().map(|it| TopicPartition::new(&it.topic, it.index)).collect();
+        self.unlist_deleted_logs(&names);
     }
 
     fn retire_one(&self, image: &Image, partition: &Partition, now: i64) {
@@ -339,7 +375,13 @@ impl ReplicaManager {
         }
         let delay = log.config().file_delete_delay_ms;
         match log.mark_deleted(self.context.random.uuid()) {
-            Ok(dir) => self.remove_later(dir, now + delay),
+            Ok(dir) => {
+                self.remove_later(dir, now + delay);
+                // Otherwise the maintenance thread runs early enough. Waking it also makes the cleaners visit all logs.
+                if delay < self.config().high_watermark_checkpoint_interval_ms {
+                    self.scheduler().wake_maintenance();
+                }
+            }
             Err(error) => {
                 tracing::error!(topic = %partition.topic, partition = partition.index, %error, "cannot delete the log");
             }
@@ -357,11 +399,6 @@ impl ReplicaManager {
     pub(super) fn remove_later(&self, dir: PathBuf, at: i64) {
         self.maintenance.lock().deleted_dirs.push((at, dir));
     }
-}
-
-/// Whether `image` has this very version of the topic.
-fn has_unchanged(image: &Image, topic: &Arc<Topic>) -> bool {
-    image.topic(&topic.name).is_some_and(|other| Arc::ptr_eq(other, topic))
 }
 
 fn leadership(registration: &image::Partition, min_isr: usize, lag_time_ms_max: i64) -> Leadership {

@@ -1,17 +1,16 @@
 //! Periodic tasks (retention, checkpoints, removal of deleted files) and the clean shutdown.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-
-use parking_lot::Mutex;
 
 use andiron_broker_context::Component as _;
 use andiron_broker_context::config::BrokerConfig;
 use andiron_metadata::image::Broker;
-use andiron_storage::{DeletedFiles, LogDir, LogDirError, TopicPartition};
+use andiron_storage::{DeletedFiles, LogDirError, TopicPartition};
 
 use super::ReplicaManager;
+use super::homes::Homes;
 use super::logs::Checkpoints;
 use super::strays::FoundLog;
 use crate::holds::Holds;
@@ -19,18 +18,11 @@ use crate::limits::{DELETIONS_PER_ROUND_MAX, HOLDS_POLL_MS, MOVE_RETRY_MS, OPEN_
 use crate::partition::Partition;
 use crate::sync::SyncedLog as _;
 
-/// The entries of a checkpoint file.
-type Offsets = BTreeMap<TopicPartition, i64>;
-
-/// Picks a checkpoint's entry from [`Partition::checkpoint`].
-type Select = fn((i64, i64, i64)) -> Option<i64>;
-
 /// The state of the log directories and of the periodic tasks.
 #[derive(Default)]
 pub(super) struct Maintenance {
     pub(super) checkpoints: Checkpoints,
-    /// The index of each partition's log directory.
-    pub(super) homes: HashMap<TopicPartition, usize>,
+    pub(super) homes: Homes,
     /// The logs on disk at startup, until the first image.
     pub(super) found: BTreeMap<TopicPartition, Vec<FoundLog>>,
     /// Replicas that may be in a directory that could not be opened, and so are not created in another.
@@ -51,9 +43,8 @@ pub(super) struct Maintenance {
     pub(super) failed_dirs: BTreeSet<usize>,
     /// Directory assignments are being sent to the controller.
     pub(super) reporting_directories: bool,
-    /// Held from collecting a checkpoint's offsets until it is written, so that older offsets never replace newer ones.
-    checkpointing: Arc<Mutex<()>>,
-    written_high_watermarks: Vec<BTreeMap<TopicPartition, i64>>,
+    /// The topics for whose replicas the metadata may have a wrong directory.
+    pub(super) unverified_topics: BTreeSet<Arc<str>>,
 }
 
 impl Maintenance {
@@ -206,102 +197,6 @@ impl ReplicaManager {
         }
     }
 
-    /// For each log directory, the offset that `of` selects for each of its partitions.
-    fn by_dir(&self, of: Select) -> Vec<Offsets> {
-        let mut all = vec![BTreeMap::new(); self.dirs.len()];
-        for partition in self.snapshot().partitions() {
-            let name = TopicPartition { topic: Arc::clone(&partition.topic), partition: partition.index };
-            let Some(offset) = partition.checkpoint().and_then(of) else { continue };
-            // A crash can leave a moving log in either directory.
-            let target = self.maintenance.lock().moves.get(&name).copied();
-            for at in [self.home_of(&name).unwrap_or(0)].into_iter().chain(target) {
-                if let Some(offsets) = all.get_mut(at) {
-                    offsets.insert(name.clone(), offset);
-                }
-            }
-        }
-        all
-    }
-
-    /// The log directories that have not failed, with their indexes.
-    fn online_dirs(&self) -> impl Iterator<Item = (usize, &Arc<LogDir>)> {
-        let failed = self.maintenance.lock().failed_dirs.clone();
-        self.dirs.iter().enumerate().filter(move |(at, _)| !failed.contains(at))
-    }
-
-    /// Removes the checkpoint entries of partitions that were deleted or renamed as stray, so that a new topic of the
-    /// same name does not inherit them.
-    pub(super) fn prune_checkpoints(&self) {
-        let checkpointing = Arc::clone(&self.maintenance.lock().checkpointing);
-        let _one_at_a_time = checkpointing.lock();
-        let mut maintenance = self.maintenance.lock();
-        let Maintenance { checkpoints, homes, moves, .. } = &mut *maintenance;
-        checkpoints.list_deleted = false;
-        for (at, dir) in self.dirs.iter().enumerate() {
-            let here = |name: &TopicPartition| homes.get(name) == Some(&at) || moves.get(name) == Some(&at);
-            let whole = forget(dir.recovery_points(), here, |left| dir.write_recovery_points(left))
-                & forget(dir.log_start_offsets(), here, |left| dir.write_log_start_offsets(left))
-                & forget(dir.high_watermarks(), here, |left| dir.write_high_watermarks(left));
-            checkpoints.list_deleted |= !whole && !warn(dir.remove_checkpoints(), "the checkpoints");
-            self.forget_cleaned(at, here);
-        }
-        for offsets in [&mut checkpoints.recovery_points, &mut checkpoints.log_starts, &mut checkpoints.high_watermarks]
-        {
-            offsets.retain(|name, _| homes.contains_key(name));
-        }
-    }
-
-    /// Rewrites the checkpoints without deleted partitions, so that after a crash a new topic of the same name inherits
-    /// neither a recovery point nor a log start offset. If they cannot be written, they are removed.
-    pub(crate) fn renew_checkpoints(&self) {
-        if self.write_recovery_points() & self.write_log_starts() & self.write_high_watermarks() {
-            return;
-        }
-        self.maintenance.lock().written_high_watermarks.clear();
-        for (_, dir) in self.online_dirs() {
-            let is_removed = warn(dir.remove_checkpoints(), "the checkpoints");
-            self.maintenance.lock().checkpoints.list_deleted |= !is_removed;
-        }
-    }
-
-    /// Writes a checkpoint file in every log directory. Returns the offsets if all were written.
-    fn write_checkpoint(
-        &self,
-        file: &str,
-        of: Select,
-        write: fn(&LogDir, &Offsets) -> Result<(), LogDirError>,
-    ) -> Option<Vec<Offsets>> {
-        // Before the first image no log is open, and the files of the previous run are still needed.
-        if self.snapshot().image.offset() < 0 {
-            return Some(Vec::new());
-        }
-        let checkpointing = Arc::clone(&self.maintenance.lock().checkpointing);
-        let _one_at_a_time = checkpointing.lock();
-        let all = self.by_dir(of);
-        let failures = self.online_dirs().filter(|(at, dir)| !warn(write(dir, &all[*at]), file)).count();
-        (failures == 0).then_some(all)
-    }
-
-    pub(super) fn write_recovery_points(&self) -> bool {
-        let of: Select = |(recovery_point, _, _)| Some(recovery_point);
-        self.write_checkpoint("recovery-point-offset-checkpoint", of, LogDir::write_recovery_points).is_some()
-    }
-
-    pub(crate) fn write_log_starts(&self) -> bool {
-        let of: Select = |(_, _, start)| (start > 0).then_some(start);
-        self.write_checkpoint("log-start-offset-checkpoint", of, LogDir::write_log_start_offsets).is_some()
-    }
-
-    fn write_high_watermarks(&self) -> bool {
-        let of: Select = |(_, high_watermark, _)| Some(high_watermark);
-        let all = self.by_dir(of);
-        if self.maintenance.lock().written_high_watermarks == all {
-            return true;
-        }
-        let written = self.write_checkpoint("replication-offset-checkpoint", of, LogDir::write_high_watermarks);
-        written.map(|all| self.maintenance.lock().written_high_watermarks = all).is_some()
-    }
-
     /// The clean shutdown: syncs and closes all logs, writes the checkpoints, and last the clean-shutdown marker. To be
     /// called when no other thread works for the node any more.
     pub fn close(&self, now: i64, metadata_closed: bool) {
@@ -336,20 +231,6 @@ fn close(partition: &Arc<Partition>, now: i64) -> bool {
             false
         }
     }
-}
-
-/// Rewrites a checkpoint without the partitions that are not `here`, if it has any.
-fn forget(
-    offsets: Result<BTreeMap<TopicPartition, i64>, LogDirError>,
-    here: impl Fn(&TopicPartition) -> bool,
-    write: impl Fn(&BTreeMap<TopicPartition, i64>) -> Result<(), LogDirError>,
-) -> bool {
-    let left = offsets.and_then(|mut offsets| {
-        let before = offsets.len();
-        offsets.retain(|name, _| here(name));
-        if offsets.len() < before { write(&offsets) } else { Ok(()) }
-    });
-    warn(left, "a checkpoint")
 }
 
 /// Logs a failed write. Returns whether it succeeded.

@@ -38,7 +38,9 @@ fn maintenance(dirs: &[Arc<LogDir>]) -> Result<Maintenance, LogDirError> {
             (dir.recovery_points()?, dir.high_watermarks()?, dir.log_start_offsets()?);
         for partition in dir.partitions()?.into_iter().filter(|partition| &*partition.topic != METADATA_TOPIC) {
             let offsets = [&recovery_points, &high_watermarks, &log_starts].map(|all| all.get(&partition).copied());
-            maintenance.homes.entry(partition.clone()).or_insert(at);
+            if !maintenance.homes.contains_key(&partition) {
+                maintenance.homes.insert(partition.clone(), at);
+            }
             maintenance.found.entry(partition).or_default().push(FoundLog { dir: at, offsets });
         }
         checkpoints.recovery_points.extend(recovery_points);

@@ -2,9 +2,10 @@
 //! and topics deleted or created again under the same name.
 
 use std::cmp::Reverse;
+use std::sync::Arc;
 
 use andiron_broker_context::Component as _;
-use andiron_metadata::image::Image;
+use andiron_metadata::image::{Image, Topic};
 use andiron_storage::{Log, LogDir, TopicPartition};
 
 use super::ReplicaManager;
@@ -91,8 +92,8 @@ impl ReplicaManager {
     }
 
     /// Deletes the directories of replicas that could not be opened and have since been deleted or reassigned.
-    pub(super) fn remove_unopened(&self, image: &Image, before: &MetadataCache, now: i64) {
-        let unopened = before.image.topics().filter_map(|topic| before.topic_by_id(topic.id));
+    pub(super) fn remove_unopened(&self, image: &Image, before: &MetadataCache, changed: &[&Arc<Topic>], now: i64) {
+        let unopened = changed.iter().filter_map(|topic| before.topic_by_id(topic.id));
         for (topic, index) in unopened.flat_map(|topic| topic.unopened.iter().map(move |index| (topic, *index))) {
             let name = TopicPartition::new(&topic.name, index);
             let registration = image.topic_by_id(topic.id).and_then(|topic| topic.partition(index));
@@ -158,10 +159,13 @@ impl ReplicaManager {
     /// Removes the previous run's journals, now that the logs are open.
     pub fn finish_journal_recovery(&self, now: i64) {
         let cache = self.snapshot();
-        self.journals.finish_recovery(|id, index| {
-            // After a process crash, the log's copy of the records may be only in the page cache.
-            cache.partition((id, index)).into_iter().for_each(|partition| _ = partition.sync(&|| now));
-            cache.topic_by_id(id).is_none_or(|topic| !topic.unopened.contains(&index))
-        });
+        // After a process crash, the log's copy of the records may be only in the page cache.
+        let journaled: Vec<_> =
+            self.journals.recovered_logs().into_iter().filter_map(|id| cache.partition(id)).collect();
+        if self.map_logs(&journaled, |partition| partition.sync(&|| now)).len() < journaled.len() {
+            return;
+        }
+        self.journals
+            .finish_recovery(|id, index| cache.topic_by_id(id).is_none_or(|topic| !topic.unopened.contains(&index)));
     }
 }
