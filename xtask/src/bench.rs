@@ -39,7 +39,7 @@ enum Benchmark {
     Cluster,
     /// 5 GB in tiered storage on MinIO: a replay beside MinIO's own rate, one hour by SQL, the time to add a replica
     Tier,
-    /// 10,000 connections, 10,000 partitions, 500 members of a group, a reader that hardly reads: the broker's memory
+    /// The cost of a request at two sizes of the cluster, beside Apache Kafka; the broker's memory under a crowd of clients
     #[value(alias = "crowd")]
     Scale,
     /// The time of a scrape of /metrics with 10,000 partitions
@@ -112,6 +112,7 @@ impl Benchmark {
                 | Self::Latency
                 | Self::Cluster
                 | Self::Tier
+                | Self::Scale
                 | Self::Formats
                 | Self::Stateful
                 | Self::Tpch
@@ -154,7 +155,6 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
     let scripts = crate::tidy::root()?.join("benches");
     let mut command = Command::new(python);
     match bench.what {
-        Benchmark::Scale => command.arg(scripts.join("crowd.py")).arg(binary),
         suite if suite.is_suite() => command.arg(scripts.join("tpc_queries.py")).arg(what).arg(binary),
         _ => command.arg(scripts.join(format!("{what}.py"))).arg(binary),
     };
