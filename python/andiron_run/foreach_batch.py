@@ -3,6 +3,7 @@ modules. Spark Connect runs them in a worker process; the function that goes the
 """
 from __future__ import annotations
 
+import contextlib
 import functools
 import os
 import threading
@@ -27,11 +28,10 @@ def adapt_user_agent() -> None:
 
 
 class Caller:
-    """Runs one function for a worker."""
+    """Runs one function for workers."""
 
     def __init__(self, session: Any, function: Function) -> None:
         self.own = session
-        self.sessions: dict[str, Any] = {session._client._session_id: session}
         self.function = function
         self.key = os.urandom(32)
         self.listener = Listener(("127.0.0.1", 0), authkey=self.key)
@@ -43,49 +43,65 @@ class Caller:
                 connection = self.listener.accept()
             except Exception:  # a caller without the key, or one that has gone
                 continue
-            with connection:
-                self.answer(connection)
+            self.answer(connection)
+            del connection
 
     def answer(self, connection: Connection) -> None:
-        relation, session_id, batch_id, agent = connection.recv()
-        try:
-            if agent.startswith(JOB_AGENT):
-                adapt_user_agent()
-                THREAD.agent = agent
-            self.function(self.session(session_id)._create_remote_dataframe(relation), batch_id)
-            failure = None
-        except BaseException as error:
-            # Without the frame of this method.
-            trace = error.__traceback__ and error.__traceback__.tb_next
-            failure = "".join(traceback.format_exception(type(error), error, trace))
-        connection.send(failure)
+        """A writer can start several queries. Each has one connection and, as in Spark, one thread."""
+        threading.Thread(target=self.run_query, args=[connection], name="foreachBatch", daemon=True).start()
 
-    def session(self, session_id: str) -> Any:
-        """The session the batch belongs to: from PySpark 4.3 on a copy of the program's."""
+    def run_query(self, connection: Connection) -> None:
+        session = None
+        with connection, contextlib.suppress(EOFError, OSError):
+            while True:
+                relation, batch_id, agent = connection.recv()
+                try:
+                    if agent.startswith(JOB_AGENT):
+                        adapt_user_agent()
+                        THREAD.agent = agent
+                    session = session or self.session_of(relation)
+                    self.function(session._create_remote_dataframe(relation), batch_id)
+                    failure = None
+                except BaseException as error:
+                    # Without the frame of this method.
+                    trace = error.__traceback__ and error.__traceback__.tb_next
+                    failure = "".join(traceback.format_exception(type(error), error, trace))
+                connection.send(failure)
+
+    def session_of(self, relation: str) -> Any:
+        """The query's copy of the program's session; see crates/spark/service/engine/src/query/sink/foreach_batch.rs."""
         from pyspark.sql.connect.session import SparkSession
 
-        if session_id not in self.sessions:
-            address, *parameters = os.environ["SPARK_REMOTE"].split(";")
-            url = ";".join([address.rstrip("/") + "/", *parameters, f"session_id={session_id}"])
-            self.sessions[session_id] = SparkSession(connection=url, userId=self.own._client._user_id)
-        SparkSession._active_session.session = self.sessions[session_id]
-        return self.sessions[session_id]
+        from andiron_run.session import options_of
+
+        # As in classic PySpark, `getActiveSession` and the builder still give the program's session.
+        SparkSession._active_session.session = self.own
+        session_id, has_copy, _ = relation.partition("/")
+        if not has_copy:
+            return self.own
+        address, *parameters = options_of(self.own).get("spark.remote", os.environ["SPARK_REMOTE"]).split(";")
+        url = ";".join([address.rstrip("/") + "/", *parameters, f"session_id={session_id}"])
+        session = SparkSession(connection=url, userId=self.own._client._user_id)
+        session._options = options_of(self.own)
+        self.own.sparkContext._jsc.hadoopConfiguration().attach(session)
+        return session
 
 
 def in_program(session: Any, function: Function) -> Function:
     """The function for the worker. It is sent as code: the worker has no module of ours."""
     caller = Caller(session, function)
     address, key = caller.listener.address, caller.key
+    connections: list[Any] = []
 
     def call(frame: Any, batch_id: int) -> None:
         from multiprocessing.connection import Client
 
+        if not connections:
+            connections.append(Client(address, authkey=key))
         plan = frame._plan
         relation = getattr(plan, "_relation_id", None) or plan._relationId
-        with Client(address, authkey=key) as connection:
-            client = frame.sparkSession._client
-            connection.send((relation, client._session_id, batch_id, client._builder.userAgent))
-            failure = connection.recv()
+        connections[0].send((relation, batch_id, frame.sparkSession._client._builder.userAgent))
+        failure = connections[0].recv()
         if failure is not None:
             raise RuntimeError("\n" + failure)
 

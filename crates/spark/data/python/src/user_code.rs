@@ -32,6 +32,17 @@ impl UserCode {
         Self { launcher: Arc::new(launcher), ..Self::default() }
     }
 
+    /// For a copy of the session, whose registrations are its own from now on. The files stay shared.
+    pub fn copied(&self) -> Self {
+        let copy = |registered: &Mutex<HashMap<String, PythonUdf>>| Arc::new(Mutex::new(registered.lock().clone()));
+        Self {
+            functions: copy(&self.functions),
+            table_functions: copy(&self.table_functions),
+            data_sources: copy(&self.data_sources),
+            ..self.clone()
+        }
+    }
+
     pub fn launcher(&self) -> &Launcher {
         &self.launcher
     }

@@ -172,7 +172,9 @@ impl ConnectSession {
     }
 
     fn is_idle(&self, now: Instant) -> bool {
-        self.session.job().is_none()
+        // A job keeps its sessions, except the copies of its ended queries.
+        let is_released = || self.session.engine().find_session(self.session.user(), self.session.id()).is_none();
+        (self.session.job().is_none() || is_released())
             && self.operations.lock().is_empty()
             && self.session.queries().active().is_empty()
             && now.duration_since(*self.last_used.lock()) >= SESSION_IDLE

@@ -79,10 +79,11 @@ impl ResolverSession {
         }
     }
 
-    /// Copies settings and catalog for another session of the same user.
+    /// Copies settings, catalog and functions for another session of the same user.
     pub fn cloned_as(&self, id: &str, runner: Arc<dyn PlanRunner>) -> Self {
         let kept = Arc::new(self.kept.for_copy());
-        Self { id: id.to_owned(), runner, kept, ..self.with_names(self.names.copied()) }
+        let user_code = self.user_code.copied();
+        Self { id: id.to_owned(), runner, kept, user_code, ..self.with_names(self.names.for_other_session()) }
     }
 
     /// The same session with fixed settings, which later changes by the client do not affect.

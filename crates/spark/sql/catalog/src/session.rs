@@ -52,7 +52,15 @@ impl CatalogSession {
         self.shared.caches.read().iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// Copies settings and catalog for another session.
+    /// Copies settings and catalog for another session. A relation that either remembers is known to both, since the function
+    /// of `foreachBatch` combines their DataFrames.
+    pub fn for_other_session(&self) -> Self {
+        let mut catalog = Catalog::clone(&self.catalog);
+        catalog.remembered = Arc::clone(&self.catalog.remembered);
+        Self { catalog: Arc::new(catalog), ..self.copied() }
+    }
+
+    /// Copies settings and catalog.
     pub fn copied(&self) -> Self {
         let catalog = Arc::new(Catalog::clone(&self.catalog));
         Self { conf: self.conf.clone(), catalog, global_views: None, shared: Arc::clone(&self.shared) }

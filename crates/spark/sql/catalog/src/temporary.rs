@@ -88,7 +88,7 @@ pub struct PlannedTable {
 #[derive(Debug, Default)]
 pub struct Catalog {
     pub(crate) views: Views,
-    remembered: RwLock<HashMap<String, Resolved>>,
+    pub(crate) remembered: Arc<RwLock<HashMap<String, Resolved>>>,
     database: RwLock<Option<String>>,
     /// The database of the last USE, if that did not exist.
     missing_database: RwLock<Option<String>>,
@@ -105,7 +105,7 @@ impl Clone for Catalog {
     fn clone(&self) -> Self {
         Self {
             views: RwLock::new(self.views.read().clone()),
-            remembered: RwLock::new(self.remembered.read().clone()),
+            remembered: Arc::new(RwLock::new(self.remembered.read().clone())),
             database: RwLock::new(self.database.read().clone()),
             missing_database: RwLock::new(self.missing_database.read().clone()),
             functions: self.functions.clone(),
@@ -142,6 +142,13 @@ impl Catalog {
             && self.views.read().is_empty()
             && self.remembered.read().is_empty()
             && self.database() == DEFAULT_DATABASE
+    }
+
+    /// Replaces the temporary views and the current database with those of another session.
+    pub fn copy_names_of(&self, other: &Self) {
+        let views = other.views.read().clone();
+        *self.views.write() = views;
+        self.set_database(other.database());
     }
 
     /// `name` is in lower case. The database need not exist.

@@ -1,5 +1,8 @@
 //! The sink of `foreachBatch`. It registers each batch as a cached relation and sends the relation id and batch id to
 //! the query's Python worker. The function's actions return to the server as plans over that relation.
+//!
+//! Each query has a copy of the session, made at its start. Only the worker of PySpark 4.3 and later takes the copy's id, so the
+//! relation id is `SESSION/RELATION`, from which `andiron run` learns it with every release.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,11 +38,10 @@ impl Connector for ForeachBatch {
 }
 
 pub(super) struct ForeachBatchSink {
-    /// The session with the settings that it had when the query started.
-    start_session: ResolverSession,
     worker: BatchWorker,
-    /// From PySpark 4.3 on the function runs in a copy of the session, made at the query's start.
-    copy: Option<Arc<Session>>,
+    copy: Arc<Session>,
+    /// The session that was copied, until the first batch. Spark copies its catalog only then.
+    original: Option<ResolverSession>,
     /// Set once a batch was too large to cache; later batches are then not cached.
     too_large: Arc<AtomicBool>,
     _client: Option<BatchClient>,
@@ -62,13 +64,10 @@ impl ForeachBatchSink {
         }
         let worker = BatchWorker::start(setup).await?;
 
-        let copy = worker.wants_session_copy().then(|| {
-            let id = uuid::Uuid::new_v4().to_string();
-            session.engine().clone_session(session, &id)
-        });
+        let copy = session.engine().clone_session(session, &uuid::Uuid::new_v4().to_string());
         tracing::debug!(query = query_id, pid = worker.pid(), "foreachBatch worker is ready");
-        let start_session = session.with_settings(&session.conf().settings());
-        Ok(Self { start_session, worker, copy, too_large: Arc::default(), _client: client })
+        let original = Some(ResolverSession::clone(session));
+        Ok(Self { worker, copy, original, too_large: Arc::default(), _client: client })
     }
 }
 
@@ -83,8 +82,11 @@ impl MicroBatchSink for ForeachBatchSink {
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
-            let session: &ResolverSession = self.copy.as_ref().map_or(&self.start_session, |copy| copy);
-            let relation_id = uuid::Uuid::new_v4().to_string();
+            let session: &ResolverSession = &self.copy;
+            if let Some(original) = self.original.take() {
+                session.catalog().copy_names_of(original.catalog());
+            }
+            let relation_id = format!("{}/{}", session.id(), uuid::Uuid::new_v4());
             // Caching would move the rows from the workers to the driver.
             let is_on_workers = batch.planned.as_ref().is_some_and(|input| {
                 cluster::of(input.context.session_config()).is_some_and(|cluster| cluster.is_distributed(&input.plan))
@@ -94,15 +96,11 @@ impl MicroBatchSink for ForeachBatchSink {
             } else {
                 KeptRows::relation(session, batch.rows, FOREACH_BATCH_KEPT_BYTES_MAX, Arc::clone(&self.too_large))?
             };
-            // Under `andiron run` the function may also use the batch with the frames and tables of the program's session.
-            let sessions = [Some(&self.start_session), self.copy.is_some().then_some(session)];
             // Removes the relation when the batch ends, even if the query is stopped during the batch.
-            let _guards =
-                sessions.map(|session| session.map(|session| RelationGuard { session, relation_id: &relation_id }));
-            for session in sessions.into_iter().flatten() {
-                session.catalog().remember(&relation_id, rows.clone())?;
-            }
-            self.worker.call(&relation_id, batch.id, self.copy.as_ref().map(|s| s.id())).await?;
+            let _guard = RelationGuard { session, relation_id: &relation_id };
+            session.catalog().remember(&relation_id, rows)?;
+            let copy_id = self.worker.wants_session_copy().then(|| session.id());
+            self.worker.call(&relation_id, batch.id, copy_id).await?;
             Ok(None)
         })
     }
@@ -110,10 +108,14 @@ impl MicroBatchSink for ForeachBatchSink {
     fn close<'a>(&'a mut self) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             self.worker.kill().await;
-            if let Some(copy) = self.copy.take() {
-                copy.engine().release_session(copy.user(), copy.id());
-            }
         })
+    }
+}
+
+/// Also runs for a query that is refused after its sink was made.
+impl Drop for ForeachBatchSink {
+    fn drop(&mut self) {
+        self.copy.engine().release_session(self.copy.user(), self.copy.id());
     }
 }
 
