@@ -16,12 +16,14 @@ session_fixture: Callable[[Callable[..., Any]], Callable[..., Any]] = pytest.fix
 
 def pytest_addoption(parser: Any) -> None:
     parser.addini("andiron_aliases", "addresses, such as kafka:29092, under which Spark reaches the broker of the tests", type="args")
+    parser.addini("andiron_local_catalogs", "Iceberg catalogs, such as those of Hive, that local ones replace", type="args")
 
 
 @session_fixture
 def andiron_server(pytestconfig: Any) -> Iterator[Server]:
     """The `andiron.Server` behind the other fixtures."""
-    with Server(fresh=True, aliases=pytestconfig.getini("andiron_aliases")) as server:
+    aliases, catalogs = pytestconfig.getini("andiron_aliases"), pytestconfig.getini("andiron_local_catalogs")
+    with Server(fresh=True, aliases=aliases, local_catalogs=catalogs) as server:
         yield server
 
 

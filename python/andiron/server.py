@@ -35,7 +35,7 @@ def local_session() -> SparkSession:
     session = SparkSession.builder.getOrCreate()
     if is_new:
         # The program's own builder may still give the master and the name.
-        vars(session).pop("_options", None)
+        session._is_of_start = True
     return session
 
 
@@ -51,11 +51,12 @@ class Server:
 
     Kafka is on localhost:9092: the broker that answers there, or one with its data in ./andiron-data. With `fresh` it is a new one on
     free ports, whose topics, schemas and tables are deleted at the end. Spark reaches that broker under the `aliases`, such as
-    "kafka:29092", too.
+    "kafka:29092", too. A local catalog takes the place of each Iceberg catalog in `local_catalogs`, given as "NAME" or "NAME=FOLDER".
     """
 
-    def __init__(self, *, fresh: bool = False, aliases: Iterable[str] = ()) -> None:
+    def __init__(self, *, fresh: bool = False, aliases: Iterable[str] = (), local_catalogs: Iterable[str] = ()) -> None:
         options = [f"--alias={alias}" for alias in aliases] + (["--fresh"] if fresh else [])
+        options += [f"--local-catalog={catalog}" for catalog in local_catalogs]
         # In a session of its own, so that an interrupt of a cell does not reach it.
         self._process = subprocess.Popen([find_binary(), "run", "--attached", *options], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                          encoding="utf-8", env={**os.environ, "PYSPARK_PYTHON": sys.executable}, start_new_session=True)
@@ -79,7 +80,7 @@ class Server:
         return self._process.poll() is None
 
     def spark(self) -> SparkSession:
-        """Makes this server the local Spark of the process, and returns its session."""
+        """Makes this server the local Spark of the process, and returns its session. The first call is the launch."""
         self._replaced = self._replaced or {name: os.environ.get(name) for name in self._variables}
         os.environ.update(self._variables)
         andiron_run.install()
@@ -90,6 +91,9 @@ class Server:
         SUBMITTED.clear()
         SUBMITTED.update(json.loads(self._variables["ANDIRON_RUN_CONF"]))
         self._session = local_session()
+        # The launch gets another port if a client has used the first.
+        self._variables = {name: os.environ[name] for name in self._variables}
+        self.spark_remote = self._variables["SPARK_REMOTE"]
         return self._session
 
     def stop(self) -> None:

@@ -69,6 +69,9 @@ class SparkFiles:
 
     @classmethod
     def _fetch(cls, path: str, recursive: bool = False) -> str:
+        from andiron_run.launch import directory
+
+        path = path if urllib.parse.urlparse(path).scheme else os.path.join(directory(), path)
         url = urllib.parse.urlparse(path)
         target = cls.get(os.path.basename(url.path.rstrip("/")))
         if url.scheme in ("http", "https", "ftp"):
@@ -126,7 +129,7 @@ class SparkContext:
         self._options = options_of(session)
         self._jvm, self._hadoop = jvm.jvm(), jvm.HadoopConfiguration.of(session, self._options)
         self._gateway = jvm.Java("_gateway", jvm=self._jvm, proc=None, shutdown=lambda: None, close=lambda: None)
-        self.startTime = int(time.time() * 1000)
+        self.startTime = int(self._options.get("spark.app.startTime") or time.time() * 1000)
         self.environment: dict[str, str] = {}
         self.pythonVer = f"{sys.version_info[0]}.{sys.version_info[1]}"
         SparkContext._active_spark_context = self

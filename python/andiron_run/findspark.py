@@ -2,6 +2,7 @@
 from __future__ import annotations
 
 import importlib.util
+import os
 from typing import Any
 
 
@@ -14,7 +15,9 @@ def find() -> str | None:
 
 def init(spark_home: str | None = None, python_path: str | None = None, edit_rc: bool = False,
          edit_profile: bool = False) -> None:
-    """Does nothing."""
+    """Names the installation whose `conf` folder counts."""
+    if spark_home:
+        os.environ["SPARK_HOME"] = str(spark_home)
 
 
 def add_jars(jars: Any) -> None:

@@ -11,6 +11,7 @@ from typing import Any
 
 from pyspark.errors import IllegalArgumentException
 
+from andiron_run import launch
 from andiron_run.errors import refused
 from andiron_run.hadoop_path import URI, JavaError, Path, alternatives, name_pattern, normalized
 from andiron_run.jvm import Java, Object, unavailable
@@ -31,7 +32,7 @@ def local(path: Path) -> str:
         raise TypeError(f"Hadoop's FileSystem takes a Path, not a {type(path).__name__}")
     if path.scheme not in (None, "file") or path.authority:
         raise IllegalArgumentException(f"Wrong FS: {path}, expected: file:///")
-    return normalized(os.path.join(os.getcwd(), path.path)).rstrip("/") or "/"
+    return normalized(os.path.join(launch.directory(), path.path)).rstrip("/") or "/"
 
 
 def checksum_of(name: str) -> str:
@@ -173,7 +174,7 @@ class FileSystem(Object):
         return URI("file:///")
 
     def getWorkingDirectory(self) -> Path:
-        return ROOT.with_path(os.getcwd())
+        return ROOT.with_path(launch.directory())
 
     def makeQualified(self, path: Path) -> Path:
         return ROOT.with_path(local(path))

@@ -5,12 +5,14 @@ import json
 import os
 import re
 import sys
+import time
 import warnings
 from typing import Any
 
+from pyspark.errors import PySparkException
 from pyspark.sql.connect import session as connect
 
-from andiron_run import INHERITED, instantiated, warehouse
+from andiron_run import instantiated, launch, launcher, warehouse
 from andiron_run.context import SparkContext, default_parallelism
 
 # The settings of the command line.
@@ -19,17 +21,16 @@ SUBMITTED: dict[str, str] = json.loads(os.environ.get("ANDIRON_RUN_CONF", "{}"))
 PARALLELISM = "spark.andiron.defaultParallelism"
 # The addresses for which a job gets the sessions of its run. Other sessions would outlive it.
 OWN_SERVER = re.compile(r"local|sc://(localhost|127\.0\.0\.1|\[::1])\b")
-# Settings of a JVM, its cluster or its jars; the server has no use for them.
-LOCAL = ("spark.remote", "spark.master", "spark.jars", "spark.submit.", "spark.driver.", "spark.executor.", "spark.cores.",
-         "spark.sql.catalogImplementation")
+# Settings of a JVM, its cluster or its jars. Our engine keeps them as plain values, and another server may refuse them.
+LOCAL = ("spark.master", "spark.jars", "spark.submit.", "spark.driver.", "spark.executor.", "spark.cores.", "spark.sql.catalogImplementation")
+# Reading it makes RESET return to the present settings; see crates/spark/service/connect/src/config.rs.
+KEEP_FOR_RESET = "spark.andiron.keepForReset"
+TIME_ZONE = "spark.sql.session.timeZone"
+PYTHON_PATH = "spark.executorEnv.PYTHONPATH"
 
 
 class Builder(connect.SparkSession.Builder):
     """Takes what a builder of a local session takes, and finds the server by itself."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self._options.update(SUBMITTED)
 
     def config(self, key: str | None = None, value: Any = None, conf: Any = None, *, map: dict[str, Any] | None = None
                ) -> Builder:
@@ -48,37 +49,107 @@ class Builder(connect.SparkSession.Builder):
         return self.config("spark.remote", url or location)
 
     def enableHiveSupport(self) -> Builder:
-        """Changes nothing: tables are kept as they are without Hive."""
-        return self
+        """Tables are kept as they are without Hive."""
+        return self.config("spark.sql.catalogImplementation", "hive")
 
     def create(self) -> Any:
-        asked = self._options.get("spark.remote", "local")
-        if "ANDIRON_JOB" in os.environ and (self._channel_builder or not (OWN_SERVER.match(asked) or asked == os.environ["SPARK_REMOTE"])):
+        asked = {**SUBMITTED, **self._options}.get("spark.remote", "local")
+        is_given = asked == os.environ.get("SPARK_REMOTE")
+        if "ANDIRON_JOB" in os.environ and (self._channel_builder or not (OWN_SERVER.match(asked) or is_given)):
             raise ValueError("a job runs in the Spark of its node; remove the address of another server from the script")
-        if self._channel_builder is None and (asked.startswith("local") or "ANDIRON_JOB" in os.environ):
-            self._options["spark.remote"] = os.environ["SPARK_REMOTE"]
+        if self._channel_builder is None:
+            if asked.startswith("local") or is_given or "ANDIRON_JOB" in os.environ:
+                passed = {key: value for key, value in self._options.items() if key.startswith("spark.") and value is not None}
+                launch.ensure(passed, SUBMITTED)
+                asked = os.environ["SPARK_REMOTE"]
+            self._options["spark.remote"] = asked
         return super().create()
 
     def _apply_options(self, session: Any) -> None:
-        is_new, is_of_context = "_options" not in vars(session), vars(session).pop("_is_of_context", False)
-        # What the session was made with; its context tells it.
-        session.__dict__.setdefault("_options", dict(self._options))
         instantiated.note(session)
+        if "_options" not in vars(session):
+            begin(session, self._options)
+            return
+
+        # The session was made for a context or by `andiron.start()`, so on Spark this builder would have made it.
+        is_first = vars(session).pop("_is_of_context", False)
+        directory = self._options.get(warehouse.KEY)
+        is_other_directory = directory not in (None, options_of(session).get(warehouse.KEY))
+        if vars(session).pop("_is_of_start", False):
+            is_first = True
+            options_of(session).update(self._options)
+            session.conf.set(PARALLELISM, default_parallelism(options_of(session)))
         share_environment(session)
-        if is_new and is_own(session):
-            session.conf.set(PARALLELISM, default_parallelism(self._options))
-        for key, value in self._options.items():
-            if key.startswith(LOCAL) or value is None or key == warehouse.KEY and is_own(session):
+        set_all(session, self._options)
+        if is_own(session) and is_other_directory:
+            warehouse.apply(session, directory, is_first)
+        if is_own(session) and is_first:
+            session.conf.get(KEEP_FOR_RESET, None)
+
+
+def begin(session: Any, of_builder: dict[str, str]) -> None:
+    """Gives a new session the settings of the launch, and over them those of its builder."""
+    remote = os.environ.get("SPARK_REMOTE", "")
+    launched = launch.current() if of_builder.get("spark.remote", remote) == remote else None
+    # What the session was made with; its context tells it.
+    options = session._options = {**(launched.jvm.settings if launched else SUBMITTED), **of_builder}
+    if is_own(session):
+        options.update({**of_driver(remote), **options})
+        session.conf.set(PARALLELISM, default_parallelism(options))
+        for name, value in launched.worker_variables.items() if launched else ():
+            session.conf.set(f"spark.executorEnv.{name}", value)
+    share_environment(session)
+    set_all(session, options)
+    if launched:
+        set_default_zone(session, launched.jvm)
+    if is_own(session):
+        warehouse.apply(session, options.get(warehouse.KEY), True)
+        add_files(session, options)
+        session.conf.get(KEEP_FOR_RESET, None)
+
+
+def of_driver(remote: str) -> dict[str, str]:
+    """The settings that a context of Spark gives itself."""
+    now_ms, port = int(time.time() * 1000), re.search(r":(\d+)", remote)
+    return {"spark.master": "local[*]", "spark.app.id": f"local-{now_ms}", "spark.app.startTime": str(now_ms), "spark.executor.id": "driver",
+            "spark.driver.host": "localhost", "spark.driver.port": port[1] if port else "15002", "spark.submit.deployMode": "client"}
+
+
+def set_all(session: Any, options: dict[str, str]) -> None:
+    skipped = (warehouse.KEY, PYTHON_PATH) if is_own(session) else LOCAL
+    for key, value in options.items():
+        if value is None or key.startswith(("spark.remote", *skipped)):
+            continue
+        try:
+            session.conf.set(key, value)
+        except Exception as error:
+            # A static setting may already have this value.
+            if session.conf.isModifiable(key) or session.conf.get(key) != str(value):
+                warnings.warn(str(error), stacklevel=3)
+
+
+def set_default_zone(session: Any, jvm: launcher.Jvm) -> None:
+    """The JVM's zone is the session's, unless a setting names one. An engine that has started with it needs no setting."""
+    if jvm.zone is None or session.conf.get(TIME_ZONE, None) is not None or session.conf.get(TIME_ZONE) == jvm.zone:
+        return
+    try:
+        session.conf.set(TIME_ZONE, launcher.zone_id(jvm.zone) or launcher.system_offset(jvm.variables))
+    except PySparkException:
+        session.conf.set(TIME_ZONE, launcher.system_offset(jvm.variables))
+
+
+def add_files(session: Any, options: dict[str, str]) -> None:
+    """The command has seen to its own files and archives."""
+    for key in ("spark.files", "spark.submit.pyFiles", "spark.archives"):
+        done = [] if key == "spark.submit.pyFiles" else SUBMITTED.get(key, "").split(",")
+        for path in [path for path in (options.get(key) or "").split(",") if path and path not in done]:
+            if key == "spark.archives":
+                launcher.warn(f"{key} is not supported outside `andiron submit`, so {path} is not unpacked")
                 continue
             try:
-                session.conf.set(key, value)
-            except Exception as error:
-                # A static setting may already have this value.
-                if session.conf.isModifiable(key) or session.conf.get(key) != str(value):
-                    warnings.warn(str(error), stacklevel=2)
-        directory, *earlier = (options.get(warehouse.KEY) for options in (self._options, options_of(session), SUBMITTED))
-        if is_own(session) and (is_new or directory not in (None, *earlier)):
-            warehouse.apply(session, directory, is_new or is_of_context)
+                (session.sparkContext.addFile if key == "spark.files" else session.sparkContext.addPyFile)(path)
+            except OSError as error:
+                launcher.warn(f"{path} of {key} is left out: {error}")
 
 
 def options_of(session: Any) -> dict[str, str]:
@@ -93,12 +164,10 @@ def is_own(session: Any) -> bool:
 
 
 def share_environment(session: Any) -> None:
-    """Gives Python functions the program's modules and the variables that it has set, as the workers of a local Spark have them."""
-    if not is_own(session):
-        return
-    changed = {name: value for name, value in os.environ.items() if INHERITED.get(name) != value and not name.startswith("SPARK_")}
-    for name, value in {**changed, "PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path))}.items():
-        session.conf.set(f"spark.executorEnv.{name}", value)
+    """Gives Python functions the program's modules, as the workers of a local Spark have them."""
+    if is_own(session):
+        entries = [options_of(session).get(PYTHON_PATH), *map(os.path.abspath, sys.path)]
+        session.conf.set(PYTHON_PATH, os.pathsep.join(filter(None, entries)))
 
 
 def adapt() -> None:

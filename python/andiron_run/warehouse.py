@@ -9,16 +9,16 @@ from typing import Any
 
 from pyspark.errors import PySparkException
 
+from andiron_run import launch
+
 KEY = "spark.sql.warehouse.dir"
 OF_BUILDER = "spark.andiron.builder.warehouse.dir"
-# For each server, the warehouse of the first session. Spark starts its JVM with that, so it is the default of later sessions.
-FIRST: dict[str, str | None] = {}
 
 
 def qualified(directory: str) -> str:
     """The directory as Spark shows it: a local one is absolute and has the scheme `file:`."""
     path = re.sub(r"^file:(//[^/]*(?=/))?", "", directory)
-    return directory if re.match(r"\w+:/", path) else "file:" + os.path.abspath(path)
+    return directory if re.match(r"\w+:/", path) else "file:" + os.path.normpath(os.path.join(launch.directory(), path))
 
 
 def obstacle(session: Any, url: str) -> str | None:
@@ -38,9 +38,6 @@ def obstacle(session: Any, url: str) -> str | None:
 def apply(session: Any, directory: str | None, is_new: bool) -> None:
     """Gives a new session its warehouse. Warns if that cannot be used, or if a running session has another."""
     url = qualified(directory) if directory else None
-    if is_new:
-        first = FIRST.setdefault(os.environ["SPARK_REMOTE"], url)
-        url = url or first
     if url is None or url == qualified(session.conf.get(KEY)) and not is_new:
         return
 

@@ -2,6 +2,8 @@
 //! script learns it from SPARK_REMOTE. Workers use the Python that runs the script.
 
 mod kafka;
+#[cfg(feature = "spark")]
+mod launches;
 mod options;
 mod python;
 mod script;
@@ -11,6 +13,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::ExitCode;
 
+use andiron_protocol::{KafkaUuid as _, Uuid};
 use andiron_server::{SPARK_CONNECT_TOKEN, Token};
 use anyhow::Context as _;
 use tempfile::TempDir;
@@ -33,13 +36,29 @@ struct Script {
     _bridge: TempDir,
 }
 
+/// The ports of Spark, which only this machine can reach.
+struct Ports {
+    spark_connect: TcpListener,
+    /// Where a program asks for its engine.
+    launches: TcpListener,
+    /// The secret that such a request needs.
+    key: String,
+}
+
+impl Ports {
+    fn bind() -> std::io::Result<Self> {
+        let bind = || TcpListener::bind(("127.0.0.1", 0));
+        Ok(Self { spark_connect: bind()?, launches: bind()?, key: Uuid::random().to_kafka() })
+    }
+}
+
 impl Run {
     /// Runs the script to its end and takes over its exit code.
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         if !self.attached && !self.module {
             script::check(self.script())?;
         }
-        let mut settings = self.spark.settings(self.script(), self.name.as_deref())?;
+        let mut settings = self.settings()?;
         self.spark.warn_of_archives(&settings);
         let token =
             Token::configured(settings.remove(SPARK_CONNECT_TOKEN).as_deref())?.filter(|_| self.remote.is_none());
@@ -52,9 +71,10 @@ impl Run {
 
         let runtime = andiron_server::runtime()?;
         runtime.block_on(async {
-            let listener = self.remote.is_none().then(|| TcpListener::bind(("127.0.0.1", 0)));
-            let listener = listener.transpose().context("cannot listen for Spark Connect")?;
-            let port = listener.as_ref().map(TcpListener::local_addr).transpose()?.map(|address| address.port());
+            let ports =
+                self.remote.is_none().then(Ports::bind).transpose().context("cannot listen for Spark Connect")?;
+            let address = ports.as_ref().map(|ports| ports.spark_connect.local_addr()).transpose()?;
+            let port = address.map(|address| address.port());
             let kafka = match folder {
                 Some(folder) => Kafka::fresh(&folder.join("log"), port)?,
                 None => Kafka::start(port).await,
@@ -62,11 +82,13 @@ impl Run {
 
             settings.extend(self.aliases_of(&kafka.bootstrap).map(|aliases| (ALIASES.to_owned(), aliases)));
             let remote = self.remote.clone().unwrap_or_else(|| format!("sc://localhost:{}", port.unwrap_or(0)));
+            let remote = token.as_ref().map_or_else(|| remote.clone(), |token| token.add_to_url(&remote));
             let mut variables = Variables::from([
                 ("ANDIRON_BOOTSTRAP_SERVERS", kafka.bootstrap.clone()),
                 ("ANDIRON_SCHEMA_REGISTRY_URL", kafka.registry.clone()),
                 ("ANDIRON_RUN_CONF", serde_json::to_string(&settings)?),
-                ("SPARK_REMOTE", token.as_ref().map_or_else(|| remote.clone(), |token| token.add_to_url(&remote))),
+                ("ANDIRON_RUN_LAUNCH", self.launch(ports.as_ref(), &remote)?),
+                ("SPARK_REMOTE", remote),
             ]);
             variables.extend(self.remote.is_some().then(|| ("ANDIRON_RUN_REMOTE", "1".to_owned())));
 
@@ -75,13 +97,27 @@ impl Run {
                 let ended = finish(script.command.envs(&variables)).await;
                 ended.with_context(|| format!("cannot run {}", script.command.as_std().get_program().display()))
             };
-            let ended = match listener {
-                Some(listener) => beside_spark(listener, remote, token, folder, &kafka, program).await,
+            let ended = match ports {
+                Some(ports) => beside_spark(ports, token, folder, &self.local_catalogs, &kafka, program).await,
                 None => program.await,
             };
             kafka.stop().await;
             ended
         })
+    }
+
+    /// What `python/andiron_run/launch.py` needs to know besides the settings, as JSON.
+    fn launch(&self, ports: Option<&Ports>, remote: &str) -> std::io::Result<String> {
+        let address = ports.map(|ports| ports.launches.local_addr()).transpose()?;
+        let launch = serde_json::json!({
+            "port": address.map(|address| address.port()),
+            "key": ports.map(|ports| &ports.key),
+            "remote": remote,
+            "directory": std::env::current_dir().unwrap_or_default().to_string_lossy(),
+            "name": self.script().file_name().map(|name| name.to_string_lossy()),
+            "skips_defaults": self.spark.skips_defaults(),
+        });
+        Ok(launch.to_string())
     }
 
     fn python(&self) -> anyhow::Result<Script> {
@@ -101,13 +137,13 @@ impl Run {
     }
 }
 
-/// Runs the program with a Spark Connect server that only this machine can reach. The warehouse is in `folder`, if there is one.
+/// Runs the program with the engines that it launches. The warehouse is in `folder`, if there is one.
 #[cfg(feature = "spark")]
 async fn beside_spark(
-    listener: TcpListener,
-    remote: String,
+    ports: Ports,
     token: Option<Token>,
     folder: Option<&Path>,
+    local_catalogs: &[(String, String)],
     kafka: &Kafka,
     program: impl Future<Output = anyhow::Result<ExitCode>>,
 ) -> anyhow::Result<ExitCode> {
@@ -120,20 +156,18 @@ async fn beside_spark(
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
         options.settings.insert("spark.andiron.freshSinceMs".to_owned(), now.as_millis().to_string());
     }
-    let protection = andiron_server::Protection::for_script(token);
-    let spark = andiron_server::EngineProcess::listen(vec![listener], &options, remote, protection)
-        .context("cannot start Spark Connect")?;
-    let ended = program.await;
-    spark.shutdown().await;
-    ended
+    for (name, folder) in local_catalogs {
+        options.settings.insert(format!("{}{name}", andiron_server::LOCAL_CATALOG_PREFIX), folder.clone());
+    }
+    launches::serve(ports, options, token, program).await.context("cannot start Spark Connect")?
 }
 
 #[cfg(not(feature = "spark"))]
 async fn beside_spark(
-    _: TcpListener,
-    _: String,
+    _: Ports,
     _: Option<Token>,
     _: Option<&Path>,
+    _: &[(String, String)],
     _: &Kafka,
     _: impl Future,
 ) -> anyhow::Result<ExitCode> {

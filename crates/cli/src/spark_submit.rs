@@ -16,6 +16,15 @@ pub(crate) struct SparkOptions {
     /// File with settings of Spark, a name and a value on each line
     #[arg(long, value_name = "FILE")]
     properties_file: Option<PathBuf>,
+    /// Further file with settings, over which that of --properties-file prevails
+    #[arg(long, value_name = "FILE")]
+    extra_properties_file: Vec<PathBuf>,
+    /// Have `andiron run` read spark-defaults.conf although --properties-file is given
+    #[arg(long)]
+    load_spark_defaults: bool,
+    /// Options of Java, of which a script takes the properties such as -Duser.timezone and -Dspark.*
+    #[arg(long, value_name = "OPTIONS", allow_hyphen_values = true)]
+    driver_java_options: Option<String>,
     /// Python files, zips or eggs that the script imports
     #[arg(long, value_name = "FILES", value_delimiter = ',')]
     pub(crate) py_files: Vec<PathBuf>,
@@ -50,9 +59,6 @@ pub(crate) struct SparkOptions {
     /// Cores of the driver
     #[arg(long, value_name = "NUMBER", help_heading = PASSED_OVER)]
     driver_cores: Option<String>,
-    /// Options of the driver's JVM
-    #[arg(long, value_name = "OPTIONS", allow_hyphen_values = true, help_heading = PASSED_OVER)]
-    driver_java_options: Option<String>,
     /// Library path of the driver's JVM
     #[arg(long, value_name = "PATH", help_heading = PASSED_OVER)]
     driver_library_path: Option<String>,
@@ -77,6 +83,8 @@ pub(crate) struct SparkOptions {
 }
 
 const PASSED_OVER: &str = "Options of spark-submit that change nothing here";
+
+const JAVA_OPTIONS: &str = "spark.driver.extraJavaOptions";
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum DeployMode {
@@ -115,16 +123,28 @@ impl SparkOptions {
         }
     }
 
-    /// The settings of Spark; an option of its own goes before `--conf`, and that before the file.
-    pub(crate) fn settings(&self, script: &Path, name: Option<&str>) -> anyhow::Result<BTreeMap<String, String>> {
-        let mut settings = BTreeMap::new();
-        if let Some(script) = script.file_name() {
-            settings.insert("spark.app.name".to_owned(), script.to_string_lossy().into_owned());
+    /// Whether a file takes the place of spark-defaults.conf.
+    pub(crate) fn skips_defaults(&self) -> bool {
+        self.properties_file.is_some() && !self.load_spark_defaults
+    }
+
+    /// A job does not store a `--driver-java-options` that changes nothing, since it may spell out a password.
+    #[cfg(feature = "spark")]
+    pub(crate) fn leave_out_unread_java_options(&self, settings: &mut BTreeMap<String, String>) {
+        let is_read = |options: &str| ["-Duser.", "-Dspark.", "-Daws.region"].iter().any(|it| options.contains(it));
+        if self.driver_java_options.as_deref().is_some_and(|options| !is_read(options)) {
+            settings.remove(JAVA_OPTIONS);
         }
-        if let Some(file) = &self.properties_file {
-            let bytes = std::fs::read(file).with_context(|| format!("--properties-file {}", file.display()))?;
+    }
+
+    /// The settings of Spark; an option of its own goes before `--conf`, and that before the files.
+    pub(crate) fn settings(&self, name: Option<&str>) -> anyhow::Result<BTreeMap<String, String>> {
+        let mut settings = BTreeMap::new();
+        let extra = self.extra_properties_file.iter().map(|file| ("--extra-properties-file", file));
+        for (option, file) in extra.chain(self.properties_file.iter().map(|file| ("--properties-file", file))) {
+            let bytes = std::fs::read(file).with_context(|| format!("{option} {}", file.display()))?;
             let given = parse_properties(&bytes);
-            let given = given.map_err(|why| anyhow::anyhow!("--properties-file {}: {}", file.display(), why.text()))?;
+            let given = given.map_err(|why| anyhow::anyhow!("{option} {}: {}", file.display(), why.text()))?;
             settings.extend(given.into_iter().map(|(key, value)| (key, value.trim().to_owned())));
         }
         for pair in &self.conf {
@@ -136,6 +156,15 @@ impl SparkOptions {
             ("spark.master", &self.master),
             ("spark.files", &self.files),
             ("spark.jars.packages", &self.packages),
+            ("spark.jars", &self.jars),
+            ("spark.jars.excludes", &self.exclude_packages),
+            ("spark.driver.memory", &self.driver_memory),
+            ("spark.driver.cores", &self.driver_cores),
+            ("spark.driver.extraClassPath", &self.driver_class_path),
+            ("spark.driver.extraLibraryPath", &self.driver_library_path),
+            (JAVA_OPTIONS, &self.driver_java_options),
+            ("spark.executor.memory", &self.executor_memory),
+            ("spark.executor.cores", &self.executor_cores),
         ];
         settings.extend(own.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value.clone()?))));
         Ok(settings)

@@ -61,7 +61,8 @@ impl Submit {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         let (file, arguments) = self.words.split_first().context("no program is given")?;
         let file = Path::new(file);
-        let mut settings = self.spark.settings(file, Some(&self.name))?;
+        let mut settings = self.spark.settings(Some(&self.name))?;
+        self.spark.leave_out_unread_java_options(&mut settings);
         settings.extend(self.python_memory.clone().map(|size| (options::PYTHON_MEMORY.to_owned(), size)));
         let spark_files = settings.remove("spark.files").unwrap_or_default();
 

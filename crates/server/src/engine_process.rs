@@ -55,19 +55,27 @@ pub fn set_engine_log(log: EngineLog) {
     LOG.send_replace(log);
 }
 
+/// The working directory and the whole environment that a program gives its engine.
+pub struct Launch {
+    pub directory: PathBuf,
+    pub variables: Vec<(OsString, OsString)>,
+}
+
 /// How Spark Connect is protected.
 pub struct Protection {
     pub(crate) tokens: Option<Tokens>,
     pub(crate) tls: Option<PortTls>,
     /// The environment variables that the engine process does not inherit.
     pub(crate) withheld_variables: Vec<OsString>,
+    /// With it, the engine process inherits neither the directory nor any variable.
+    pub(crate) launch: Option<Launch>,
 }
 
 impl Protection {
-    /// For the server of one script, which shares its environment.
-    pub fn for_script(token: Option<Token>) -> Protection {
+    /// For the server of one script.
+    pub fn for_script(token: Option<Token>, launch: Option<Launch>) -> Protection {
         let tokens = token.map(|Token(server)| Tokens { server, named: BTreeMap::new() });
-        Protection { tokens, tls: None, withheld_variables: Vec::new() }
+        Protection { tokens, tls: None, withheld_variables: Vec::new(), launch }
     }
 }
 
@@ -110,7 +118,8 @@ impl EngineProcess {
         connect_url: String,
         protection: Protection,
     ) -> io::Result<Self> {
-        andiron_engine::make_entries_private(&options.warehouse_dir);
+        let directory = protection.launch.as_ref().map(|launch| launch.directory.clone()).unwrap_or_default();
+        andiron_engine::make_entries_private(&directory.join(&options.warehouse_dir));
         let mut options = options.clone();
         let warehouse = crate::iceberg::warehouse_below(&options.warehouse_dir);
         options.settings.entry(andiron_engine::settings::ICEBERG_WAREHOUSE.key.to_owned()).or_insert(warehouse);
@@ -124,7 +133,7 @@ impl EngineProcess {
         mut connect_url: String,
         protection: Protection,
     ) -> io::Result<Self> {
-        let Protection { tokens, tls, withheld_variables } = protection;
+        let Protection { tokens, tls, withheld_variables, launch } = protection;
         let (accepted, connections) = mpsc::channel(1);
         let mut accepting = JoinSet::new();
         let metrics = QueryMetrics::new(&cluster);
@@ -172,9 +181,14 @@ impl EngineProcess {
         let of_worker = || Arc::new(NodeSecrets::new(None, &withheld_variables));
         let secrets = jobs.as_ref().map_or_else(of_worker, |jobs| Arc::clone(&jobs.secrets));
         let supervise =
-            Supervisor { start, withheld_variables, metrics: metrics.clone(), workers, jobs, secrets, connections }
+            Supervisor { start, withheld_variables, launch, metrics: metrics.clone(), workers, jobs, secrets, connections }
                 .run(stopped);
         Ok(Self { accepting, stop, supervising: tokio::spawn(supervise), metrics, local })
+    }
+
+    /// False until the first client has sent something.
+    pub fn is_running(&self) -> bool {
+        self.metrics.is_engine_running()
     }
 
     /// The metrics of the streaming queries.

@@ -30,10 +30,12 @@ pub use andiron_broker::{Level, Loggers, ROOT_LOGGER};
 pub use andiron_console::without_formula;
 #[cfg(feature = "spark")]
 pub use andiron_engine::EngineOptions;
+#[cfg(feature = "spark")]
+pub use andiron_iceberg_metadata::catalogs::LOCAL_CATALOG_PREFIX;
 pub use andiron_network::now_ms;
 #[cfg(feature = "spark")]
 pub use engine_process::{
-    ENGINE_COMMAND, EngineLog, EngineProcess, Protection, QueryMetrics, run_engine, set_engine_log,
+    ENGINE_COMMAND, EngineLog, EngineProcess, Launch, Protection, QueryMetrics, run_engine, set_engine_log,
 };
 pub use error::StartError;
 pub use instance::{Instance, Starter};

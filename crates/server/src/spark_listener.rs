@@ -181,7 +181,7 @@ fn protection(config: &BrokerConfig) -> Result<Protection, StartError> {
 
     let tokens = tokens::configured(config)?;
     let withheld_variables = environment::secret_variables(config, tokens.as_ref());
-    Ok(Protection { tokens, tls: tls.transpose()?, withheld_variables })
+    Ok(Protection { tokens, tls: tls.transpose()?, withheld_variables, launch: None })
 }
 
 const ONLY_TOKEN: &str = "clients of Spark Connect authenticate with spark.connect.authenticate.token";

@@ -1,5 +1,6 @@
 //! The options of `andiron run`.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;
 
@@ -32,6 +33,10 @@ pub(crate) struct Run {
     /// Address in `kafka.bootstrap.servers` that stands for the local broker, such as kafka:29092 of a compose file
     #[arg(long = "alias", value_name = "HOST:PORT", value_delimiter = ',', value_parser = address, conflicts_with = "remote")]
     aliases: Vec<String>,
+    /// Iceberg catalog of the script, such as one of Hive or Nessie, that a local one replaces. Its tables are in FOLDER, or else
+    /// in the warehouse
+    #[arg(long = "local-catalog", value_name = "NAME[=FOLDER]", value_parser = local_catalog, conflicts_with = "remote")]
+    pub(super) local_catalogs: Vec<(String, String)>,
     /// For the Python package: run no script, print its variables as a line of JSON, and end when standard input ends
     #[arg(long, hide = true, conflicts_with = "words")]
     pub(super) attached: bool,
@@ -55,7 +60,30 @@ fn address(text: &str) -> Result<String, &'static str> {
         .ok_or("expected HOST:PORT, such as kafka:29092")
 }
 
+/// The name and the absolute folder, which is empty if none is given.
+fn local_catalog(text: &str) -> Result<(String, String), String> {
+    let (name, folder) = text.split_once('=').map_or((text, None), |(name, folder)| (name, Some(folder)));
+    if name.is_empty() || name.contains(['.', '/', ',']) || folder.is_some_and(|folder| folder.contains("://")) {
+        return Err("expected the NAME of spark.sql.catalog.NAME, and perhaps a local folder after `=`".to_owned());
+    }
+    let folder = folder.map(std::path::absolute).transpose().map_err(|error| error.to_string())?;
+    Ok((name.to_owned(), folder.unwrap_or_default().display().to_string()))
+}
+
 impl Run {
+    /// The settings of the command line. Its files stay the same if the script changes its directory.
+    pub(super) fn settings(&self) -> anyhow::Result<BTreeMap<String, String>> {
+        let mut settings = self.spark.settings(self.name.as_deref())?;
+        if let Some(files) = settings.get_mut("spark.files") {
+            let absolute = |file: &str| match std::path::absolute(file) {
+                Ok(path) if !file.contains(':') => path.display().to_string(),
+                _ => file.to_owned(),
+            };
+            *files = Vec::from_iter(files.split(',').map(absolute)).join(",");
+        }
+        Ok(settings)
+    }
+
     /// The value of the setting that makes the aliases stand for the broker at `bootstrap`; none without aliases.
     pub(super) fn aliases_of(&self, bootstrap: &str) -> Option<String> {
         let usual = ["localhost:9092", "127.0.0.1:9092"].into_iter().filter(|_| self.fresh);
@@ -95,7 +123,7 @@ mod tests {
         let run = parse("--master local[2] -c a.b=c=d --conf spark.app.name=x job.py --conf mine -- --name y").unwrap();
         assert_eq!(run.script(), Path::new("job.py"));
         assert_eq!(run.arguments(), ["--conf", "mine", "--", "--name", "y"]);
-        let settings: Vec<(String, String)> = run.spark.settings(run.script(), None).unwrap().into_iter().collect();
+        let settings: Vec<(String, String)> = run.settings().unwrap().into_iter().collect();
         let expected = [("a.b", "c=d"), ("spark.app.name", "x"), ("spark.master", "local[2]")];
         assert_eq!(settings, expected.map(|(key, value)| (key.to_owned(), value.to_owned())));
     }
@@ -109,8 +137,7 @@ mod tests {
 
     #[test]
     fn a_setting_without_a_value_is_refused() {
-        let error =
-            parse("--conf spark.x job.py").unwrap().spark.settings(Path::new(""), None).unwrap_err().to_string();
+        let error = parse("--conf spark.x job.py").unwrap().settings().unwrap_err().to_string();
         assert_eq!(error, "--conf spark.x: expected KEY=VALUE");
     }
 }

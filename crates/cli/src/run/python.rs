@@ -40,6 +40,8 @@ pub(crate) const BRIDGE: &[(&str, &str)] = &[
     ("andiron_run/instantiated.py", include_str!("../../../../python/andiron_run/instantiated.py")),
     ("andiron_run/jvm.py", include_str!("../../../../python/andiron_run/jvm.py")),
     ("andiron_run/jvm_sql.py", include_str!("../../../../python/andiron_run/jvm_sql.py")),
+    ("andiron_run/launch.py", include_str!("../../../../python/andiron_run/launch.py")),
+    ("andiron_run/launcher.py", include_str!("../../../../python/andiron_run/launcher.py")),
     ("andiron_run/lines.py", include_str!("../../../../python/andiron_run/lines.py")),
     ("andiron_run/listeners.py", include_str!("../../../../python/andiron_run/listeners.py")),
     ("andiron_run/literals.py", include_str!("../../../../python/andiron_run/literals.py")),

@@ -206,10 +206,16 @@ fn variables(run: &Run, script: &Script) -> anyhow::Result<BTreeMap<String, Stri
     let client = run.client_properties(&Options::default())?;
     let servers = client.into_iter().find(|(name, _)| name == "bootstrap.servers").map(|(_, servers)| servers);
     let registry = run.shared.options.engine.options().table_options.get("schema.registry.url").cloned();
+    // What `python/andiron_run/launch.py` needs to know of an engine that the script does not start.
+    let launch = serde_json::json!({
+        "directory": std::env::current_dir().unwrap_or_default().to_string_lossy(),
+        "warehouse": run.shared.options.engine.options().warehouse_dir.to_string_lossy(),
+    });
     let own = [
         ("ANDIRON_BOOTSTRAP_SERVERS", servers),
         ("ANDIRON_JOB", Some(run.id.job.clone())),
         ("ANDIRON_RUN_CONF", Some(serde_json::to_string(&settings)?)),
+        ("ANDIRON_RUN_LAUNCH", Some(launch.to_string())),
         ("ANDIRON_SCHEMA_REGISTRY_URL", registry),
         ("PYTHONPATH", Some(Vec::from_iter(own.chain(inherited)).join(":"))),
         ("PYTHONUNBUFFERED", Some("1".to_owned())),

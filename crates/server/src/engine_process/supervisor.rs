@@ -19,7 +19,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::exit::{ExitWatch, oom_kills};
-use super::{Accepted, ENGINE_COMMAND, LOG, QueryMetrics, channel};
+use super::{Accepted, ENGINE_COMMAND, LOG, Launch, QueryMetrics, channel};
 use crate::jobs::relay::{JobRelay, answer};
 use crate::jobs::secrets::NodeSecrets;
 use crate::limits::{ENGINE_RESTART_MIN, ENGINE_STOP_MAX};
@@ -28,6 +28,7 @@ use crate::limits::{ENGINE_RESTART_MIN, ENGINE_STOP_MAX};
 pub(super) struct Supervisor {
     pub(super) start: Start,
     pub(super) withheld_variables: Vec<OsString>,
+    pub(super) launch: Option<Launch>,
     pub(super) metrics: QueryMetrics,
     pub(super) workers: watch::Sender<Vec<String>>,
     pub(super) jobs: Option<JobRelay>,
@@ -176,14 +177,16 @@ struct Reported {
 }
 
 impl Engine {
-    fn spawn(
-        Supervisor { start, withheld_variables, metrics, jobs, secrets, .. }: &Supervisor,
-    ) -> io::Result<(Self, Commands)> {
+    fn spawn(supervisor: &Supervisor) -> io::Result<(Self, Commands)> {
+        let Supervisor { start, withheld_variables, launch, metrics, jobs, secrets, .. } = supervisor;
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
         let (reports, commands) = UnixStream::from_std(ours)?.into_split();
 
         let mut command = tokio::process::Command::new(super::program()?);
+        if let Some(Launch { directory, variables }) = launch {
+            command.current_dir(directory).env_clear().envs(variables.iter().cloned());
+        }
         for name in withheld_variables {
             command.env_remove(name);
         }

@@ -9,4 +9,4 @@ mod routes;
 pub mod service;
 mod storage;
 
-pub use self::config::{CLASSES, DEFAULT_CATALOG, at_path, is_implicit, named, names};
+pub use self::config::{CLASSES, DEFAULT_CATALOG, LOCAL_CATALOG_PREFIX, at_path, is_implicit, named, names};

@@ -6,6 +6,7 @@ pub mod catalog;
 mod client;
 pub mod durable;
 mod large;
+mod launch;
 mod limits;
 mod listing;
 pub mod local;

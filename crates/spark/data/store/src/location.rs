@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use andiron_values::conf::Conf;
 use andiron_values::{Options, SparkError};
 
+use crate::launch;
 use crate::remote::Remote;
 
 const LOCAL_SCHEME: &str = "file:";
@@ -53,7 +54,9 @@ impl Location {
     /// `file:`.
     fn parse_with(text: &str, conf: &Conf, what: &str, url_path: fn(&str) -> &str) -> Result<Self, SparkError> {
         let Some((scheme, rest)) = foreign_scheme(text) else {
-            return Ok(Self::Local(text.strip_prefix(LOCAL_SCHEME).map_or(text, url_path).into()));
+            let path = Path::new(text.strip_prefix(LOCAL_SCHEME).map_or(text, url_path));
+            launch::check_path(conf, path)?;
+            return Ok(Self::Local(path.to_owned()));
         };
 
         let slashes = if rest.starts_with("//") { "//" } else { "/" };

@@ -27,6 +27,7 @@ use url::{Host, Url};
 use crate::aliases::http::{Aliasing, Signer};
 use crate::client::credentials::{Expiry, Renewing};
 use crate::client::{Client, Connector, Peer, is_secret};
+use crate::launch;
 
 const CLIENTS_MAX: usize = 256;
 
@@ -117,7 +118,7 @@ impl Service {
 
 /// The settings for a bucket, from a session and from the environment.
 pub(crate) fn resolve(service: Service, bucket: &Url, conf: &Conf) -> Result<ClientSettings, SparkError> {
-    let config = service.config(bucket, &Sources { conf, environment: &|name| std::env::var(name).ok() })?;
+    let config = service.config(bucket, &Sources { conf, environment: &|name| launch::variable(conf, name) })?;
     Ok(config.into_iter().map(|(key, value)| (key.to_owned(), value)).collect())
 }
 

@@ -8,6 +8,8 @@ use crate::session::ConnectSession;
 
 /// The key under which `andiron run` reads the names of the functions that draw random values.
 const SEEDED_FUNCTIONS: &str = "spark.andiron.seededFunctions";
+/// Reading this key makes the present settings those to which RESET returns, like those of the context in a local Spark.
+const KEEP_FOR_RESET: &str = "spark.andiron.keepForReset";
 
 type ConfigResult = (Vec<proto::KeyValue>, Vec<String>);
 
@@ -38,6 +40,10 @@ pub(super) fn handle(session: &ConnectSession, operation: OpType) -> Result<Conf
             for wanted in get.pairs {
                 let value = match wanted.key.as_str() {
                     SEEDED_FUNCTIONS => Some(andiron_engine::seeded_functions().join(",")),
+                    KEEP_FOR_RESET => {
+                        conf.start_with(&conf.all());
+                        None
+                    }
                     key => conf.get(key).or(wanted.value),
                 };
                 pair(wanted.key, value);
@@ -59,7 +65,12 @@ pub(super) fn handle(session: &ConnectSession, operation: OpType) -> Result<Conf
         }
         OpType::Unset(unset) => {
             for key in unset.keys {
-                conf.reset(&key)?;
+                // Unlike RESET, this does not return to the settings of a context.
+                Definition::find(&key).map_or(Ok(()), Definition::check_modifiable)?;
+                match session.session.server_settings().remove(&key) {
+                    Some(value) => conf.insert(key.as_str(), value),
+                    None => conf.unset(&key),
+                }
                 pair(key, None);
             }
         }

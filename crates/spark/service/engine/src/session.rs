@@ -15,6 +15,7 @@ use andiron_plan::proto::{MlCommand, MlCommandResult, MlRelation, StorageLevel};
 use andiron_plan::spec::{Command, Plugged, Relation, RelationNode, StructType};
 use andiron_planner::resolved::BatchStream;
 use andiron_python::{UserCode, WorkerSetup};
+use andiron_values::conf::Settings;
 use andiron_values::{SparkError, types};
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
@@ -65,13 +66,19 @@ impl Session {
         let user_code = UserCode::new(job.as_ref().map(|job| job.launcher()).unwrap_or_default());
         let runner = Runner::new(&engine, user_code.clone(), job.clone());
         let resolver = ResolverSession::new(user, id, Arc::clone(engine.shared()), user_code, runner);
-        let mut settings = engine.options().settings.clone();
         if let Some(job) = &job {
-            settings.extend(job.settings().clone());
             resolver.conf().set_job(Arc::clone(job) as _);
         }
-        resolver.conf().start_with(&settings);
-        Self { engine, resolver, queries: QueryManager::default(), models: Models::default(), job }
+        let session = Self { engine, resolver, queries: QueryManager::default(), models: Models::default(), job };
+        session.conf().start_with(&session.server_settings());
+        session
+    }
+
+    /// The settings that it has before its client sets any.
+    pub fn server_settings(&self) -> Settings {
+        let mut settings = self.engine.options().settings.clone();
+        settings.extend(self.job.iter().flat_map(|job| job.settings().clone()));
+        settings
     }
 
     fn cloned_as(&self, id: &str) -> Self {

@@ -124,7 +124,7 @@ impl Catalog {
 
     /// A copy without the remembered relations.
     pub(crate) fn snapshot(&self) -> Self {
-        Self { remembered: RwLock::default(), ..self.clone() }
+        Self { remembered: Arc::default(), ..self.clone() }
     }
 
     /// Whether names mean the same in both.

@@ -15,6 +15,10 @@ use crate::io::FileIo;
 /// The catalog over the server's warehouse, unless a session defines one of this name.
 pub const DEFAULT_CATALOG: &str = "iceberg";
 
+/// Followed by the name of a catalog that `andiron run --local-catalog` replaces. The value is the folder of its tables, or empty for
+/// one beside that of [`DEFAULT_CATALOG`].
+pub const LOCAL_CATALOG_PREFIX: &str = "spark.andiron.iceberg.localCatalog.";
+
 const SESSION_CATALOG: &str = "spark_catalog";
 /// The values of `spark.sql.catalog.NAME` for an Iceberg catalog.
 pub const CLASSES: [&str; 2] =
@@ -71,6 +75,15 @@ pub fn named(conf: &Conf, name: &str) -> Result<Option<Arc<dyn Catalog>>, SparkE
         None => return Ok(None),
     }
 
+    if let Some(folder) = conf.get(&format!("{LOCAL_CATALOG_PREFIX}{name}")) {
+        let beside_default = || Some(format!("{}-{name}", conf.value(ICEBERG_WAREHOUSE)?));
+        let warehouse = Some(folder).filter(|folder| !folder.is_empty()).or_else(beside_default);
+        // The others describe the replaced catalog and its store.
+        properties.retain(|key, _| key.starts_with("table-default.") || key.starts_with("table-override."));
+        properties.insert("type".to_owned(), "hadoop".to_owned());
+        properties.extend(warehouse.map(|warehouse| ("warehouse".to_owned(), warehouse)));
+    }
+
     Ok(Some(match kind(name, &properties)? {
         "rest" => Arc::new(Rest::new(name, conf, properties)?),
         _ => Arc::new(Hadoop::new(name, conf, properties)?),
@@ -101,7 +114,10 @@ fn kind(name: &str, properties: &Properties) -> Result<&'static str, SparkError>
             (format!("the type {kind}"), TYPES.iter().find(|known| known.0.eq_ignore_ascii_case(kind)))
         }
     };
-    let remedy = format!("set `{CATALOG_PREFIX}{name}.type` to hadoop or rest");
+    let remedy = format!(
+        "set `{CATALOG_PREFIX}{name}.type` to hadoop or rest, or put a local catalog in its place with \
+         `andiron run --local-catalog {name}`"
+    );
     match found {
         Some((kind, _, "")) => Ok(kind),
         Some((.., product)) => Err(SparkError::unsupported(format!("Iceberg's {product} catalog ({remedy})"))),

@@ -83,6 +83,10 @@ def begin_task(task: dict[str, Any]) -> None:
     context._resources, context._localProperties = {}, {}
     if task["files"] is not None:
         use_files(task["files"])
+    elif "ANDIRON_JOB_DIRECTORY" in os.environ:
+        # A worker on another node may lack it.
+        with contextlib.suppress(FileNotFoundError):
+            os.chdir(os.environ["ANDIRON_JOB_DIRECTORY"])
     if "ANDIRON_JOB_ARCHIVES" in os.environ:
         use_job_archives(os.environ["ANDIRON_JOB_ARCHIVES"], task["files"])
 

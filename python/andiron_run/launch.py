@@ -1,0 +1,114 @@
+"""The first `getOrCreate()` of a process, at which PySpark starts its JVM. Under `andiron run` the process gets an engine with the
+directory and the environment of that moment; see crates/cli/src/run/launches.rs. A job shares the engine of its node, so it sends
+them as settings; see crates/spark/data/store/src/launch.rs.
+"""
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import socket
+import sys
+from typing import Any, NamedTuple
+
+from andiron_run import INHERITED, launcher
+from andiron_run.launcher import Jvm, Texts
+
+# Has what the command or the node tells the program about its engine, as JSON.
+VARIABLE = "ANDIRON_RUN_LAUNCH"
+STORE_VARIABLES = ("AWS_", "AZURE_", "GOOGLE_")
+
+
+class Launch(NamedTuple):
+    jvm: Jvm
+    # The variables of Python workers that their engine does not have.
+    worker_variables: Texts
+
+
+# By the URL of their server.
+LAUNCHES: dict[str, Launch] = {}
+
+
+def current() -> Launch | None:
+    return LAUNCHES.get(os.environ.get("SPARK_REMOTE", ""))
+
+
+def directory() -> str:
+    """Where Spark finds relative paths. A later `os.chdir` does not move a JVM."""
+    launch = current()
+    return launch.jvm.directory if launch else os.getcwd()
+
+
+def ensure(of_builder: Texts, submitted: Texts) -> None:
+    """Launches unless this process has done so. SPARK_REMOTE then names its engine."""
+    if current() is not None:
+        return
+    given = json.loads(os.environ.get(VARIABLE, "{}"))
+    jvm = launcher.resolve(of_builder, submitted, given.get("skips_defaults", False))
+    jvm.settings.setdefault("spark.app.name", given.get("name") or "pyspark-shell")
+
+    if "ANDIRON_RUN_REMOTE" in os.environ:
+        launch = on_other_server(jvm, given)
+    elif given.get("port") and given["remote"] == os.environ["SPARK_REMOTE"]:
+        variables = engine_variables(jvm)
+        given["remote"] = start_engine(given["port"], [given["key"], jvm.directory, *map("=".join, variables.items())])
+        os.environ.update({"SPARK_REMOTE": given["remote"], VARIABLE: json.dumps(given)})
+        # -Duser.timezone does not reach Python.
+        own_zone = jvm.variables.get("TZ")
+        launch = Launch(jvm, {} if variables.get("TZ") == own_zone else {"TZ": own_zone or ":/etc/localtime"})
+    else:
+        launch = on_node(jvm, given, submitted)
+    LAUNCHES[os.environ["SPARK_REMOTE"]] = launch
+
+
+def engine_variables(jvm: Jvm) -> Texts:
+    """Leaves out what makes a Python a program of `andiron run`, since the workers inherit these."""
+    variables = {name: value for name, value in jvm.variables.items()
+                 if name and not name.startswith(("ANDIRON_RUN_", "SPARK_REMOTE", "SPARK_CONNECT_MODE_ENABLED"))}
+    bridge = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+    entries = variables.pop("PYTHONPATH", "").split(os.pathsep)
+    if kept := [entry for entry in entries if entry and os.path.abspath(entry) != bridge]:
+        variables["PYTHONPATH"] = os.pathsep.join(kept)
+
+    named = variables.get("PYSPARK_PYTHON")
+    if named and named != INHERITED.get("PYSPARK_PYTHON") and os.path.dirname(shutil.which(named) or "") != os.path.dirname(sys.executable):
+        launcher.warn(f"PYSPARK_PYTHON={named} is ignored: functions run in the program's own Python, {sys.executable}")
+    return {**variables, "PYSPARK_PYTHON": sys.executable, **({"TZ": jvm.zone} if jvm.zone else {})}
+
+
+def start_engine(port: int, fields: list[str]) -> str:
+    """Returns the engine's URL."""
+    if not os.path.isdir(fields[1]):
+        raise FileNotFoundError(f"Spark cannot start in {fields[1]}, which is no directory")
+    with socket.create_connection(("127.0.0.1", port)) as connection:
+        connection.sendall(b"".join(os.fsencode(field) + b"\0" for field in [*fields, ""]))
+        with connection.makefile(encoding="utf-8") as answers:
+            answer = answers.readline().strip()
+        if not answer.startswith("sc://"):
+            raise RuntimeError(f"`andiron run` cannot start an engine: {answer or 'it has ended'}")
+        # The engine ends with this connection, which must outlast the finalizers of Python's objects.
+        connection.detach()
+    return answer
+
+
+def changed_variables(jvm: Jvm) -> Texts:
+    """Those that the program has set. A store's variable that it has removed is empty."""
+    removed = {name: "" for name in INHERITED if name.startswith(STORE_VARIABLES) and name not in jvm.variables}
+    return {**removed, **{name: value for name, value in jvm.variables.items() if INHERITED.get(name) != value and not name.startswith("SPARK_")}}
+
+
+def on_node(jvm: Jvm, given: dict[str, Any], submitted: Texts) -> Launch:
+    of_job = {name: value for name, value in jvm.variables.items() if any(key.endswith(f"Env.{name}") for key in submitted)}
+    variables = {**of_job, **changed_variables(jvm)}
+    if "warehouse" in given and jvm.directory != given["directory"]:
+        variables.update(ANDIRON_JOB_DIRECTORY=jvm.directory, ANDIRON_JOB_WAREHOUSE=given["warehouse"])
+    return Launch(jvm, variables)
+
+
+def on_other_server(jvm: Jvm, given: dict[str, Any]) -> Launch:
+    """That server has its own directory, credentials and zone."""
+    if jvm.directory != given.get("directory", jvm.directory):
+        launcher.warn(f"the directory {jvm.directory} does not count with --remote: relative paths are the server's")
+    if names := [name for name in changed_variables(jvm) if name.startswith(STORE_VARIABLES)]:
+        launcher.warn(f"the server of --remote does not get {', '.join(names)}; give it the settings spark.hadoop.fs.*")
+    return Launch(Jvm(jvm.directory, jvm.variables, jvm.settings, None) if jvm.zone == INHERITED.get("TZ") else jvm, {})
