@@ -52,6 +52,8 @@ enum Generator {
     MlPipelines,
     /// Queries in which any operator stands on any other, judged by DuckDB
     WholeQueries,
+    /// Scripts that change their directory, zone, variables, settings, views, tables or functions, under `python` and `andiron run`
+    ProgramStates,
     /// Date patterns with texts
     Patterns,
     /// Chains of filters and projections whose expressions fail on the removed rows
@@ -81,7 +83,8 @@ pub fn run(compare: &Compare) -> anyhow::Result<()> {
         | Generator::StreamSources
         | Generator::Caches
         | Generator::SchemaPairs => with_pyspark("spark-3.5", name.get_name(), &compare.options),
-        Generator::IcebergHistories => with_turns(&compare.options),
+        Generator::IcebergHistories => with_script("iceberg_histories", &compare.options),
+        Generator::ProgramStates => with_script("program_states", &compare.options),
         Generator::DeltaTurns => with_delta_writers(&compare.options),
         Generator::WholeQueries => with_duckdb(&compare.options),
         Generator::Operators => with_pyspark("spark-4.3-suite", name.get_name(), &compare.options),
@@ -101,10 +104,10 @@ fn with_pyspark(environment: &str, name: &str, options: &[String]) -> anyhow::Re
     python::run(harness.env("ANDIRON_CACHE", python::cache()?))
 }
 
-/// The generator whose cases need both sides at once.
-fn with_turns(options: &[String]) -> anyhow::Result<()> {
+/// A generator that starts both sides itself.
+fn with_script(module: &str, options: &[String]) -> anyhow::Result<()> {
     let mut script = Command::new(python::environment("spark-3.5")?);
-    script.arg("-B").arg(crate::tidy::root()?.join("tests/compat/script.py")).arg("iceberg_histories");
+    script.arg("-B").arg(crate::tidy::root()?.join("tests/compat/script.py")).arg(module);
     script.arg("--andiron").arg(python::andiron(false)?).args(options);
     python::run(script.env("ANDIRON_CACHE", python::cache()?))
 }

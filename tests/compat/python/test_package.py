@@ -107,3 +107,19 @@ def test_the_example_suite_passes_on_two_workers(run, tmp_path, times):
     for _ in range(times):
         done = run(sys.executable, *command.split(), "-p", "andiron.pytest_plugin", "-p", "no:cacheprovider")
         assert "6 passed" in done.stdout
+
+
+def test_the_fixture_spark_is_the_launch(run, tmp_path):
+    suite = '''
+import os
+
+def test_launch(andiron_server, request):
+    os.mkdir("project")
+    os.chdir("project")
+    os.environ.update(TZ="Asia/Tokyo", PYSPARK_SUBMIT_ARGS="--conf spark.t.a=given pyspark-shell")
+    spark = request.getfixturevalue("spark")
+    spark.range(1).write.csv("output")
+    assert (spark.conf.get("spark.sql.session.timeZone"), spark.conf.get("spark.t.a")) == ("Asia/Tokyo", "given")
+'''
+    run(sys.executable, "-m", "pytest", "-p", "andiron.pytest_plugin", "-p", "no:cacheprovider", test_suite=suite)
+    assert (tmp_path / "work/project/output/_SUCCESS").exists()

@@ -1,0 +1,268 @@
+"""The first `getOrCreate()` is the launch, and each query has its own session. With `--full`, Apache Spark runs the same programs."""
+import os
+import pathlib
+import subprocess
+import sys
+
+import harness
+import program_states
+import pyspark
+import pytest
+from bucket import Bucket
+from job_commands import Jobs
+from pyspark_programs import run
+from samples import sample
+
+pytestmark = pytest.mark.spark
+
+PRELUDE = '''
+import os, pathlib, subprocess, sys, threading
+from pyspark.sql import SparkSession, functions as F
+
+ROOT = pathlib.Path.cwd()
+HOUR = "SELECT string(timestamp_seconds(0))"
+
+def write(name, text):
+    (ROOT / name).parent.mkdir(parents=True, exist_ok=True)
+    (ROOT / name).write_text(text)
+
+def in_worker(spark, function):
+    return spark.range(1).select(F.udf(lambda _: function())("id")).first()[0]
+'''
+
+SOURCES = '''
+write("output/report.txt", "not the script's")
+write("project/lib/helper.py", "ANSWER = 42")
+write("conf/spark-env.sh", "echo noise\\nFROM_SHELL=$REGION-east\\nSPARK_SUBMIT_OPTS='-Dspark.t.a=opts -Dspark.t.b=opts'")
+write("conf/spark-defaults.conf", """# spark.t.a comment
+spark.driver.extraJavaOptions -Dspark.t.b=extra -Dspark.t.c=extra -Dspark.master=local[7]
+spark.t.c : file\\\\u0021 \\\\
+    end\\t
+spark.t.d=file
+spark.t.e file
+spark.app.name named
+other.key dropped
+""")
+write("conf/core-site.xml", "<configuration><property><name>t.key</name><value>${env.REGION}</value></property></configuration>")
+os.environ.update(TZ="Pacific/Kiritimati", REGION="north", SPARK_CONF_DIR=str(ROOT / "conf"), PYSPARK_SUBMIT_ARGS=(
+    "--conf spark.t.d=arguments -c 'spark.t.e=two words' --driver-memory=600m --py-files lib/helper.py pyspark-shell --conf spark.t.a=late"))
+os.chdir("project")
+spark = SparkSession.builder.config("spark.t.e", "builder").config("spark.t.f", "first").getOrCreate()
+os.chdir(ROOT)
+os.environ.update(TZ="Asia/Tokyo", REGION="south", PYSPARK_SUBMIT_ARGS="--conf spark.t.d=late pyspark-shell")
+
+def settings():
+    return [spark.conf.get(f"spark.t.{name}", None) for name in "abcdef"]
+
+print(settings(), spark.conf.get("other.key", None))
+print(*map(spark.conf.get, ["spark.master", "spark.app.name", "spark.driver.memory"]), spark.conf.get("spark.driver.port").isdigit(),
+      spark.conf.get("spark.app.id") == spark.sparkContext.applicationId, spark._jsc.hadoopConfiguration().get("t.key"))
+spark.conf.set("spark.t.d", "set")
+print(SparkSession.builder.getOrCreate().conf.get("spark.t.d"), spark.sql(HOUR).first()[0])
+print(in_worker(spark, lambda: f"{os.environ['REGION']} {os.environ['FROM_SHELL']} {os.path.basename(os.getcwd())} {__import__('helper').ANSWER}"))
+spark.range(1).write.mode("overwrite").csv("output")
+output = spark._jvm.org.apache.hadoop.fs.Path("output/_SUCCESS")
+print(os.listdir("output"), os.path.exists("project/output/_SUCCESS"), output.getFileSystem(spark._jsc.hadoopConfiguration()).exists(output))
+
+spark.sql("RESET")
+spark.conf.unset("spark.t.f")
+print(settings())
+spark.stop()
+spark = SparkSession.builder.getOrCreate()
+print(settings(), spark.sql(HOUR).first()[0])
+''', '''
+['opts', 'extra', 'file! end', 'arguments', 'builder', 'first'] None
+local[*] named 600m True True north
+set 1969-12-31 13:20:00
+north north-east project 42
+['report.txt'] True True
+['opts', 'extra', 'file! end', 'arguments', 'builder', None]
+['opts', 'extra', 'file! end', 'arguments', 'two words', 'first'] 1969-12-31 13:20:00
+'''
+
+PROCESSES = '''
+if sys.argv[1:]:
+    os.environ.update(TZ="UTC+3")
+    spark = SparkSession.builder.getOrCreate()
+    spark.range(1).write.csv("output")
+    sys.exit(print(spark.conf.get("spark.sql.session.timeZone"), spark.catalog.tableExists("global_temp.shared"), flush=True))
+
+write("conf/spark-defaults.conf", "spark.t.a file")
+write("own.conf", "spark.t.b own")
+os.environ.update(TZ="Asia/Tokyo", SPARK_CONF_DIR=str(ROOT / "conf"), PYSPARK_SUBMIT_ARGS="--properties-file own.conf pyspark-shell")
+spark = SparkSession.builder.config("spark.driver.extraJavaOptions", "-Duser.timezone=GMT+8").getOrCreate()
+spark.range(1).createGlobalTempView("shared")
+print(spark.conf.get("spark.sql.session.timeZone"), spark.conf.get("spark.t.a", None), spark.conf.get("spark.t.b"),
+      in_worker(spark, lambda: os.environ["TZ"]), flush=True)
+del os.environ["PYSPARK_SUBMIT_ARGS"]
+subprocess.run([sys.executable, ROOT / "program.py", "child"], cwd="conf", check=True)
+print(os.path.exists("conf/output"), os.path.exists("output"), spark.table("global_temp.shared").count())
+''', '''
+GMT+08:00 None own Asia/Tokyo
+GMT-03:00 False
+True False 1
+'''
+
+QUERIES = '''
+spark = SparkSession.builder.master("local[2]").getOrCreate()
+cached = spark.range(3).cache()
+turns, seen, kept, late = threading.Barrier(3, timeout=200), {}, {}, []
+
+def start(name):
+    def store(batch, _):
+        own = batch.sparkSession
+        batch.createOrReplaceTempView("updates")
+        own.udf.register("whose", lambda: name)
+        own.conf.set("spark.t.a", name)
+        turns.wait()
+        turns.wait()
+        seen[name] = (*own.sql("SELECT value, whose() FROM updates").first(), own.conf.get("spark.t.a"), own.table("early").count(),
+                      own.catalog.tableExists("late"), [batch.crossJoin(frame).count() for frame in [cached, *late]],
+                      late[0].crossJoin(batch).count(), SparkSession.builder.getOrCreate() is SparkSession.getActiveSession() is spark)
+        kept[name] = own.table("early")
+
+    os.mkdir(name)
+    query = spark.readStream.text(name).writeStream.foreachBatch(store).start()
+    query.processAllAvailable()
+    return query
+
+queries = [start("a"), start("b")]
+spark.range(2).createTempView("early")
+for name in "ab":
+    write("rows", name)
+    os.rename("rows", f"{name}/rows")
+turns.wait()
+spark.range(4).createTempView("late")
+late.append(spark.table("late"))
+late.append(spark.range(5).localCheckpoint() if hasattr(type(cached), "scalar") else spark.range(5))
+turns.wait()
+for query in queries:
+    query.processAllAvailable()
+    query.stop()
+print(seen["a"], seen["b"], sep="\\n")
+print(spark.catalog.tableExists("updates"), spark.catalog.functionExists("whose"), spark.conf.get("spark.t.a", None), kept["a"].count())
+''', '''
+('a', 'a', 'a', 2, False, [3, 4, 5], 4, True)
+('b', 'b', 'b', 2, False, [3, 4, 5], 4, True)
+False False None 2
+'''
+
+
+@pytest.mark.parametrize(("program", "expected"), [SOURCES, PROCESSES, QUERIES], ids=["sources", "processes", "queries"])
+def test_a_program_prints_what_it_prints_on_spark(binary, apache, tmp_path, program, expected):
+    if apache and not pathlib.Path(pyspark.__file__).with_name("jars").exists():
+        pytest.skip("this PySpark is only a client")
+    (tmp_path / "program.py").write_text(PRELUDE + program)
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith("SPARK_")}
+    environment = {**inherited, "PYSPARK_PYTHON": sys.executable, "SPARK_LOCAL_IP": "127.0.0.1", "JDK_JAVA_OPTIONS": program_states.JAVA_OPTIONS}
+    done = subprocess.run([*([sys.executable] if apache else [binary, "run", "--fresh"]), "program.py"], cwd=tmp_path, env=environment,
+                          capture_output=True, text=True, timeout=900)
+    assert (done.returncode, done.stdout.replace("noise\n", "")) == (0, expected.lstrip("\n")), done.stderr
+
+
+RECORDED = {seed: (case, expected) for seed, case, expected in harness.read_sample(program_states.NAME)}
+
+
+@pytest.mark.parametrize("seed", sample(RECORDED, [18]))
+def test_a_generated_script_has_the_recorded_answer(binary, seed):
+    assert program_states.difference(*RECORDED[seed], binary) is None
+
+
+def output_of(binary, folder, program, *options, **environment):
+    (folder / "program.py").write_text(PRELUDE + program)
+    done = run(binary, folder, "--fresh", *options, "program.py", seconds=300, **environment)
+    assert done.returncode == 0, done.stderr
+    return done
+
+
+def test_what_cannot_be_honoured_is_named_and_the_command_line_prevails(binary, tmp_path):
+    (tmp_path / "own.conf").write_text("spark.t.a own")
+    done = output_of(binary, tmp_path, '''
+write("hadoop/core-site.xml", "<configuration><property><name>fs.defaultFS</name><value>hdfs://node</value></property></configuration>")
+write("broken/core-site.xml", "<configuration>")
+write("conf/spark-defaults.conf", "spark.t.b file")
+arguments = ["--proxy-user ann", "--conf spark.a", "--name", "--name 'a", "--extra-properties-file none.conf", "-c spark.remote=sc://localhost:1"]
+for name, value in [*(("PYSPARK_SUBMIT_ARGS", text) for text in arguments), ("HADOOP_CONF_DIR", "hadoop"), ("HADOOP_CONF_DIR", "broken")]:
+    os.environ[name] = value
+    try:
+        SparkSession.builder.getOrCreate()
+    except Exception as error:
+        print(error)
+    del os.environ[name]
+
+os.environ.update(SPARK_CONF_DIR="conf", PYSPARK_SUBMIT_ARGS="-c spark.t.a=arguments pyspark-shell")
+spark = SparkSession.builder.getOrCreate()
+print(spark.conf.get("spark.t.b", None), *map(spark.conf.get, ["spark.t.a", "spark.sql.session.timeZone", "spark.jars.packages", "spark.app.name"]))
+''', "--properties-file", "own.conf", "--packages", "a:b:1", "--driver-java-options", "-Duser.timezone=Asia/Tokyo -Djavax.net.ssl.trustStore=a")
+    *errors, last = done.stdout.splitlines()
+    named = ["--proxy-user", "KEY=VALUE", "--name", "PYSPARK_SUBMIT_ARGS cannot be split", "none.conf", "spark.remote", "fs.defaultFS", "valid XML"]
+    assert len(errors) == len(named) and all(name in error for name, error in zip(named, errors)), errors
+    assert last == "None own Asia/Tokyo a:b:1 program.py" and "-Djavax.net.ssl.trustStore" in done.stderr
+
+
+@pytest.fixture
+def signing():
+    """A bucket, a program's lines that use it with the key KEY, and the keys of its requests."""
+    with Bucket() as bucket:
+        keys = set()
+        bucket.answer = lambda request: keys.add(request.headers["Authorization"].split("=")[1].split("/")[0]) or bucket.serve(request)
+        variables = f"os.environ.update(AWS_ACCESS_KEY_ID=KEY, AWS_SECRET_ACCESS_KEY='secret', AWS_ENDPOINT_URL={bucket.endpoint!r})\n"
+        yield variables, keys
+
+
+def test_requests_are_signed_with_the_key_of_the_launch(binary, tmp_path, no_cloud, signing):
+    variables, keys = signing
+    output_of(binary, tmp_path, "KEY = 'launch'\n" + variables + '''
+spark = SparkSession.builder.getOrCreate()
+os.environ["AWS_ACCESS_KEY_ID"] = "late"
+spark.range(1).write.csv("s3a://lake/rows")
+''')
+    assert keys == {"launch"}
+
+
+def test_a_job_has_its_own_launch_on_a_shared_engine(binary, no_cloud, start, tmp_path, signing):
+    variables, keys = signing
+    jobs = Jobs(binary, start(cwd=tmp_path).remote, tmp_path)
+    program = PRELUDE + "KEY = sys.argv[1]\n" + variables + '''
+if KEY == "moved":
+    write("project/file", "")
+    os.chdir("project")
+    os.environ.update(TZ="Asia/Tokyo", PYSPARK_SUBMIT_ARGS="--conf spark.t.a=moved pyspark-shell")
+spark = SparkSession.builder.getOrCreate()
+spark.sql("RESET")
+spark.range(1).write.csv(f"s3a://lake/{KEY}")
+spark.range(1).write.saveAsTable(KEY)
+try:
+    spark.range(1).write.mode("overwrite").csv("output")
+    written = "written"
+except Exception as error:
+    written = "refused" if "the relative path output in a job that has changed its directory" in str(error) else error
+print("seen", written, spark.sql(HOUR).first()[0], spark.conf.get("spark.t.a", None), spark.table(KEY).count(),
+      in_worker(spark, os.getcwd) == os.getcwd())
+'''
+    for name, options, expected in [("moved", [], "refused 1970-01-01 09:00:00 moved"),
+                                    ("plain", ["--driver-java-options", "-Duser.timezone=GMT+2"], "written 1970-01-01 02:00:00 None")]:
+        jobs.submit(name, "job.py", program, *options, arguments=[name])
+        jobs.wait(name, state="done")
+        assert f"seen {expected} 1 True" in jobs.log(name) and keys == {name}
+        keys.clear()
+
+
+def test_a_local_catalog_takes_the_place_of_one_that_is_refused(binary, tmp_path):
+    done = output_of(binary, tmp_path, '''
+os.chdir("..")
+builder = SparkSession.builder
+for name, properties in {"hive": {"type": "hive", "uri": "thrift://localhost:1"}, "other": {"type": "hive"},
+                         "nessie": {"catalog-impl": "org.apache.iceberg.nessie.NessieCatalog", "warehouse": "hdfs://localhost:1/w"}}.items():
+    builder.config(f"spark.sql.catalog.{name}", "org.apache.iceberg.spark.SparkCatalog")
+    builder.config(map={f"spark.sql.catalog.{name}.{key}": value for key, value in properties.items()})
+spark = builder.getOrCreate()
+for rows, name in enumerate(["hive", "nessie", "other"], 1):
+    try:
+        spark.sql(f"CREATE NAMESPACE {name}.db")
+        spark.range(rows).writeTo(f"{name}.db.t").using("iceberg").create()
+        print(spark.table(f"{name}.db.t").count())
+    except Exception as error:
+        print("`andiron run --local-catalog other`" in str(error) or error)
+''', "--local-catalog", "hive", "--local-catalog", "nessie=lake")
+    assert done.stdout == "1\n2\nTrue\n" and (tmp_path / "lake/db/t/metadata").is_dir()
