@@ -46,9 +46,8 @@ def adapt(_: ModuleType) -> None:
     tasks.adapt()
 
     frame = dataframe.DataFrame
-    if hasattr(frame, "_check_same_session"):
-        # A batch of foreachBatch belongs to a copy of the session; it can be joined with the program's other frames.
-        frame._check_same_session = lambda self, other: other
+    # A batch of foreachBatch belongs to a copy of the session; it can be joined with the program's other frames.
+    setattr(frame, "checkSameSparkSession" if IS_3 else "_check_same_session", lambda self, other: other)
     frame.rdd = property(rdd.of_frame)
     frame.toJSON = rdd.to_json
     frame.foreach = lambda self, f: self.rdd.foreach(f)
