@@ -83,6 +83,8 @@ class Caller:
         url = ";".join([address.rstrip("/") + "/", *parameters, f"session_id={session_id}"])
         session = SparkSession(connection=url, userId=self.own._client._user_id)
         session._options = options_of(self.own)
+        # The finalizer calls this. PySpark's own would also shut down a pool of threads that the program's calls are using.
+        session.client.close = session.client._channel.close
         self.own.sparkContext._jsc.hadoopConfiguration().attach(session)
         return session
 

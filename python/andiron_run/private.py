@@ -8,8 +8,8 @@ NEWEST = (99, 0)
 PYSPARK = {
     ((3, 5), NEWEST): {
         "_globals": "_NoValue",
-        "sql.connect.client.core": "_analyze _analyze_plan_request_with_metadata _builder _config_request_with_metadata "
-                                   "_execute_plan_request_with_metadata _handle_error _metrics _stub _user_id",
+        "sql.connect.client.core": "_analyze _analyze_plan_request_with_metadata _builder _channel _config_request_with_metadata "
+                                   "_execute_plan_request_with_metadata _handle_error _metrics _session_id _stub _user_id",
         "sql.connect.column": "_expr",
         "sql.connect.dataframe": "_plan _session _show_string",
         "sql.connect.expressions": "_alias _args _arguments _ascending _branches _child _dataType _data_type _else_value _extraction _fieldName "
