@@ -100,6 +100,13 @@ pub(crate) const ENGINE_RESTART_MIN: Duration = Duration::from_secs(1);
 /// The objects that a broker writes to its tier at a time.
 pub(crate) const TIER_PUTS_MAX: usize = 3;
 
+/// A put to a bucket that takes no bytes for so long lets another begin, while all such puts hold at most so many bytes.
+pub(crate) const TIER_PUT_STALL: std::time::Duration = std::time::Duration::from_secs(1);
+pub(crate) const TIER_STALLED_BYTES_MAX: usize = 128 << 20;
+
+/// What such a put counts at least, and at most: it holds three parts.
+pub(crate) const TIER_STALLED_PUT_BYTES: (usize, usize) = (512 << 10, 16 << 20);
+
 /// The threads that read and write files for the tier.
 pub(crate) const TIER_FILE_THREADS_MAX: usize = 8;
 

@@ -3,6 +3,7 @@
 #[cfg(feature = "spark")]
 mod bucket;
 mod folder;
+mod turns;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,15 +11,15 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::Semaphore;
 
 use andiron_broker::config::BrokerConfig;
 use andiron_broker::{Content, RemoteStore, StoreCallback};
 use andiron_metadata::config::TierStore;
 use andiron_network::now_ms;
 
+use self::turns::Turns;
 use crate::StartError;
-use crate::limits::{TIER_FILE_THREADS_MAX, TIER_PUTS_MAX};
+use crate::limits::{TIER_FILE_THREADS_MAX, TIER_STALLED_BYTES_MAX};
 
 /// The operations of [`RemoteStore`].
 #[async_trait]
@@ -31,7 +32,7 @@ trait Objects: Send + Sync {
 struct Store {
     objects: Arc<dyn Objects>,
     key_prefix: String,
-    puts: Arc<Semaphore>,
+    puts: Arc<Turns>,
     runtime: Option<Runtime>,
 }
 
@@ -43,7 +44,9 @@ pub(crate) fn open(config: &BrokerConfig) -> Result<Option<Arc<dyn RemoteStore>>
     let objects = objects(&settings).map_err(StartError::Tier)?;
     let mut runtime = Builder::new_multi_thread();
     runtime.enable_all().worker_threads(2).max_blocking_threads(TIER_FILE_THREADS_MAX).thread_name("andiron-tier");
-    let (runtime, puts) = (Some(runtime.build().map_err(StartError::Thread)?), Arc::new(Semaphore::new(TIER_PUTS_MAX)));
+    let runtime = Some(runtime.build().map_err(StartError::Thread)?);
+    // A put to a folder keeps a thread, which reads need too.
+    let puts = Arc::new(Turns::new(if settings.url.starts_with("file:") { 0 } else { TIER_STALLED_BYTES_MAX }));
     Ok(Some(Arc::new(Store { objects, key_prefix: settings.key_prefix, puts, runtime })))
 }
 
@@ -73,11 +76,7 @@ impl RemoteStore for Store {
     fn put(&self, key: String, content: Content, done: StoreCallback<()>) {
         let (objects, key, puts) =
             (Arc::clone(&self.objects), format!("{}{key}", self.key_prefix), Arc::clone(&self.puts));
-        let put = async move {
-            let _permit = puts.acquire().await;
-            objects.put(key, content).await
-        };
-        self.spawn(put, done);
+        self.spawn(async move { puts.run(content, |content| objects.put(key, content)).await }, done);
     }
 
     fn get(&self, key: String, range: Option<Range<u64>>, done: StoreCallback<Bytes>) {
