@@ -218,7 +218,11 @@ mod tests {
             (ResourceKind::GROUP, "g", "consumer.assignment.interval.ms", 30),
         ] {
             let (resource_name, name, value) = (resource.into(), name.into(), Some(ms.to_string()));
-            assert!(image.apply(0, &ConfigRecord { resource_type: kind.0, resource_name, name, value }.into()).is_ok());
+            assert!(
+                image
+                    .apply(0, &ConfigRecord { resource_type: kind.0, resource_name, name, value, tier_epoch: 0 }.into())
+                    .is_ok()
+            );
             assert_eq!(config.assignment_interval_ms(GroupKind::Consumer, &image, "g"), ms);
         }
     }

@@ -24,4 +24,4 @@ pub use security::{STORE_KEYS, SecurityProtocol};
 pub(crate) use subscriptions::client_pattern;
 pub use subscriptions::{MetricsSelection, Subscriptions};
 pub(crate) use support::check_cordoned;
-pub use tier::{TIER_METADATA_PREFIX, TierStore};
+pub use tier::{TIER_METADATA_PREFIX, TOPIC_TIER_ENABLE, TierStore};

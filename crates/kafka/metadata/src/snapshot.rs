@@ -8,7 +8,9 @@ mod tests;
 
 use andiron_replication::quorum::{ControlError, SnapshotError, SnapshotId, SnapshotReader, SnapshotWriter, Voter};
 
+use crate::config::TOPIC_TIER_ENABLE;
 use crate::features::{CONTROLLER_REGISTRATION_SINCE, METADATA_VERSION, metadata_version_of};
+use crate::image::ResourceKind;
 use crate::image::{ApplyError, Image};
 use crate::limits::SNAPSHOT_BATCH_BYTES_MAX;
 use crate::records::{
@@ -138,12 +140,14 @@ pub fn records(image: &Image) -> Vec<Record> {
         records.extend(partitions.map(|(number, partition)| partition.to_record(topic.id, number).into()));
     }
     for (resource, configs) in image.all_configs() {
+        let topic = image.topic(&resource.name).filter(|_| resource.kind == ResourceKind::TOPIC);
         records.extend(configs.iter().map(|(name, value)| {
             ConfigRecord {
                 resource_type: resource.kind.0,
                 resource_name: resource.name.to_string(),
                 name: name.clone(),
                 value: Some(value.clone()),
+                tier_epoch: topic.filter(|_| name == TOPIC_TIER_ENABLE).map_or(0, |topic| topic.tier_epoch),
             }
             .into()
         }));

@@ -18,6 +18,8 @@ pub enum CompressionType {
 /// The settings of a log with `remote.storage.enable`. Each limit is -1 if there is none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TierConfig {
+    /// Grows each time that the tier is turned on. Copies of an earlier epoch do not count.
+    pub epoch: i64,
     /// `local.retention.ms`
     pub local_retention_ms: i64,
     /// `local.retention.bytes`

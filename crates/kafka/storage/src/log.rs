@@ -140,6 +140,9 @@ impl Log {
 
     /// Changes the settings, effective at once.
     pub fn set_config(&mut self, config: LogConfig) {
+        if self.config.tier.map(|tier| tier.epoch) != config.tier.map(|tier| tier.epoch) {
+            self.tiered = 0;
+        }
         self.config = config;
         if self.config.tier.is_none() {
             // A failure has taken the log offline.

@@ -9,6 +9,7 @@ pub mod records;
 pub mod retention;
 mod segment;
 mod segments;
+pub mod snapshot;
 
 pub use segment::{Lineage, RemoteSegment, SegmentState, Summary};
-pub use segments::{Piece, RemoteSegments};
+pub use segments::{FOREIGN, Piece, RemoteSegments};

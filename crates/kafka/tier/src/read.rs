@@ -1,19 +1,21 @@
 //! Reads a partition through the objects of its segments. No function waits: one that lacks an object has it requested, fails with
 //! [`ReadError::Loading`], and is called again when the object has arrived.
 
+mod offset_index;
 mod walk;
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use andiron_protocol::batch::Batch;
 use andiron_protocol::time_bound::{TimeBound, TimeBoundRequest};
 use andiron_storage::{AbortedTransaction, TieredState, TimestampAndOffset};
 use bytes::Bytes;
 
-use self::walk::Walk;
-use crate::limits::{CHUNK_BYTES_MAX, READ_AHEAD_REQUESTS, REQUEST_CHUNKS};
+use self::walk::{Place, Walk};
+use crate::limits::READ_AHEAD_SEGMENTS;
 use crate::objects::{Index, Object, find_index};
-use crate::{Lineage, Piece, RemoteSegment, RemoteSegments};
+use crate::{Lineage, Piece, RemoteSegment, RemoteSegments, SegmentState};
 
 /// Why a read has no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -36,15 +38,58 @@ pub struct Wanted {
     pub checksum: Option<u32>,
 }
 
-/// The objects that have been loaded. Their lengths and checksums are as wanted.
+impl Wanted {
+    /// Whether it is of [`Object::Log`].
+    pub fn is_of_batches(&self) -> bool {
+        self.key.ends_with(".log")
+    }
+}
+
+/// Where a reader goes on in a segment, without its index.
+#[derive(Clone, Debug)]
+pub struct Cursor {
+    pub segment: Arc<RemoteSegment>,
+    /// No batch before the cursor has this offset or a later one.
+    pub offset: i64,
+    place: Place,
+}
+
+impl Cursor {
+    pub fn position(&self) -> u64 {
+        self.place.position
+    }
+}
+
+/// Bytes of [`Object::Log`].
+#[derive(Clone, Debug)]
+pub struct LogRange<'a> {
+    pub key: &'a str,
+    pub positions: Range<u64>,
+    pub object_bytes: u64,
+}
+
+/// The objects that have been loaded, as one read sees them. Their lengths and checksums are as wanted.
 pub trait Objects {
     fn get(&self, wanted: Wanted) -> Result<Bytes, ReadError>;
 
     /// Requests what a later read is likely to want, if there is room. Returns it if it is there already.
     fn prefetch(&self, wanted: Wanted) -> Option<Bytes>;
 
-    /// Requests the missing ones of consecutive ranges of an object at once, if there is room for all.
-    fn prefetch_all(&self, ranges: Vec<Wanted>);
+    /// Returns loaded bytes that have the first of the positions, with their own position. If there are none and the read has no
+    /// result without them, it `is_needed`, and they are requested.
+    fn get_batches(&self, range: LogRange<'_>, is_needed: bool) -> Result<(u64, Bytes), ReadError>;
+
+    /// Requests the missing parts of a range, as far as there is room and they are worth a request.
+    fn prefetch_batches(&self, range: LogRange<'_>);
+
+    /// Says that the read does not need these bytes any more.
+    fn release(&self, range: LogRange<'_>);
+
+    /// Makes the read that of a reader at this offset. Returns its cursor if it has read up to there.
+    fn resume(&self, offset: i64) -> Option<Cursor>;
+
+    /// Notes which batches the reader gets, and whether the tier ends with them. Returns how many bytes it may read ahead.
+    fn note_read(&self, batches: Range<Cursor>, is_last: bool) -> u64;
 }
 
 /// How much to read from where.
@@ -75,8 +120,6 @@ pub struct RemoteLog<'a> {
     pub segments: &'a RemoteSegments,
     pub lineage: &'a Lineage,
     pub objects: &'a dyn Objects,
-    /// `rsm.config.chunk.size`
-    pub chunk_bytes: u32,
 }
 
 fn damaged(segment: &RemoteSegment, object: Object, reason: impl ToString) -> ReadError {
@@ -118,27 +161,31 @@ impl RemoteLog<'_> {
         self.segments.piece_at(offset, self.lineage).map(Some).ok_or(ReadError::Missing(offset))
     }
 
-    fn chunk_size(&self) -> u64 {
-        u64::from(self.chunk_bytes).clamp(1, CHUNK_BYTES_MAX)
-    }
-
-    /// The chunk that has a position of a segment.
-    fn chunk(&self, segment: &RemoteSegment, position: u64) -> Range<u64> {
-        let start = position - position % self.chunk_size();
-        start..segment.bytes.min(start + self.chunk_size())
-    }
-
     /// Returns the batches that are loaded, up to the first that is not. Fails only if that leaves none.
     pub fn read(&self, request: ReadRequest) -> Result<RemoteRead, ReadError> {
         let mut read = RemoteRead { next_offset: request.offset, ..RemoteRead::default() };
+        if request.bytes_max == 0 && !request.at_least_one {
+            return Ok(read);
+        }
         while read.batches.is_empty()
-            && let Some(piece) = self.piece_at(read.next_offset)?
+            && let Some(best) = self.piece_at(read.next_offset)?
         {
-            let mut walk = Walk::new(self, piece, read.next_offset)?;
+            let offset = read.next_offset;
+            let cursor = self.objects.resume(offset).filter(|cursor| self.continues(cursor, offset));
+            let mut walk = match &cursor {
+                Some(Cursor { segment, place, .. }) => {
+                    let piece = Piece { segment, end: segment.agreed_end(self.lineage) };
+                    Walk::at(self.objects, piece, offset, *place)
+                }
+                None => Walk::new(self.objects, best, offset)?,
+            };
             let is_exhausted = fill(&mut walk, request, &mut read);
-            self.read_ahead(piece, walk.position());
+            if is_exhausted == Ok(true) && read.batches.is_empty() {
+                read.next_offset = walk.piece.end;
+            }
+            self.finish(&walk, offset..read.next_offset);
             match is_exhausted {
-                Ok(true) if read.batches.is_empty() => read.next_offset = piece.end,
+                Ok(true) => {}
                 Err(error) if read.batches.is_empty() => return Err(error),
                 _ => break,
             }
@@ -146,27 +193,43 @@ impl RemoteLog<'_> {
         Ok(read)
     }
 
-    fn read_ahead<'a>(&'a self, mut piece: Piece<'a>, mut position: u64) {
-        for _ in 0..READ_AHEAD_REQUESTS {
-            if position >= piece.segment.bytes {
-                let Ok(Some(next)) = self.piece_at(piece.end) else { return };
-                let manifest = self.objects.prefetch(manifest(next.segment));
-                let index = manifest.and_then(|it| wanted_index(next.segment, &it, Index::Offset).ok()?);
-                index.and_then(|index| self.objects.prefetch(index));
-                // Without its index it is not known where a read of an overlapping segment begins.
-                if next.segment.offsets.start < piece.end || next.segment.bytes == 0 {
-                    return;
-                }
-                (piece, position) = (next, 0);
+    /// Whether the segment of a cursor has this log's record at `offset`. It is kept even if one that overlaps it reaches further.
+    fn continues(&self, cursor: &Cursor, offset: i64) -> bool {
+        self.segments.state(cursor.segment.id) == Some(SegmentState::CopyFinished)
+            && (cursor.segment.offsets.start..cursor.segment.agreed_end(self.lineage)).contains(&offset)
+    }
+
+    /// Notes how far a reader has got with these offsets, and reads ahead.
+    fn finish(&self, walk: &Walk<'_>, offsets: Range<i64>) {
+        let cursor = |offset, place| Cursor { segment: Arc::clone(walk.piece.segment), offset, place };
+        let first = walk.first.unwrap_or(walk.place);
+        walk.release_before(first);
+        let is_last = offsets.end >= self.lineage.local_start;
+        let bytes = self.objects.note_read(cursor(offsets.start, first)..cursor(offsets.end, walk.place), is_last);
+        if !is_last {
+            self.read_ahead(walk.piece, walk.place.position, bytes);
+        }
+    }
+
+    fn read_ahead<'a>(&'a self, mut piece: Piece<'a>, mut position: u64, mut bytes: u64) {
+        for _ in 0..READ_AHEAD_SEGMENTS {
+            let end = piece.segment.bytes.min(position.saturating_add(bytes));
+            let key = piece.segment.key(Object::Log);
+            self.objects.prefetch_batches(LogRange {
+                key: &key,
+                positions: position..end,
+                object_bytes: piece.segment.bytes,
+            });
+            bytes -= end.saturating_sub(position);
+
+            let Some(next) = self.piece_at(piece.end).ok().flatten().filter(|_| bytes > 0) else { return };
+            offset_index::prefetch(self.objects, next.segment);
+            // Without its index it is not known where a read of an overlapping segment begins.
+            if next.segment.offsets.start < piece.end {
+                return;
             }
-            let end = piece.segment.bytes.min((position + 1).next_multiple_of(REQUEST_CHUNKS * self.chunk_size()));
-            let mut chunks = Vec::new();
-            while position < end {
-                let chunk = self.chunk(piece.segment, position);
-                position = chunk.end;
-                chunks.push(walk::wanted(piece.segment, chunk));
-            }
-            self.objects.prefetch_all(chunks);
+            piece = next;
+            position = 0;
         }
     }
 
@@ -184,7 +247,7 @@ impl RemoteLog<'_> {
                     return Ok((found, None));
                 }
             }
-            from = end;
+            from = self.segments.next_aborted_or_gap(end).min(self.lineage.local_start).max(end);
         }
         Ok((found, Some(from)))
     }
@@ -216,11 +279,22 @@ impl RemoteLog<'_> {
         let passed = entries[..earlier].last().map_or(0, |entry| number(&entry[8..]));
         *from = piece.segment.offsets.start.saturating_add(passed).max(*from);
 
-        let (mut walk, mut scratch) = (Walk::new(self, piece, *from)?, Vec::new());
-        while let Some((header, bytes)) = walk.next()? {
+        let mut walk = Walk::new(self.objects, piece, *from)?;
+        let found = Self::search_batches(&mut walk, timestamp, from);
+        walk.release_before(walk.place);
+        found
+    }
+
+    fn search_batches(
+        walk: &mut Walk<'_>,
+        timestamp: i64,
+        from: &mut i64,
+    ) -> Result<Option<TimestampAndOffset>, ReadError> {
+        let mut scratch = Vec::new();
+        while let Some((header, bytes)) = walk.next(true)? {
             if header.max_timestamp >= timestamp {
                 let records = Batch { header, bytes: &bytes }.records(&mut scratch);
-                let mut records = records.map_err(|error| damaged(piece.segment, Object::Log, error))?.flatten();
+                let mut records = records.map_err(|error| damaged(walk.piece.segment, Object::Log, error))?.flatten();
                 if let Some(record) = records.find(|record| record.offset >= *from && record.timestamp >= timestamp) {
                     let leader_epoch = Some(header.partition_leader_epoch).filter(|epoch| *epoch >= 0);
                     return Ok(Some(TimestampAndOffset {
@@ -273,10 +347,11 @@ impl RemoteLog<'_> {
 fn fill(walk: &mut Walk<'_>, request: ReadRequest, read: &mut RemoteRead) -> Result<bool, ReadError> {
     let mut total = 0;
     while read.next_offset < request.until {
-        let Some((header, bytes)) = walk.next()? else { return Ok(true) };
+        let Some((header, bytes)) = walk.next(read.batches.is_empty())? else { return Ok(true) };
         total += bytes.len();
         let fits = total <= request.bytes_max || (read.batches.is_empty() && request.at_least_one);
         if !fits || header.next_offset() > request.below {
+            walk.step_back();
             break;
         }
         match read.batches.last_mut().and_then(|last| Some((walk.passed(last.len() + bytes.len())?, last))) {

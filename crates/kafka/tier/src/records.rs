@@ -23,7 +23,7 @@ message! {
         custom_metadata: Option<Bytes> [0..],
         remote_log_segment_state: i8 [0..],
         txn_index_empty: bool [0.., tag 0],
-        /// An offset of the cluster's metadata log at which the topic existed.
+        /// An offset of the cluster's metadata log at which the topic existed, from before the records were taken.
         metadata_offset: i64 [0.., tag 32_000] = -1,
     }
     /// A segment has a new state.
@@ -41,6 +41,8 @@ message! {
         min_timestamp_ms: i64 [0.., tag 32_002] = -1,
         /// Of a finished copy: the CRC-32C of its five indexes and of its minimum timestamps.
         checksums: Vec<i32> [0.., tag 32_003],
+        /// Of a segment that goes because its tier was turned off: the offset after it.
+        ended_offset: i64 [0.., tag 32_004],
     }
     /// Kafka defines it, but writes none.
     pub struct RemotePartitionDeleteMetadataRecord(versions 0..=0, flexible 0..) {
@@ -87,8 +89,7 @@ pub struct LogStart {
 }
 
 impl Record {
-    /// `metadata_offset` is that of an image with the topic.
-    pub fn copy_started(segment: &RemoteSegment, metadata_offset: i64, author: Author) -> Record {
+    pub fn copy_started(segment: &RemoteSegment, author: Author) -> Record {
         let epochs = segment.epochs.iter().map(|&(leader_epoch, offset)| EpochEntry { leader_epoch, offset });
         Record::Segment(RemoteLogSegmentMetadataRecord {
             remote_log_segment_id: segment_id(segment),
@@ -102,13 +103,28 @@ impl Record {
             custom_metadata: None,
             remote_log_segment_state: SegmentState::CopyStarted as i8,
             txn_index_empty: !segment.has_aborted,
-            metadata_offset,
+            metadata_offset: segment.metadata_offset.unwrap_or(-1),
         })
     }
 
     pub fn update(segment: &RemoteSegment, state: SegmentState, start: Option<LogStart>, author: Author) -> Record {
+        Record::Update(Self::new_state(segment, state, start, author))
+    }
+
+    /// Starts the deletion of a segment whose topic or tier has ended.
+    pub fn ended(segment: &RemoteSegment, author: Author) -> Record {
+        let update = Self::new_state(segment, SegmentState::DeleteStarted, None, author);
+        Record::Update(RemoteLogSegmentMetadataUpdateRecord { ended_offset: segment.offsets.end, ..update })
+    }
+
+    fn new_state(
+        segment: &RemoteSegment,
+        state: SegmentState,
+        start: Option<LogStart>,
+        author: Author,
+    ) -> RemoteLogSegmentMetadataUpdateRecord {
         let summary = segment.summary.filter(|_| state == SegmentState::CopyFinished);
-        Record::Update(RemoteLogSegmentMetadataUpdateRecord {
+        RemoteLogSegmentMetadataUpdateRecord {
             remote_log_segment_id: segment_id(segment),
             broker_id: author.broker_id,
             event_timestamp_ms: author.timestamp,
@@ -118,7 +134,8 @@ impl Record {
             leader_epoch: start.map_or(-1, |start| start.leader_epoch),
             min_timestamp_ms: summary.map_or(-1, |summary| summary.min_timestamp),
             checksums: summary.iter().flat_map(|summary| summary.checksums).map(u32::cast_signed).collect(),
-        })
+            ended_offset: 0,
+        }
     }
 
     /// The topic id and the index of the partition that it concerns.

@@ -13,54 +13,124 @@ pub struct Retention {
     pub bytes: i64,
 }
 
-/// The log start offset after retention. `local` has the offsets and sizes of the committed segments that the tier lacks.
+/// A committed segment that the tier lacks.
+#[derive(Clone, Debug)]
+pub struct LocalSegment {
+    pub offsets: Range<i64>,
+    pub bytes: u64,
+    /// `None` if it must stay: it is active, or has an open transaction.
+    pub max_timestamp: Option<i64>,
+}
+
+/// The log start offset after retention.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Expiry {
+    /// If only tiered segments go.
+    pub tiered: i64,
+    /// If those that the tier lacks go too.
+    pub all: i64,
+}
+
+/// A piece, or a local segment.
+struct Part {
+    offsets: Range<i64>,
+    /// A piece that ends before its segment has an unknown share of the bytes, and counts none.
+    bytes: u64,
+    segment_bytes: u64,
+    max_timestamp: Option<i64>,
+    is_tiered: bool,
+}
+
+/// Applies retention to the pieces and the `local` segments after them. Visits all only if `retention.bytes` may be exceeded.
 pub fn log_start(
     segments: &RemoteSegments,
     log: &Lineage,
-    local: &[(Range<i64>, u64)],
+    local: &[LocalSegment],
     limits: Retention,
     now: i64,
-) -> i64 {
-    let pieces = pieces(segments, log);
-    // A piece that ends before its segment has an unknown share of the bytes.
-    let size = |piece: &Piece<'_>| if piece.end == piece.segment.offsets.end { piece.segment.bytes } else { 0 };
-    let mut parts: Vec<_> = pieces.iter().map(|piece| (piece.segment.offsets.start..piece.end, size(piece))).collect();
-    parts.extend_from_slice(local);
+) -> Expiry {
+    let stored_bytes = segments.finished_bytes() + local.iter().map(|segment| segment.bytes).sum::<u64>();
+    let first_bytes = parts(segments, log, local).next().map_or(0, |part| part.segment_bytes);
+    let limit = u64::try_from(limits.bytes).ok().filter(|limit| stored_bytes - first_bytes >= *limit);
+    let beyond_size = limit.map_or(0, |limit| count_beyond(&parts(segments, log, local).collect::<Vec<_>>(), limit));
 
-    // No offset may count twice. An overlap has at most the size of the earlier segments that reach into it.
-    let own_bytes = |at: usize| {
-        let (offsets, bytes) = &parts[at];
-        let earlier = (0..at).rev().take_while(|earlier| parts[*earlier].0.end > offsets.start);
-        let whole = |earlier: usize| pieces.get(earlier).map_or(parts[earlier].1, |piece| piece.segment.bytes);
-        bytes.saturating_sub(earlier.map(whole).sum())
-    };
-    let mut later_bytes: u64 = (0..parts.len()).map(own_bytes).sum();
-    let mut start = log.start;
-    for (at, piece) in pieces.iter().enumerate() {
-        later_bytes -= own_bytes(at);
-        let by_size = u64::try_from(limits.bytes).is_ok_and(|bytes| later_bytes >= bytes);
-        let by_time = limits.ms >= 0 && now.saturating_sub(piece.segment.max_timestamp) > limits.ms;
+    let mut expiry = Expiry { tiered: log.start, all: log.start };
+    for (at, part) in parts(segments, log, local).enumerate() {
+        let Some(max_timestamp) = part.max_timestamp else { break };
+        let by_time = limits.ms >= 0 && now.saturating_sub(max_timestamp) > limits.ms;
         // The records of a gap may be local.
-        if !(by_size || by_time) || piece.segment.offsets.start > start.max(log.local_start) {
+        if !(at < beyond_size || by_time) || part.offsets.start > expiry.all.max(log.local_start) {
             break;
         }
-        start = piece.end;
+        expiry.all = part.offsets.end;
+        if part.is_tiered {
+            expiry.tiered = part.offsets.end;
+        }
     }
-    start
+    expiry
 }
 
-/// The pieces from the log start offset on, across gaps.
-fn pieces<'a>(segments: &'a RemoteSegments, log: &Lineage) -> Vec<Piece<'a>> {
-    let (mut pieces, mut offset) = (Vec::new(), log.start);
-    let after_gap = |offset: i64| {
-        let later = segments.ending_after(offset).filter(|segment| segment.offsets.start > offset);
-        later.filter_map(|segment| segments.piece_at(segment.offsets.start, log)).next()
+/// The number of first parts that are followed by at least `limit` bytes.
+fn count_beyond(parts: &[Part], limit: u64) -> usize {
+    // No offset may count twice. An overlap has at most the size of the earlier segments that reach into it.
+    let own_bytes = |at: usize| {
+        let earlier = parts[..at].iter().rev().take_while(|earlier| earlier.offsets.end > parts[at].offsets.start);
+        parts[at].bytes.saturating_sub(earlier.map(|earlier| earlier.segment_bytes).sum())
     };
-    while let Some(piece) = segments.piece_at(offset, log).or_else(|| after_gap(offset)) {
-        pieces.push(piece);
-        offset = piece.end;
+    let mut later_bytes: u64 = (0..parts.len()).map(own_bytes).sum();
+    let is_beyond = |at: &usize| {
+        later_bytes -= own_bytes(*at);
+        later_bytes >= limit
+    };
+    (0..parts.len()).take_while(is_beyond).count()
+}
+
+/// From the log start offset on, across gaps, with growing ends.
+fn parts<'a>(segments: &'a RemoteSegments, log: &'a Lineage, local: &'a [LocalSegment]) -> impl Iterator<Item = Part> {
+    let from = move |offset: i64| match segments.piece_at(offset, log) {
+        None if offset < log.local_start => segments.piece_at(segments.after_gap(offset, log), log),
+        found => found,
+    };
+    let pieces = std::iter::successors(from(log.start), move |piece| from(piece.end));
+    let tiered = pieces.map(|Piece { segment, end }| Part {
+        offsets: segment.offsets.start..end,
+        bytes: if end == segment.offsets.end { segment.bytes } else { 0 },
+        segment_bytes: segment.bytes,
+        max_timestamp: Some(segment.max_timestamp),
+        is_tiered: true,
+    });
+    let local = local.iter().cloned().map(|LocalSegment { offsets, bytes, max_timestamp }| Part {
+        offsets,
+        bytes,
+        segment_bytes: bytes,
+        max_timestamp,
+        is_tiered: false,
+    });
+    let mut end = log.start;
+    tiered.chain(local).filter(move |part| {
+        let adds_records = part.offsets.end > end;
+        end = end.max(part.offsets.end);
+        adds_records
+    })
+}
+
+/// The log start offset without the records that were only in copies of an earlier tier epoch. A replica that has seen its tier
+/// off has given them up then, but one that was down, or has skipped that image, has not.
+pub fn start_after_ended(segments: &RemoteSegments, log: &Lineage) -> i64 {
+    let ends = segments.copied_at(0..log.tier_epoch).map(|(_, segment)| segment.offsets.end);
+    let ended = ends.fold(segments.ended_offset, i64::max);
+    let mut start = log.start;
+    let mut offset = log.start;
+    while ended > 0 && offset <= ended && offset < log.local_start {
+        match segments.piece_at(offset, log) {
+            Some(piece) => offset = piece.end,
+            None => {
+                offset = segments.after_gap(offset, log);
+                start = offset;
+            }
+        }
     }
-    pieces
+    start
 }
 
 /// The finished segments below `start`. One with a later epoch than the leader's belongs to a successor, whose offsets may differ.

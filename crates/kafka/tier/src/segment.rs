@@ -23,6 +23,8 @@ pub struct RemoteSegment {
     pub has_aborted: bool,
     /// Only a copy that Andiron has finished has one.
     pub summary: Option<Summary>,
+    /// The offset of the cluster's metadata that its broker had before it took the records. Apache Kafka does not tell it.
+    pub metadata_offset: Option<i64>,
 }
 
 /// The states in their order, with Kafka's numbers.
@@ -42,7 +44,8 @@ pub struct Summary {
     pub checksums: [u32; 6],
 }
 
-/// The offsets and leader epochs of a replica's log. Two logs with a record of the same offset and epoch are equal up to it.
+/// The offsets and leader epochs of a replica's log. Two logs with a record of the same offset and epoch are equal up to it, apart
+/// from compaction, which is possible only between two tier epochs.
 #[derive(Clone, Debug)]
 pub struct Lineage {
     pub start: i64,
@@ -50,6 +53,8 @@ pub struct Lineage {
     pub end: i64,
     /// With their first offsets.
     pub epochs: Vec<(i32, i64)>,
+    /// The offset of the cluster's metadata from which its tier is on; `i64::MAX` while it is off.
+    pub tier_epoch: i64,
 }
 
 impl Lineage {
@@ -59,6 +64,7 @@ impl Lineage {
             local_start: log.local_start_offset(),
             end: log.log_end_offset(),
             epochs: log.leader_epochs().to_vec(),
+            tier_epoch: log.config().tier.map_or(i64::MAX, |tier| tier.epoch),
         }
     }
 
@@ -73,7 +79,13 @@ fn epoch_at(epochs: &[(i32, i64)], offset: i64) -> Option<i32> {
 }
 
 impl RemoteSegment {
-    pub fn new(id: Uuid, topic: Arc<str>, partition: (Uuid, i32), local: &ClosedSegment) -> RemoteSegment {
+    pub fn new(
+        id: Uuid,
+        topic: Arc<str>,
+        partition: (Uuid, i32),
+        local: &ClosedSegment,
+        metadata_offset: i64,
+    ) -> RemoteSegment {
         RemoteSegment {
             id,
             topic,
@@ -84,7 +96,35 @@ impl RemoteSegment {
             bytes: local.log.len as u64,
             has_aborted: !local.transaction_index.is_empty(),
             summary: None,
+            metadata_offset: Some(metadata_offset),
         }
+    }
+
+    /// Stands for the records from a log's start up to `end` in the metadata, which can give up records only by deleting a segment.
+    pub fn without_objects(
+        id: Uuid,
+        topic: Arc<str>,
+        partition: (Uuid, i32),
+        log: &Lineage,
+        end: i64,
+    ) -> RemoteSegment {
+        RemoteSegment {
+            id,
+            topic,
+            partition,
+            offsets: log.start..end,
+            max_timestamp: -1,
+            epochs: vec![(epoch_at(&log.epochs, log.start).unwrap_or(0), log.start)],
+            bytes: 0,
+            has_aborted: false,
+            summary: None,
+            metadata_offset: None,
+        }
+    }
+
+    /// Whether it was copied before the tier was turned on with this epoch.
+    pub fn is_before(&self, tier_epoch: i64) -> bool {
+        self.metadata_offset.is_some_and(|offset| offset < tier_epoch)
     }
 
     pub fn epoch_at(&self, offset: i64) -> Option<i32> {
@@ -96,8 +136,12 @@ impl RemoteSegment {
         self.epoch_at(self.offsets.end - 1).unwrap_or(-1)
     }
 
-    /// The offset below which it has the records of the log. That is its end, unless an unclean election has intervened.
+    /// The offset below which it has the records of the log. That is its end, unless an unclean election has intervened, or
+    /// the tier was off in between.
     pub fn agreed_end(&self, log: &Lineage) -> i64 {
+        if self.is_before(log.tier_epoch) {
+            return self.offsets.start;
+        }
         let mut end = self.offsets.end;
         for &(epoch, first) in self.epochs.iter().rev() {
             if let Some(log_end) = log.end_of(epoch).filter(|log_end| first < end.min(*log_end)) {

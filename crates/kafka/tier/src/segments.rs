@@ -1,12 +1,16 @@
 //! The segments of one partition, as the committed records describe them. Deleted ones are forgotten.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use andiron_protocol::Uuid;
 
 use crate::records::{LogStart, Record, RemoteLogSegmentMetadataRecord, RemoteLogSegmentMetadataUpdateRecord};
 use crate::{Lineage, RemoteSegment, SegmentState, Summary};
+
+/// Stands for the metadata offset of a segment that has none.
+pub const FOREIGN: i64 = -1;
 
 /// A finished segment, and the offset below which it has the records of a log.
 #[derive(Clone, Copy, Debug)]
@@ -23,13 +27,21 @@ pub struct RemoteSegments {
     ends: BTreeMap<Uuid, i64>,
     /// Those that are being copied or deleted.
     changing: BTreeMap<Uuid, (SegmentState, Arc<RemoteSegment>)>,
-    /// The most offsets that a finished one has had.
-    longest: i64,
+    /// The keys of `finished`, by the logarithm of the number of their offsets.
+    by_length: BTreeMap<u32, BTreeSet<(i64, Uuid)>>,
+    /// The finished ones with aborted transactions, by their starts.
+    with_aborted: BTreeSet<(i64, Uuid)>,
+    /// The ends of finished ones that are in no other.
+    gaps: BTreeSet<i64>,
+    /// All, by their metadata offsets.
+    by_metadata_offset: BTreeSet<(i64, Uuid)>,
     finished_bytes: u64,
     /// The highest that a leader has recorded.
     pub log_start: Option<LogStart>,
     /// An offset of the cluster's metadata log at which the topic existed.
     pub existed_at: Option<i64>,
+    /// The highest end of the segments that were deleted because their tier was turned off, or 0.
+    pub ended_offset: i64,
 }
 
 impl RemoteSegments {
@@ -61,9 +73,11 @@ impl RemoteSegments {
             bytes: record.segment_size_in_bytes.try_into().ok()?,
             has_aborted: !record.txn_index_empty,
             summary: None,
+            metadata_offset: Some(record.metadata_offset).filter(|offset| *offset >= 0),
         };
-        self.existed_at = self.existed_at.max(Some(record.metadata_offset).filter(|offset| *offset >= 0));
+        self.existed_at = self.existed_at.max(segment.metadata_offset);
         if self.state(id).is_none() {
+            self.by_metadata_offset.insert((segment.metadata_offset.unwrap_or(FOREIGN), id));
             self.changing.insert(id, (SegmentState::CopyStarted, Arc::new(segment)));
         }
         Some(())
@@ -75,6 +89,7 @@ impl RemoteSegments {
         let state = *states.get(usize::try_from(record.remote_log_segment_state).ok()?)?;
         let start = LogStart { offset: record.log_start_offset, leader_epoch: record.leader_epoch };
         self.log_start = self.log_start.max(Some(start).filter(|start| start.offset > 0));
+        self.ended_offset = self.ended_offset.max(record.ended_offset);
 
         let id = record.remote_log_segment_id.id;
         if self.state(id).is_none_or(|before| before >= state) {
@@ -85,25 +100,66 @@ impl RemoteSegments {
             let checksums = <[i32; 6]>::try_from(&record.checksums[..]).map(|all| all.map(i32::cast_unsigned));
             let summary = checksums.map(|checksums| Summary { min_timestamp: record.min_timestamp_ms, checksums });
             Arc::make_mut(&mut segment).summary = summary.ok();
-            self.longest = self.longest.max(segment.offsets.end - segment.offsets.start);
-            self.finished_bytes += segment.bytes;
-            self.ends.insert(id, segment.offsets.end);
-            self.finished.insert((segment.offsets.end, id), segment);
+            self.insert_finished(segment);
         } else if state == DeleteStarted {
             self.changing.insert(id, (state, segment));
+        } else {
+            self.by_metadata_offset.remove(&(segment.metadata_offset.unwrap_or(FOREIGN), id));
         }
         Some(())
     }
 
+    fn insert_finished(&mut self, segment: Arc<RemoteSegment>) {
+        let (id, offsets) = (segment.id, segment.offsets.clone());
+        self.finished_bytes += segment.bytes;
+        self.ends.insert(id, offsets.end);
+        self.by_length.entry(length_class(&offsets)).or_default().insert((offsets.end, id));
+        self.with_aborted.extend(segment.has_aborted.then_some((offsets.start, id)));
+        self.finished.insert((offsets.end, id), segment);
+        self.find_gaps(offsets);
+    }
+
+    /// Takes a segment out of its present state.
     fn remove(&mut self, id: Uuid) -> Option<Arc<RemoteSegment>> {
         let Some(end) = self.ends.remove(&id) else { return Some(self.changing.remove(&id)?.1) };
-        self.finished.remove(&(end, id)).inspect(|segment| self.finished_bytes -= segment.bytes)
+        let segment = self.finished.remove(&(end, id))?;
+        self.finished_bytes -= segment.bytes;
+        self.by_length.entry(length_class(&segment.offsets)).or_default().remove(&(end, id));
+        self.by_length.retain(|_, keys| !keys.is_empty());
+        self.with_aborted.remove(&(segment.offsets.start, id));
+        self.gaps.remove(&end);
+        self.find_gaps(segment.offsets.clone());
+        Some(segment)
+    }
+
+    /// Updates `gaps` after a segment with these offsets has come or gone.
+    fn find_gaps(&mut self, offsets: Range<i64>) {
+        let near = self.finished.range((offsets.start, Uuid::nil())..=(offsets.end, Uuid::max()));
+        for end in near.map(|((end, _), _)| *end) {
+            if self.containing(end).next().is_some() {
+                self.gaps.remove(&end);
+            } else {
+                self.gaps.insert(end);
+            }
+        }
+    }
+
+    fn get(&self, id: Uuid) -> Option<(SegmentState, &Arc<RemoteSegment>)> {
+        match self.ends.get(&id) {
+            Some(end) => Some((SegmentState::CopyFinished, self.finished.get(&(*end, id))?)),
+            None => self.changing.get(&id).map(|(state, segment)| (*state, segment)),
+        }
     }
 
     /// `None` if the segment is unknown or deleted.
     pub fn state(&self, id: Uuid) -> Option<SegmentState> {
-        let finished = self.ends.contains_key(&id).then_some(SegmentState::CopyFinished);
-        finished.or_else(|| Some(self.changing.get(&id)?.0))
+        Some(self.get(id)?.0)
+    }
+
+    /// The segments with these metadata offsets, which may begin with [`FOREIGN`].
+    pub fn copied_at(&self, offsets: Range<i64>) -> impl Iterator<Item = (SegmentState, &Arc<RemoteSegment>)> {
+        let later = self.by_metadata_offset.range((offsets.start, Uuid::nil())..);
+        later.take_while(move |(offset, _)| *offset < offsets.end).filter_map(|(_, id)| self.get(*id))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -124,14 +180,31 @@ impl RemoteSegments {
         self.changing.values().filter(move |(state, _)| *state == wanted).map(|(_, segment)| segment)
     }
 
-    /// The finished segments with this offset, in the order of their ends.
+    /// The finished segments with this offset. The others that it visits are at least half as long as the range that it searches.
     pub fn containing(&self, offset: i64) -> impl Iterator<Item = &Arc<RemoteSegment>> {
-        let near = self.ending_after(offset).take_while(move |it| it.offsets.end - self.longest <= offset);
-        near.filter(move |segment| segment.offsets.start <= offset)
+        let near = self.by_length.iter().flat_map(move |(class, keys)| {
+            let later = keys.range((offset.saturating_add(1), Uuid::nil())..);
+            later.take_while(move |(end, _)| end.abs_diff(offset) >> class <= 1)
+        });
+        near.filter_map(|key| self.finished.get(key)).filter(move |segment| segment.offsets.contains(&offset))
     }
 
-    pub(crate) fn ending_after(&self, offset: i64) -> impl Iterator<Item = &Arc<RemoteSegment>> {
-        self.finished.range((offset.saturating_add(1), Uuid::nil())..).map(|(_, segment)| segment)
+    /// The first offset from `offset` on that may be in a segment with aborted transactions, or in none.
+    pub fn next_aborted_or_gap(&self, offset: i64) -> i64 {
+        let mut here = self.containing(offset).peekable();
+        if here.peek().is_none() || here.any(|segment| segment.has_aborted) {
+            return offset;
+        }
+        let aborted = self.with_aborted.range((offset, Uuid::nil())..).next().map(|(start, _)| *start);
+        aborted.into_iter().chain(self.gaps.range(offset..).next().copied()).min().unwrap_or(offset)
+    }
+
+    /// Where a log has records again after an offset that the tier lacks.
+    pub(crate) fn after_gap(&self, offset: i64, log: &Lineage) -> i64 {
+        let later = self.finished.range((offset, Uuid::nil())..).map(|(_, segment)| segment);
+        let agreed =
+            later.filter(|segment| segment.offsets.start > offset && segment.agreed_end(log) > segment.offsets.start);
+        agreed.map(|segment| segment.offsets.start).fold(log.local_start, i64::min)
     }
 
     /// The finished segment that has the most of a log's records from `offset` on.
@@ -147,4 +220,8 @@ impl RemoteSegments {
         }
         offset
     }
+}
+
+fn length_class(offsets: &Range<i64>) -> u32 {
+    offsets.end.abs_diff(offsets.start).max(1).ilog2()
 }

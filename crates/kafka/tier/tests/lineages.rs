@@ -4,12 +4,14 @@ use std::ops::Range;
 
 use andiron_protocol::Uuid;
 use andiron_tier::records::{Author, Record};
-use andiron_tier::retention::{self, Retention};
+use andiron_tier::retention::{self, LocalSegment, Retention};
 use andiron_tier::{Lineage, RemoteSegment, RemoteSegments, SegmentState};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use proptest::test_runner::RngSeed;
+
+const AUTHOR: Author = Author { broker_id: 1, timestamp: 0 };
 
 /// The leader epoch of each offset.
 type Records = Vec<i32>;
@@ -34,9 +36,9 @@ fn bytes(log: &Records, offsets: Range<usize>) -> u64 {
     offsets.map(|offset| 1 + (offset as u64 * 7 + log[offset] as u64 * 13) % 20).sum()
 }
 
-/// The id of a segment is its place in `copies`.
+/// The id and the metadata offset of a segment are its place in `copies`. Every third has aborted transactions.
 fn tier(copies: &[(&Records, Range<usize>)]) -> RemoteSegments {
-    let (mut segments, author) = (RemoteSegments::default(), Author { broker_id: 1, timestamp: 0 });
+    let (mut segments, author) = (RemoteSegments::default(), AUTHOR);
     for (id, (log, offsets)) in (0..).zip(copies) {
         let segment = RemoteSegment {
             id: Uuid::from_u128(id),
@@ -46,11 +48,12 @@ fn tier(copies: &[(&Records, Range<usize>)]) -> RemoteSegments {
             max_timestamp: 0,
             epochs: epochs(log, offsets.clone()),
             bytes: bytes(log, offsets.clone()),
-            has_aborted: false,
+            has_aborted: id % 3 == 0,
             summary: None,
+            metadata_offset: Some(id as i64),
         };
         let finished = Record::update(&segment, SegmentState::CopyFinished, None, author);
-        for record in [Record::copy_started(&segment, 0, author), finished] {
+        for record in [Record::copy_started(&segment, author), finished] {
             assert!(record.encode().is_ok_and(|bytes| Record::decode(&bytes).is_ok_and(|it| segments.apply(&it))));
         }
     }
@@ -74,7 +77,7 @@ proptest! {
         });
         let (copies, log): (Vec<_>, _) = (copies.collect(), reader.get(&logs));
         let (segments, end) = (tier(&copies), log.len() as i64);
-        let lineage = Lineage { start: 0, local_start: end, end, epochs: epochs(log, 0..log.len()) };
+        let lineage = Lineage { start: 0, local_start: end, end, epochs: epochs(log, 0..log.len()), tier_epoch: 0 };
 
         for offset in 0..log.len() {
             let is_copied = copies.iter().any(|(from, offsets)| offsets.contains(&offset) && from[offset] == log[offset]);
@@ -85,7 +88,69 @@ proptest! {
                 prop_assert_eq!(&from[read.clone()], &log[read]);
             }
         }
-        let start = retention::log_start(&segments, &lineage, &[], Retention { ms: -1, bytes: limit as i64 }, 0);
+        let start = retention::log_start(&segments, &lineage, &[], Retention { ms: -1, bytes: limit as i64 }, 0).all;
         prop_assert!(start == 0 || bytes(log, start as usize..log.len()) >= limit);
+    }
+
+    #[test]
+    fn the_indexes_follow_copies_and_deletions(copies in vec((0..40_usize, 1..24_usize, any::<bool>()), 0..10)) {
+        let log = vec![0; 64];
+        let mut segments = tier(&copies.iter().map(|(start, count, _)| (&log, *start..start + count)).collect::<Vec<_>>());
+        let (deleted, kept): (Vec<_>, Vec<_>) = segments.finished().cloned().partition(|it| copies[it.id.as_u128() as usize].2);
+        deleted.iter().for_each(|segment| assert!(segments.apply(&Record::ended(segment, AUTHOR))));
+
+        let containing = |offset: i64| kept.iter().filter(move |segment| segment.offsets.contains(&offset));
+        let is_stop = |offset: &i64| containing(*offset).next().is_none() || containing(*offset).any(|it| it.has_aborted);
+        for offset in 0..64 {
+            let mut found: Vec<_> = segments.containing(offset).collect();
+            found.sort_by_key(|segment| (segment.offsets.end, segment.id));
+            prop_assert_eq!(found, containing(offset).collect::<Vec<_>>());
+            prop_assert_eq!(Some(segments.next_aborted_or_gap(offset)), (offset..=64).find(is_stop));
+        }
+    }
+}
+
+fn lineage(local_start: i64, tier_epoch: i64) -> Lineage {
+    Lineage { start: 0, local_start, end: 50, epochs: vec![(0, 0)], tier_epoch }
+}
+
+#[test]
+fn copies_of_an_earlier_tier_epoch_do_not_count_and_only_their_records_are_given_up() {
+    let log = vec![0; 50];
+    let mut segments = tier(&[(&log, 0..10), (&log, 10..20), (&log, 20..30), (&log, 20..25), (&log, 25..40)]);
+    assert_eq!(segments.covered_to(0, &lineage(20, 0)), 40);
+    assert_eq!(retention::start_after_ended(&segments, &lineage(45, 0)), 0);
+
+    for _ in ["before their deletion", "after it"] {
+        assert_eq!((segments.covered_to(0, &lineage(20, 3)), segments.covered_to(20, &lineage(20, 5))), (0, 20));
+        let starts =
+            [0, 10, 20, 40, 45].map(|local_start| retention::start_after_ended(&segments, &lineage(local_start, 3)));
+        assert_eq!(starts, [0, 10, 20, 20, 20]);
+        let ended: Vec<_> = segments.copied_at(0..3).map(|(_, segment)| segment.clone()).collect();
+        for segment in ended {
+            assert!(segments.apply(&Record::ended(&segment, AUTHOR)));
+            assert!(segments.apply(&Record::update(&segment, SegmentState::DeleteFinished, None, AUTHOR)));
+        }
+    }
+}
+
+#[test]
+fn retention_goes_on_into_the_closed_segments_that_the_tier_lacks() {
+    let log = vec![0; 50];
+    let segments = tier(&[(&log, 0..10), (&log, 30..40)]);
+    let local = [(10..20, Some(5)), (20..30, Some(9)), (30..40, Some(9)), (40..50, None)]
+        .map(|(offsets, max_timestamp)| LocalSegment { offsets, bytes: 100, max_timestamp });
+    for (ms, bytes, expected) in [
+        (20, -1, (0, 0)),
+        (7, -1, (10, 10)),
+        (3, -1, (10, 20)),
+        (0, -1, (10, 40)),
+        (-1, 401, (0, 0)),
+        (-1, 400, (10, 10)),
+        (-1, 200, (10, 30)),
+        (-1, 0, (10, 40)),
+    ] {
+        let expiry = retention::log_start(&segments, &lineage(10, 0), &local, Retention { ms, bytes }, 10);
+        assert_eq!((expiry.tiered, expiry.all), expected, "{ms} ms, {bytes} bytes");
     }
 }

@@ -180,8 +180,13 @@ fn check_listener_configs<'a>(
     let (mut image, mut keys) = (call.services.replicas.image(), Vec::new());
     for (key, value) in changes.filter(|(key, _)| STORE_KEYS.iter().any(|store| key.ends_with(store))) {
         let (name, value) = (key.to_owned(), value.map(str::to_owned));
-        let record =
-            ConfigRecord { resource_type: ResourceKind::BROKER.0, resource_name: node.to_owned(), name, value };
+        let record = ConfigRecord {
+            resource_type: ResourceKind::BROKER.0,
+            resource_name: node.to_owned(),
+            name,
+            value,
+            tier_epoch: 0,
+        };
         image.apply(image.offset() + 1, &record.into()).map_err(|error| error.to_string())?;
         keys.push(key);
     }

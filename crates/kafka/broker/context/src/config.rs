@@ -349,13 +349,13 @@ impl BrokerConfig {
             },
             transaction_verification: effective.broker("transaction.partition.verification.enable").as_deref()
                 != Some("false"),
-            tier: self.tier(&effective, topic),
+            tier: self.tier(image, &effective, topic),
         };
         (log, usize::try_from(long("min.insync.replicas")).unwrap_or(1))
     }
 
     /// A broker without tiered storage has these settings too, so that it does not give up what the tier has.
-    fn tier(&self, effective: &Effective<'_>, topic: &str) -> Option<TierConfig> {
+    fn tier(&self, image: &Image, effective: &Effective<'_>, topic: &str) -> Option<TierConfig> {
         if !effective.topic_bool(topic, "remote.storage.enable") {
             return None;
         }
@@ -366,6 +366,7 @@ impl BrokerConfig {
         let local_retention_bytes =
             or_else("local.retention.bytes", -2, effective.topic_long(topic, "retention.bytes"));
         Some(TierConfig {
+            epoch: image.topic(topic).map_or(0, |topic| topic.tier_epoch),
             local_retention_ms,
             local_retention_bytes,
             copies: self.settings.has_tier() && !effective.topic_bool(topic, "remote.log.copy.disable"),

@@ -78,6 +78,7 @@ impl Node {
 
         let (changed, any_opened) = self.replicas.publish(image, before, now);
         let any_replicated = changed.iter().any(|(_, registration)| registration.replicas.len() > 1);
+        self.tier.iter().for_each(|tier| tier.note_changes(&changed));
         self.follow_leaders(changed, now);
         self.replicas.report_ineligible_followers(&before.image, now);
         if any_replicated {

@@ -145,15 +145,41 @@ pub(crate) const TIER_GRACE_INTERVALS: i64 = 40;
 /// How long a failed request for an object is not repeated, and how long the parts of a damaged segment stay cached.
 pub(crate) const TIER_FAILURE_MS: i64 = 1_000;
 
-/// How long a loaded part is safe from eviction until its first use, and how long it stays without any use.
-pub(crate) const TIER_UNREAD_MS: i64 = 2_000;
+/// How long a loaded part is safe from eviction until it is read, how long after that if its reader does not go on, and how
+/// long it stays without any use.
+pub(crate) const TIER_UNREAD_MS: i64 = 5_000;
+pub(crate) const TIER_READ_MS: i64 = 500;
 pub(crate) const TIER_IDLE_MS: i64 = 60_000;
+
+/// How long a reader that has stopped keeps its cursor and its share of the cache, and how often that is checked.
+pub(crate) const TIER_READER_MS: i64 = 30_000;
+pub(crate) const TIER_READER_CHECK_MS: i64 = 1_000;
+
+/// The most that `rsm.config.chunk.size` counts as. A new reader reads one chunk ahead.
+pub(crate) const TIER_CHUNK_BYTES_MAX: u64 = 1 << 20;
+
+/// The most chunks in one request. A store's cost for a request is about that of a megabyte.
+pub(crate) const TIER_REQUEST_CHUNKS: u64 = 4;
+
+/// The requests into which a reader's read-ahead is divided.
+pub(crate) const TIER_READ_AHEAD_REQUESTS: u64 = 3;
+
+/// What a search requests at a time, and a reader for which there is no room to read ahead.
+pub(crate) const TIER_SEARCH_BYTES: u64 = 64 << 10;
+pub(crate) const TIER_SMALL_BYTES: u64 = 16 << 10;
 
 /// The least that a part counts in the cache.
 pub(crate) const TIER_ENTRY_BYTES_MIN: u64 = 4_096;
 
-/// The delay of a read for which the cache has no room, or the quota no bytes.
+/// The partitions for which the cache had no room, or the quota no bytes, try again at this interval, so many at a time.
 pub(crate) const TIER_BUSY_MS: i64 = 50;
+pub(crate) const TIER_BUSY_WAKES_MAX: usize = 32;
+
+/// How long an expired segment that the tier lacks waits for its copy, before it is deleted without one.
+pub(crate) const TIER_UNCOPIED_MS: i64 = 3_000;
+
+/// The least number of records of a metadata partition between two of its snapshots.
+pub(crate) const TIER_SNAPSHOT_RECORDS_MIN: usize = 64;
 
 /// How often the same failure of a partition is logged, and how long a failed read is reported.
 pub(crate) const TIER_REPORT_MS: i64 = 60_000;

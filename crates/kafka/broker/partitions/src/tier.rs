@@ -1,17 +1,19 @@
 //! Tiered storage (KIP-405) on a broker. The invariants, which the simulator checks:
 //!
-//! 1. A replica deletes a local segment only if committed records say that finished segments with its own leader epochs have it.
-//! 2. A finished segment is deleted only below the log start offset, or after its topic was deleted. An unfinished one, which may
-//!    yet be finished, is also deleted if segments that have finished before have all its records.
-//! 3. Only retention and DeleteRecords raise the log start offset; the lack of a segment never does. The record that starts a
-//!    deletion has the new offset, so that no later leader reports a lower one.
+//! 1. A replica deletes a local segment only if committed records say that finished segments with its own leader epochs and its
+//!    own tier epoch have it, or if it is below the log start offset.
+//! 2. A finished segment is deleted only below the log start offset, or after its topic was deleted or its tier turned off. An
+//!    unfinished one, which may yet be finished, is also deleted if segments that have finished before have all its records.
+//! 3. Only retention, DeleteRecords and turning the tier off raise the log start offset; the lack of a segment alone never does.
+//!    The record that starts a deletion has the new offset, so that no later leader reports a lower one.
 //! 4. Each object is named by a committed record before it is put, and that record stays live until the object is deleted.
 //!
 //! `metadata` reads the records, and after each of its rounds `tasks` decides on the next step of each partition, which `steps`
-//! carries out. Reads go through `cache`.
+//! carries out. Reads go through `cache`, for which `loads` sends the requests.
 
 mod cache;
 mod follower;
+mod loads;
 mod metadata;
 mod status;
 mod steps;
@@ -26,15 +28,17 @@ use parking_lot::Mutex;
 
 use andiron_broker_context::remote_store::{RemoteStore, StoreCallback};
 use andiron_broker_context::{Component, Context};
+use andiron_protocol::Uuid;
 use andiron_tier::Lineage;
 use andiron_tier::read::{ReadError, RemoteLog};
 
-use self::cache::{Cache, Loader};
+use self::cache::Cache;
+use self::loads::Wakes;
 use self::metadata::Metadata;
 use self::status::Activity;
-use self::tasks::Task;
+use self::tasks::{Epochs, Task};
 use crate::partition::{FetchPosition, Partition, PartitionId, PartitionTier, TierWork};
-use crate::replicas::ReplicaManager;
+use crate::replicas::{ChangedReplicas, ReplicaManager};
 use crate::replication::throttle::Throttle;
 
 pub use status::{Operation, TierCounters, TierFailure, TopicTier};
@@ -56,7 +60,12 @@ pub struct Tier {
     is_started: AtomicBool,
     metadata: Mutex<Metadata>,
     tasks: Mutex<BTreeMap<PartitionId, Arc<Task>>>,
+    /// The tiered replicas that the next [`Tier::reconcile`] concerns.
+    changed: Mutex<Vec<PartitionId>>,
+    /// The id of the metadata topic at the last one.
+    metadata_topic: Mutex<Option<Uuid>>,
     cache: Mutex<Cache>,
+    wakes: Mutex<Wakes>,
     activity: Mutex<Activity>,
     copy_quota: Throttle,
     fetch_quota: Throttle,
@@ -74,12 +83,12 @@ impl Component for Tier {
 
 impl PartitionTier for Tier {
     fn read(&self, id: PartitionId, leader_epoch: i32, lineage: &Lineage, work: TierWork<'_>) -> Result<(), ReadError> {
-        if !self.tasks.lock().get(&id).is_some_and(|task| task.is_loaded_in(leader_epoch)) {
+        let epochs = Epochs { leader: leader_epoch, tier: lineage.tier_epoch };
+        if !self.tasks.lock().get(&id).is_some_and(|task| task.is_loaded_in(epochs)) {
             return Err(ReadError::Loading);
         }
-        let (segments, loader) = (self.segments_of(id), self.loader(id));
-        let result = work(&RemoteLog { segments: &segments, lineage, objects: &loader, chunk_bytes: self.chunk_bytes });
-        result.inspect_err(|error| self.note_read_error(id, error))
+        let segments = self.segments_of(id);
+        self.with_objects(id, |objects| work(&RemoteLog { segments: &segments, lineage, objects }))
     }
 
     fn restart_follower(&self, replica: Arc<Partition>, position: FetchPosition, leader: i32) {
@@ -106,16 +115,35 @@ impl Tier {
             is_started: AtomicBool::new(false),
             metadata: Mutex::default(),
             tasks: Mutex::default(),
-            cache: Mutex::new(Cache::new(config.settings.long("andiron.remote.storage.cache.bytes").unsigned_abs())),
+            changed: Mutex::default(),
+            metadata_topic: Mutex::default(),
+            cache: Mutex::new(Cache::new(
+                config.settings.long("andiron.remote.storage.cache.bytes").unsigned_abs(),
+                chunk_bytes,
+            )),
+            wakes: Mutex::default(),
             activity: Mutex::default(),
             copy_quota: Throttle::new(config, "remote.log.manager.copy.max.bytes.per.second"),
             fetch_quota: Throttle::new(config, "remote.log.manager.fetch.max.bytes.per.second"),
         }))
     }
 
+    /// Takes the replicas whose roles or settings an image has changed.
+    pub fn note_changes(&self, changed: &ChangedReplicas<'_>) {
+        let tiered: Vec<_> =
+            changed.iter().filter(|(replica, _)| replica.has_tier()).map(|(replica, _)| replica.id()).collect();
+        self.changed.lock().extend(tiered);
+    }
+
     /// Brings the tasks in line with the node's image.
     pub fn reconcile(&self, now: i64) {
-        self.update_tasks().into_iter().for_each(|index| self.read_metadata(index, now));
+        let mut changed = std::mem::take(&mut *self.changed.lock());
+        let topic_id = self.metadata_topic_id();
+        if std::mem::replace(&mut *self.metadata_topic.lock(), topic_id) != topic_id {
+            changed.extend(self.task_ids());
+        }
+        changed.retain(|id| self.update_task(*id));
+        self.read_metadata_of(changed, now);
         if !self.is_started.swap(true, Ordering::Relaxed) {
             self.schedule(now, |tier, now| tier.run_periodically(now));
         }
@@ -125,24 +153,8 @@ impl Tier {
         self.schedule(now.saturating_add(self.interval_ms), |tier, now| tier.run_periodically(now));
         self.cache.lock().evict_idle(now);
         self.forget_old_activity(now);
+        self.task_ids().into_iter().for_each(|id| _ = self.update_task(id));
         self.read_all_metadata(now);
-    }
-
-    fn loader(&self, partition: PartitionId) -> Loader<'_> {
-        Loader { tier: self, partition, now: self.now() }
-    }
-
-    fn note_read_error(&self, id: PartitionId, error: &ReadError) {
-        if let ReadError::Damaged { key, .. } = error {
-            self.cache.lock().expire_segment(key, self.now());
-        }
-        if *error != ReadError::Loading {
-            self.note_failure(id, Operation::Fetch, error.to_string());
-        }
-    }
-
-    fn wake_readers(&self, id: PartitionId, now: i64) {
-        self.replicas.snapshot().partition(id).iter().for_each(|partition| partition.wake_readers(now));
     }
 
     /// Makes a callback for the store that gets this tier, and does not run once the node has stopped.

@@ -319,6 +319,7 @@ impl Stage {
                         resource_name: words.plain[1].to_owned(),
                         name: (*name).to_owned(),
                         value: Some((*value).to_owned()),
+                        tier_epoch: 0,
                     };
                     self.image.apply(self.image.offset() + 1, &record.into()).unwrap();
                 }

@@ -36,6 +36,7 @@ fn image(set: &[(ResourceKind, &str, &str, &str)]) -> Image {
             resource_name: (*resource).into(),
             name: (*name).into(),
             value: Some((*value).into()),
+            tier_epoch: 0,
         };
         image.apply(0, &record.into()).unwrap();
     }

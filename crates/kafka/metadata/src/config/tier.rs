@@ -3,6 +3,8 @@
 use super::broker::{BrokerConfig, ConfigError, known};
 
 pub(super) const ENABLE: &str = "remote.log.storage.system.enable";
+/// The setting that turns a topic's tier on.
+pub const TOPIC_TIER_ENABLE: &str = "remote.storage.enable";
 pub(super) const URL: &str = "andiron.remote.storage.url";
 
 /// Hadoop's settings of an object store follow after this.

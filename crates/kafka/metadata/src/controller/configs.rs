@@ -270,8 +270,21 @@ fn write(
     let is_store =
         |name: &str| resource.kind == ResourceKind::BROKER && config::STORE_KEYS.iter().any(|key| name.ends_with(key));
     let changed = wanted.into_iter().filter(|(name, value)| before.get(name) != value.as_ref() || is_store(name));
-    let record = |(name, value)| -> Record {
-        ConfigRecord { resource_type: resource.kind.0, resource_name: resource.name.to_string(), name, value }.into()
+    let record = |(name, value): (String, _)| -> Record {
+        let tier_epoch = match resource.kind {
+            ResourceKind::TOPIC => {
+                super::tier_configs::epoch(&Effective::new(broker, image), image, &name, before, &after)
+            }
+            _ => 0,
+        };
+        ConfigRecord {
+            resource_type: resource.kind.0,
+            resource_name: resource.name.to_string(),
+            name,
+            value,
+            tier_epoch,
+        }
+        .into()
     };
     let changes_min_isr = before.get("min.insync.replicas") != after.get("min.insync.replicas");
     let mut records = if changes_min_isr { clear_elr(image, resource) } else { Vec::new() };

@@ -92,7 +92,7 @@ pub(super) fn update(
 fn min_isr_of_the_cluster(image: &Image, config: &BrokerConfig, records: &mut Vec<Record>) {
     let record = |resource_name: &str, value: Option<String>| {
         let (resource_type, resource_name) = (ResourceKind::BROKER.0, resource_name.to_string());
-        ConfigRecord { resource_type, resource_name, name: MIN_ISR.into(), value }.into()
+        ConfigRecord { resource_type, resource_name, name: MIN_ISR.into(), value, tier_epoch: 0 }.into()
     };
     if image.config(&Resource::new(ResourceKind::BROKER, ""), MIN_ISR).is_none() {
         records.push(record("", config.get(MIN_ISR)));

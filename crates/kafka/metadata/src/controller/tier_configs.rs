@@ -4,15 +4,20 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::topic::{REMOTE_LOG_METADATA_TOPIC, is_internal};
 
 use super::Refusal;
-use crate::config::Effective;
-use crate::image::Configs;
+use crate::config::{Effective, TOPIC_TIER_ENABLE as ENABLE};
+use crate::image::{Configs, Image};
 
-const ENABLE: &str = "remote.storage.enable";
 /// `local.retention.*` follows `retention.*`.
 const AS_TOTAL: i64 = -2;
 
 pub(super) fn check(effective: &Effective<'_>, topic: &str, before: &Configs, after: &Configs) -> Result<(), Refusal> {
     refusal(effective, topic, before, after).map_or(Ok(()), |message| Err((ErrorCode::InvalidConfig, Some(message))))
+}
+
+/// The tier epoch for the record that changes the config `name`: above every earlier image if that turns the tier on, or else 0.
+pub(super) fn epoch(effective: &Effective<'_>, image: &Image, name: &str, before: &Configs, after: &Configs) -> i64 {
+    let is_on = |configs: &Configs| effective.topic_with(configs, ENABLE).as_deref() == Some("true");
+    if name == ENABLE && is_on(after) && !is_on(before) { image.offset() + 1 } else { 0 }
 }
 
 fn refusal(effective: &Effective<'_>, topic: &str, before: &Configs, after: &Configs) -> Option<String> {

@@ -210,6 +210,7 @@ fn create_one(
             resource_name: name.into(),
             name: key.clone(),
             value: Some(value.clone()),
+            tier_epoch: 0,
         };
         records.push(record.into());
     }

@@ -101,7 +101,7 @@ impl Image {
 
     fn add_topic(&mut self, record: &TopicRecord) {
         let name: Arc<str> = record.name.as_str().into();
-        let topic = Topic { name: name.clone(), id: record.topic_id, partitions: Vec::new() };
+        let topic = Topic { name: name.clone(), id: record.topic_id, partitions: Vec::new(), tier_epoch: 0 };
         self.history.note_topic(&name);
         if name.contains(['.', '_']) {
             self.metric_names.insert_mut((name.replace('.', "_"), name.clone()));
@@ -195,6 +195,12 @@ impl Image {
             self.configs.remove_mut(&resource);
         } else {
             self.configs.insert_mut(resource, configs);
+        }
+        if record.tier_epoch > 0
+            && let Some(id) = self.topic(&record.resource_name).map(|topic| topic.id)
+            && let Ok(topic) = self.topic_mut(id)
+        {
+            topic.tier_epoch = record.tier_epoch;
         }
     }
 

@@ -98,6 +98,7 @@ fn configs_quotas_features_and_credentials_come_and_go() {
         resource_name: "t".into(),
         name: "flush.ms".into(),
         value: value.map(Into::into),
+        tier_epoch: 0,
     };
     let quota = |remove: bool| ClientQuotaRecord {
         entity: vec![crate::records::QuotaEntity { entity_type: "user".into(), entity_name: None }],
@@ -177,6 +178,7 @@ fn config_events_hide_passwords() {
             resource_name: "1".into(),
             name: key.into(),
             value: Some("123".into()),
+            tier_epoch: 0,
         };
         apply(&mut image, vec![record.into()]);
         let event = |value| MetadataEvent::ConfigChanged { resource: resource.clone(), key: key.into(), value };

@@ -39,6 +39,8 @@ pub struct Topic {
     pub id: Uuid,
     /// Its partitions.
     pub partitions: Vec<Partition>,
+    /// The offset of the metadata log from which its tier was last turned on, or 0. Copies from before it do not count.
+    pub tier_epoch: i64,
 }
 
 impl Topic {

@@ -136,7 +136,8 @@ impl Log {
 
     /// The index of the group's first source segment, if all sources are still in the log unchanged.
     fn place_of(&self, group: &CleanedGroup) -> Option<usize> {
-        let (base, _) = group.sources.first()?;
+        // The tier was turned on during the compaction, and may have copied the sources.
+        let (base, _) = group.sources.first().filter(|_| self.config.tier.is_none())?;
         let at = self.segments.binary_search_by_key(base, |s| s.base).ok()?;
         let there = self.segments.get(at..at + group.sources.len())?;
         let same = |(segment, (base, file)): (&Segment, &(i64, _))| {

@@ -230,7 +230,7 @@ impl Log {
         }
         let limits =
             if self.config.delete { (self.config.retention_ms, self.config.retention_bytes) } else { (-1, -1) };
-        let expired = self.count_expired(limits, high_watermark, now)?;
+        let expired = self.count_expired(limits, high_watermark, now, |segment| self.newest_time(segment))?;
         let (mut count, held) = self.hold(0..expired, unread);
         // Also if the active segment is held: new records would postpone its expiry, beyond the limit.
         if expired == self.segments.len() {
@@ -254,6 +254,7 @@ impl Log {
         (ms, bytes): (i64, i64),
         high_watermark: i64,
         now: i64,
+        time_of: impl Fn(&Segment) -> Result<i64, LogError>,
     ) -> Result<usize, LogError> {
         let mut count = 0;
         let mut over = u64::try_from(bytes).map_or(0, |bytes| self.size().saturating_sub(bytes));
@@ -265,7 +266,7 @@ impl Log {
             }
             let before_start = at + 1 < self.segments.len() && next <= self.start;
             let by_size = segment.size > 0 && over >= u64::from(segment.size);
-            let by_time = ms >= 0 && now.saturating_sub(self.newest_time(segment)?) > ms;
+            let by_time = ms >= 0 && now.saturating_sub(time_of(segment)?) > ms;
             if !(before_start || by_size || by_time) {
                 break;
             }
@@ -279,8 +280,12 @@ impl Log {
     pub(super) fn newest_time(&self, segment: &Segment) -> Result<i64, LogError> {
         match self.io("reading", segment.max_timestamp())?.0 {
             timestamp if timestamp >= 0 => Ok(timestamp),
-            _ => self.io("reading", self.disk.modified_ms(&segment.path("log"))),
+            _ => self.modified_time(segment),
         }
+    }
+
+    pub(super) fn modified_time(&self, segment: &Segment) -> Result<i64, LogError> {
+        self.io("reading", self.disk.modified_ms(&segment.path("log")))
     }
 
     pub(super) fn delete_oldest(&mut self, count: usize, now: i64) -> Result<DeletedFiles, LogError> {

@@ -17,6 +17,7 @@ use crate::disk::{FileRange, OpenMode, read_small};
 use crate::leader_epoch;
 use crate::limits::SCAN_BUFFER_BYTES;
 use crate::producer_state::{ProducerEntry, ProducerState, snapshot};
+use crate::segment::Segment;
 use crate::types::{DeletedFiles, LogError};
 
 /// What tiered storage takes of a segment.
@@ -74,14 +75,22 @@ impl Log {
             .map(|at| (self.segments[at].base..self.segment_end(at), self.segments[at].size.into()))
     }
 
-    /// The offsets of the first of these segments, if it is closed, ends at or below `stable`, and its copy is due.
+    /// The time from which the age of the closed segment with this offset counts.
+    pub fn closed_segment_time(&self, offset: i64) -> Option<i64> {
+        let at = self.floor_segment(offset);
+        self.newest_time(self.segments.get(at).filter(|_| at + 1 < self.segments.len())?).ok()
+    }
+
+    /// The offsets of the first segment that the tier lacks, if it is closed, ends at or below `stable`, and its copy is due.
     pub fn segment_to_copy(&self, stable: i64, now: i64) -> Result<Option<Range<i64>>, LogError> {
         let at = self.floor_segment(self.tiered.max(self.start));
         let (Some(tier), Some(next)) = (self.config.tier, self.segments.get(at + 1)) else { return Ok(None) };
         if !tier.copies || next.base > stable {
             return Ok(None);
         }
-        let age_ms = now.saturating_sub(self.newest_time(&self.segments[at])?).max(0);
+        // A segment from the future does not wait for its time.
+        let age_ms =
+            Some(now.saturating_sub(self.newest_time(&self.segments[at])?)).filter(|age| *age >= 0).unwrap_or(i64::MAX);
         let newer_bytes: i64 = self.segments[at + 1..].iter().map(|segment| i64::from(segment.size)).sum();
         let is_due = (0..=age_ms).contains(&tier.copy_lag_ms)
             || (0..=newer_bytes).contains(&tier.copy_lag_bytes)
@@ -128,7 +137,13 @@ impl Log {
         high_watermark: i64,
         now: i64,
     ) -> Result<Option<DeletedFiles>, LogError> {
-        let expired = self.count_expired((tier.local_retention_ms, tier.local_retention_bytes), high_watermark, now)?;
+        // A segment from the future is as old as its file. Only the total retention gives up records, and it waits for their time.
+        let time_of = |segment: &Segment| match self.newest_time(segment)? {
+            time if time > now && tier.copies => self.modified_time(segment),
+            time => Ok(time),
+        };
+        let limits = (tier.local_retention_ms, tier.local_retention_bytes);
+        let expired = self.count_expired(limits, high_watermark, now, time_of)?;
         let dispensable = |log: &Log| log.floor_segment(log.tiered.max(log.start));
         // Only a closed segment is copied.
         if expired == self.segments.len() && dispensable(self) + 1 == expired {
@@ -194,11 +209,12 @@ impl Log {
         }
     }
 
-    /// Durably removes all records, and continues the log where `state` ends. The log start offset stays. On a full disk
-    /// nothing changes.
+    /// Durably removes all records, and continues the log where `state` ends. The log start offset stays, unless the tier
+    /// is off by now. On a full disk nothing changes.
     pub fn restart_behind_tier(&mut self, state: &TieredState, now: i64) -> Result<(), LogError> {
         self.online()?;
-        let (start, offset) = (self.start, state.offset);
+        let offset = state.offset;
+        let start = if self.config.tier.is_some() { self.start } else { offset };
         let (mut epochs, mut producers) = (self.epochs.clone(), ProducerState::default());
         epochs.clear();
         state.epochs.iter().for_each(|(epoch, first)| _ = epochs.assign(*epoch, *first));

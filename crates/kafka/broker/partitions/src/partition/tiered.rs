@@ -7,7 +7,7 @@ use std::sync::Arc;
 use andiron_broker_context::response::FramePart;
 use andiron_storage::{AbortedTransaction, ClosedSegment, LogError};
 use andiron_tier::read::{ReadError, ReadRequest, RemoteLog, RemoteRead};
-use andiron_tier::retention::Retention;
+use andiron_tier::retention::{LocalSegment, Retention};
 use andiron_tier::{Lineage, RemoteSegments};
 
 use super::{FetchPosition, Isolation, LogOffsetSnapshot, LogRead, Partition, PartitionId, ReadLimits};
@@ -32,8 +32,8 @@ pub(crate) struct TierStatus {
     pub(crate) committed: i64,
     /// `None` if only its local records expire, or none.
     pub(crate) retention: Option<Retention>,
-    /// The offsets and sizes of the committed segments that the tier lacks.
-    pub(crate) untiered: Vec<(Range<i64>, u64)>,
+    /// Empty unless it leads.
+    pub(crate) untiered: Vec<LocalSegment>,
     pub(crate) to_copy: Option<Range<i64>>,
 }
 
@@ -47,7 +47,12 @@ impl LogOffsetSnapshot {
 impl Partition {
     /// Whether the topic has `remote.storage.enable`.
     pub fn has_tier(&self) -> bool {
-        self.core.lock().log.as_ref().is_some_and(|log| log.config().tier.is_some())
+        self.tier_epoch().is_some()
+    }
+
+    /// `None` while the tier is off.
+    pub(crate) fn tier_epoch(&self) -> Option<i64> {
+        Some(self.core.lock().log.as_ref()?.config().tier?.epoch)
     }
 
     /// Fails until this replica has read the metadata of its tier in its current leader epoch. Before that, its log start offset
@@ -138,26 +143,39 @@ impl Partition {
         Ok(LogRead { bounds, parts: read.batches.into_iter().map(FramePart::Bytes).collect(), aborted, is_loading })
     }
 
-    /// Tells the log what the tier has of it, and returns its state. `None` if it is deleted or offline.
-    pub(crate) fn compare_with_tier(&self, segments: &RemoteSegments, now: i64) -> Option<TierStatus> {
+    /// Tells the log what the tier has of it, and returns its state. `None` if it is deleted or offline. `image_offset` is that of
+    /// the node's image.
+    pub(crate) fn compare_with_tier(
+        &self,
+        segments: &RemoteSegments,
+        image_offset: i64,
+        now: i64,
+    ) -> Option<TierStatus> {
         let mut core = self.core.lock();
         let (bounds, committed) = (core.local_bounds()?, core.replica.committed());
         let leads = core.replica.leader_epoch().is_some();
         let log = core.log.as_mut().filter(|log| !log.is_offline())?;
         let lineage = Lineage::of(log);
-        let covered = segments.covered_to(lineage.local_start, &lineage);
-        if covered > lineage.local_start {
+        let covered = segments.covered_to(lineage.local_start.max(log.tiered_end()), &lineage);
+        // A copy that is newer than the image may be of a later tier epoch. The image before that gives up what is not local.
+        if covered > lineage.local_start && segments.existed_at <= Some(image_offset) {
             log.raise_tiered_end(covered);
         }
 
         let (config, stable) = (log.config(), bounds.last_stable.min(committed));
         let retention = Retention { ms: config.retention_ms, bytes: config.retention_bytes };
+        let untiered = log.untiered_segments().take_while(|(offsets, _)| leads && offsets.end <= committed);
+        let untiered = untiered.map(|(offsets, bytes)| LocalSegment {
+            max_timestamp: log.closed_segment_time(offsets.start).filter(|_| offsets.end <= stable),
+            offsets,
+            bytes,
+        });
         Some(TierStatus {
             leader_epoch: bounds.leader_epoch,
             leads,
             committed,
             retention: (config.tier.is_some() && config.delete).then_some(retention),
-            untiered: log.untiered_segments().filter(|(offsets, _)| offsets.end <= committed).collect(),
+            untiered: untiered.collect(),
             to_copy: log.segment_to_copy(stable, self.wall_clock.at(now)).ok().flatten(),
             lineage,
         })

@@ -13,7 +13,7 @@ use andiron_protocol::messages::{BrokerId, OffsetForLeaderEpochRequest, TopicNam
 use andiron_tier::read::{ReadError, state_after};
 
 use super::metadata::{OffsetRequest, check};
-use super::tasks::Task;
+use super::tasks::{Epochs, Task};
 use super::{Tier, retry_while_loading};
 use crate::limits::OWN_REQUEST_MS_MAX;
 use crate::partition::{FetchPosition, Partition, Truncation};
@@ -39,10 +39,11 @@ impl Drop for Restart {
 
 impl Tier {
     pub(super) fn begin_restart(&self, replica: Arc<Partition>, position: FetchPosition, leader: i32) {
-        let task =
-            self.tasks.lock().get(&replica.id()).cloned().filter(|task| task.is_loaded_in(position.leader_epoch));
-        let Some(task) = task.filter(|task| replica.has_tier() && !task.is_restarting.swap(true, Ordering::AcqRel))
-        else {
+        let Some(epochs) = replica.tier_epoch().map(|tier| Epochs { leader: position.leader_epoch, tier }) else {
+            return;
+        };
+        let task = self.tasks.lock().get(&replica.id()).cloned().filter(|task| task.is_loaded_in(epochs));
+        let Some(task) = task.filter(|task| !task.is_restarting.swap(true, Ordering::AcqRel)) else {
             return;
         };
         let image = self.replicas.image();
@@ -94,14 +95,19 @@ impl Tier {
     /// has lost the epochs of its tiered records, of an earlier one.
     fn load_state(&self, restart: Restart, offset: i64, epoch: i32) {
         let (id, segments) = (restart.task.id, self.segments_of(restart.task.id));
-        let candidates = segments.containing(offset - 1).filter(|segment| segment.epoch_at(offset - 1) <= Some(epoch));
+        let image_offset = self.replicas.image().offset();
+        let Some(tier_epoch) = restart.replica.tier_epoch() else { return };
+        let candidates = segments.containing(offset - 1).filter(|segment| {
+            let is_current = !segment.is_before(tier_epoch) && segment.metadata_offset <= Some(image_offset);
+            is_current && segment.epoch_at(offset - 1) <= Some(epoch)
+        });
         let best = candidates.max_by_key(|segment| (segment.epoch_at(offset - 1), -segment.offsets.end));
-        let Some(segment) = best.cloned() else { return self.read_metadata(self.metadata_index(id), self.now()) };
+        let Some(segment) = best.cloned() else { return self.read_metadata_of([id], self.now()) };
 
         let (loading, loaded, replica) = (self.weak(), self.weak(), Arc::clone(&restart.replica));
         let load = move |_: &Partition| {
             let tier = loading.upgrade()?;
-            let state = state_after(&tier.loader(id), &segment).inspect_err(|error| tier.note_read_error(id, error));
+            let state = tier.with_objects(id, |objects| state_after(objects, &segment));
             Some(state).filter(|state| !matches!(state, Err(ReadError::Loading)))
         };
         retry_while_loading(&self.replicas, &replica, self.now() + OWN_REQUEST_MS_MAX, load, move |state| {

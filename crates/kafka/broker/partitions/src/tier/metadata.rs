@@ -1,13 +1,17 @@
 //! Reads and writes `__remote_log_metadata`. A broker reads the partitions that have the records of its replicas, and those that it
 //! leads. A round asks the leader for the committed end and reads up to it, so it sees all that was committed before it began.
 
+mod reader;
+mod snapshots;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use andiron_broker_context::Component as _;
 use andiron_broker_context::limits::REPLAY_STEP_BYTES;
 use andiron_broker_context::network::{Endpoint, LIST_OFFSETS_VERSION, error_code};
-use andiron_protocol::batch::{BatchBuilder, BatchOptions, Batches};
+use andiron_metadata::image::Image;
+use andiron_protocol::batch::{BatchBuilder, BatchOptions};
 use andiron_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use andiron_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest, TopicName};
@@ -16,6 +20,7 @@ use andiron_protocol::{ErrorCode, Uuid};
 use andiron_tier::RemoteSegments;
 use andiron_tier::records::{Author, Record, metadata_partition};
 
+use self::reader::Progress;
 use super::Tier;
 use crate::limits::{OWN_REQUEST_MS_MAX, TIER_METADATA_RETRY};
 use crate::partition::PartitionId;
@@ -35,8 +40,11 @@ pub(super) struct Metadata {
 #[derive(Default)]
 struct Reader {
     topic_id: Uuid,
-    next_offset: i64,
-    partitions: BTreeMap<PartitionId, Arc<RemoteSegments>>,
+    progress: Progress,
+    /// The partitions whose tasks go on after the next round.
+    due: BTreeSet<PartitionId>,
+    has_looked_for_snapshot: bool,
+    is_saving: bool,
     is_reading: bool,
     /// Another round is to follow the one that runs.
     is_wanted: bool,
@@ -82,49 +90,78 @@ impl Tier {
 
     pub(super) fn segments_of(&self, id: PartitionId) -> Arc<RemoteSegments> {
         let index = self.metadata_index(id);
-        self.metadata.lock().readers.get(&index).and_then(|it| it.partitions.get(&id)).cloned().unwrap_or_default()
+        self.metadata
+            .lock()
+            .readers
+            .get(&index)
+            .and_then(|it| it.progress.partitions.get(&id))
+            .cloned()
+            .unwrap_or_default()
     }
 
-    /// The partitions with segments in one partition of the metadata topic, whose topic was deleted. One that the image lacks
-    /// may also be newer than the image.
-    pub(super) fn deleted_partitions(&self, index: i32) -> Vec<PartitionId> {
-        let (image, mut metadata, mut deleted) = (self.replicas.image(), self.metadata.lock(), Vec::new());
-        let Some(reader) = metadata.readers.get_mut(&index) else { return deleted };
-        reader.partitions.retain(|id, segments| {
-            let exists = image.topic_by_id(id.0).is_some();
-            if exists && segments.existed_at.is_none() {
-                Arc::make_mut(segments).existed_at = Some(image.offset());
-            }
-            let is_deleted = !exists && segments.existed_at.is_some_and(|offset| offset <= image.offset());
-            deleted.extend((is_deleted && !segments.is_empty()).then_some(*id));
-            !(is_deleted && segments.is_empty())
-        });
-        deleted
+    /// As [`Tier::segments_of`], after it has noted that the topic exists, or has forgotten a deleted one without segments.
+    pub(super) fn settled_segments_of(&self, id: PartitionId) -> Arc<RemoteSegments> {
+        let (image, index) = (self.replicas.image(), self.metadata_index(id));
+        let mut metadata = self.metadata.lock();
+        let Some(Reader { progress, .. }) = metadata.readers.get_mut(&index) else { return Arc::default() };
+        let Some(segments) = progress.partitions.get_mut(&id) else { return Arc::default() };
+        if segments.existed_at.is_none() && image.topic_by_id(id.0).is_some() {
+            Arc::make_mut(segments).existed_at = Some(image.offset());
+        }
+        let segments = Arc::clone(segments);
+        if segments.is_empty() && is_deleted(id, &segments, &image) {
+            progress.partitions.remove(&id);
+        }
+        segments
     }
 
-    /// Starts a round in each partition that this broker needs, and forgets the others.
+    /// The partitions that have new records, or whose tasks have asked for a round.
+    pub(super) fn take_due(&self, index: i32) -> BTreeSet<PartitionId> {
+        self.metadata.lock().readers.get_mut(&index).map(|reader| std::mem::take(&mut reader.due)).unwrap_or_default()
+    }
+
+    pub(super) fn keep_due(&self, index: i32, id: PartitionId) {
+        self.metadata.lock().readers.entry(index).or_default().due.insert(id);
+    }
+
+    fn by_metadata_index(&self, ids: impl IntoIterator<Item = PartitionId>) -> BTreeMap<i32, Vec<PartitionId>> {
+        let mut by_index = BTreeMap::<_, Vec<_>>::new();
+        ids.into_iter().for_each(|id| by_index.entry(self.metadata_index(id)).or_default().push(id));
+        by_index
+    }
+
+    /// Starts a round for the tasks of some partitions.
+    pub(super) fn read_metadata_of(&self, ids: impl IntoIterator<Item = PartitionId>, now: i64) {
+        self.by_metadata_index(ids).into_iter().for_each(|(index, due)| self.read_metadata(index, due, now));
+    }
+
+    /// Starts a round for all that is in the partitions which this broker needs, and forgets the others.
     pub(super) fn read_all_metadata(&self, now: i64) {
-        let ids: Vec<PartitionId> = self.tasks.lock().keys().copied().collect();
-        let count = self.replicas.partition_count(TOPIC);
-        let led = (0..count.unwrap_or(0)).filter(|index| self.leads_metadata(*index));
-        let needed: BTreeSet<i32> = ids.iter().map(|id| self.metadata_index(*id)).chain(led).collect();
-        self.metadata.lock().readers.retain(|index, reader| needed.contains(index) || reader.is_reading);
-        needed.into_iter().for_each(|index| self.read_metadata(index, now));
+        let mut needed = self.by_metadata_index(self.task_ids());
+        let led = (0..self.replicas.partition_count(TOPIC).unwrap_or(0)).filter(|index| self.leads_metadata(*index));
+        led.for_each(|index| _ = needed.entry(index).or_default());
+        self.metadata.lock().readers.retain(|index, reader| {
+            reader.due.extend(reader.progress.partitions.keys());
+            needed.contains_key(index) || reader.is_reading
+        });
+        needed.into_iter().for_each(|(index, due)| self.read_metadata(index, due, now));
     }
 
-    /// Starts a round, at once or after the one that runs.
-    pub(super) fn read_metadata(&self, index: i32, now: i64) {
+    /// Starts a round, at once or after the one that runs. The tasks of `due` go on after it.
+    fn read_metadata(&self, index: i32, due: Vec<PartitionId>, now: i64) {
         let image = self.replicas.image();
         let topic_id = image.topic(TOPIC).map_or(Uuid::nil(), |topic| topic.id);
         let mut metadata = self.metadata.lock();
         let Metadata { rounds, readers } = &mut *metadata;
         let reader = readers.entry(index).or_default();
+        reader.due.extend(due);
         reader.is_wanted = reader.is_reading;
         if std::mem::replace(&mut reader.is_reading, true) {
             return;
         } else if reader.topic_id != topic_id {
-            *reader = Reader { topic_id, is_reading: true, ..Reader::default() };
+            *reader = Reader { topic_id, is_reading: true, due: std::mem::take(&mut reader.due), ..Reader::default() };
         }
+        let has_looked_for_snapshot = std::mem::replace(&mut reader.has_looked_for_snapshot, true);
         *rounds += 1;
         let (leader, leader_epoch) = image.partition(TOPIC, index).map_or((-1, -1), |it| (it.leader, it.leader_epoch));
         let round = Round { number: *rounds, source: (topic_id, index), leader, leader_epoch };
@@ -135,7 +172,18 @@ impl Tier {
                 (tier.create_topic)(now);
                 tier.end_round(round, Ok(()), now);
             });
-        } else if leader == self.config().node_id {
+        } else if has_looked_for_snapshot {
+            self.read_to_end(round);
+        } else {
+            self.spawn_disk_job(move |tier, _| {
+                tier.load_snapshot(round);
+                tier.read_to_end(round);
+            });
+        }
+    }
+
+    fn read_to_end(&self, round: Round) {
+        if round.leader == self.config().node_id {
             self.spawn_disk_job(move |tier, now| tier.end_round(round, tier.read_own_replica(round), now));
         } else {
             self.list_metadata_offset(round, LATEST, move |tier, end, now| tier.fetch_metadata(round, end, now));
@@ -153,17 +201,18 @@ impl Tier {
             // Until then the reader counts as reading, so that no request makes it try sooner.
             return self.schedule(now + TIER_METADATA_RETRY.after_ms(failures), move |tier, now| {
                 tier.with_reader(round, |reader| reader.is_reading = false);
-                tier.read_metadata(index, now);
+                tier.read_metadata(index, Vec::new(), now);
             });
         }
         // No record is applied while the tasks decide.
         self.advance_tasks(index, round.number, now);
+        self.save_snapshot_if_due(round);
         let is_wanted = self.with_reader(round, |reader| {
             (reader.is_reading, reader.failures) = (false, 0);
             reader.is_wanted
         });
         if is_wanted {
-            self.read_metadata(index, now);
+            self.read_metadata(index, Vec::new(), now);
         }
     }
 
@@ -171,15 +220,8 @@ impl Tier {
         work(self.metadata.lock().readers.entry(round.source.1).or_default())
     }
 
-    /// The offset to go on from. The partition is read again if it has lost records, as in an unclean election.
     fn resume_at(&self, round: Round, start: i64, end: i64) -> i64 {
-        self.with_reader(round, |reader| {
-            if reader.next_offset > end {
-                (reader.next_offset, reader.partitions) = Default::default();
-            }
-            reader.next_offset = reader.next_offset.max(start.min(end));
-            reader.next_offset
-        })
+        self.with_reader(round, |reader| reader.progress.resume_at(start, end))
     }
 
     fn read_own_replica(&self, round: Round) -> Result<(), ErrorCode> {
@@ -195,7 +237,7 @@ impl Tier {
                 return Ok(());
             }
             let batches = replica.read_batches(offset, REPLAY_STEP_BYTES).map_err(|it| crate::errors::read(&it))?;
-            self.replay(round, &batches, offset, end)?;
+            self.replay(round, &batches, end)?;
         }
     }
 
@@ -261,7 +303,7 @@ impl Tier {
             let fetched = response.ok().and_then(|mut response| response.responses.pop()?.partitions.pop());
             let replayed = fetched.ok_or(ErrorCode::NetworkException).and_then(|fetched| {
                 check(fetched.error_code)?;
-                tier.replay(round, &fetched.records.unwrap_or_default(), offset, end)
+                tier.replay(round, &fetched.records.unwrap_or_default(), end)
             });
             match replayed {
                 Ok(()) => tier.fetch_metadata(round, end, now),
@@ -278,26 +320,8 @@ impl Tier {
         });
     }
 
-    /// Applies the whole batches with the offsets from `from` up to `end`. Fails if there is none.
-    fn replay(&self, round: Round, batches: &[u8], from: i64, end: i64) -> Result<(), ErrorCode> {
-        let mut scratch = Vec::new();
-        self.with_reader(round, |reader| {
-            for batch in Batches::new(batches).flatten().take_while(|batch| batch.header.next_offset() <= end) {
-                let Ok(records) = batch.check_crc().and_then(|()| batch.records(&mut scratch)) else { break };
-                for record in records.flatten().filter(|it| it.offset >= from && !batch.header.attributes.is_control())
-                {
-                    let is_applied = Record::decode(record.value.unwrap_or_default()).is_ok_and(|record| {
-                        Arc::make_mut(reader.partitions.entry(record.partition()).or_default()).apply(&record)
-                    });
-                    if !is_applied {
-                        let (partition, offset) = (round.source.1, record.offset);
-                        tracing::warn!(partition, offset, "skipped an invalid record of {TOPIC}");
-                    }
-                }
-                reader.next_offset = reader.next_offset.max(batch.header.next_offset());
-            }
-            if reader.next_offset > from { Ok(()) } else { Err(ErrorCode::CorruptMessage) }
-        })
+    fn replay(&self, round: Round, batches: &[u8], end: i64) -> Result<(), ErrorCode> {
+        self.with_reader(round, |reader| reader.progress.replay(round.source.1, batches, end, &mut reader.due))
     }
 
     pub(super) fn author(&self) -> Author {
@@ -330,6 +354,11 @@ impl Tier {
             (_, None) => done(ErrorCode::InvalidRecord),
         }
     }
+}
+
+/// A topic that the image lacks may also be newer than the image.
+pub(super) fn is_deleted(id: PartitionId, segments: &RemoteSegments, image: &Image) -> bool {
+    image.topic_by_id(id.0).is_none() && segments.existed_at.is_some_and(|offset| offset <= image.offset())
 }
 
 pub(super) fn check(code: i16) -> Result<(), ErrorCode> {

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -11,7 +12,7 @@ use andiron_broker_context::gather::Gather;
 use andiron_tier::copy::SegmentCopy;
 use andiron_tier::objects::Object;
 use andiron_tier::records::{LogStart, Record};
-use andiron_tier::{RemoteSegment, SegmentState};
+use andiron_tier::{Lineage, RemoteSegment, SegmentState};
 
 use super::tasks::{Attempt, Step, Task};
 use super::{Operation, Tier};
@@ -28,7 +29,13 @@ struct Copying {
 impl Tier {
     pub(super) fn run(&self, task: Arc<Task>, step: Step) {
         match step {
-            Step::StartDeletion(segments, start) => self.record(task, &segments, SegmentState::DeleteStarted, start),
+            Step::StartDeletion(segments, start) => {
+                self.record(task, &segments, SegmentState::DeleteStarted, Some(start))
+            }
+            Step::End(segments) => {
+                let records: Vec<_> = segments.iter().map(|segment| Record::ended(segment, self.author())).collect();
+                self.end_with(task, &records, Operation::Delete);
+            }
             Step::Delete(segments) => self.delete_objects(task, segments, |tier, task, segments, _| {
                 tier.record(task, segments, SegmentState::DeleteFinished, None);
             }),
@@ -46,7 +53,39 @@ impl Tier {
     fn record(&self, task: Arc<Task>, segments: &[Arc<RemoteSegment>], state: SegmentState, start: Option<LogStart>) {
         let records: Vec<_> = segments.iter().map(|it| Record::update(it, state, start, self.author())).collect();
         let operation = if state == SegmentState::CopyFinished { Operation::Copy } else { Operation::Delete };
-        self.write_metadata(task.id, &records, move |tier, result, now| tier.end_step(&task, operation, result, now));
+        self.end_with(task, &records, operation);
+    }
+
+    fn end_with(&self, task: Arc<Task>, records: &[Record], operation: Operation) {
+        self.write_metadata(task.id, records, move |tier, result, now| tier.end_step(&task, operation, result, now));
+    }
+
+    /// Records and then raises the log start offset, if no deletion of a segment carries it. This runs beside the steps, so that
+    /// a store that hangs does not hold up retention.
+    pub(super) fn record_log_start(&self, task: &Arc<Task>, replica: &Arc<Partition>, log: &Lineage, start: LogStart) {
+        if task.is_recording_start.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let (id, author) = (self.context().random.uuid(), self.author());
+        let segment = RemoteSegment::without_objects(id, Arc::clone(&replica.topic), task.id, log, start.offset);
+        let records = [
+            Record::copy_started(&segment, author),
+            Record::update(&segment, SegmentState::DeleteStarted, Some(start), author),
+            Record::update(&segment, SegmentState::DeleteFinished, None, author),
+        ];
+        let (task, replica) = (Arc::clone(task), Arc::clone(replica));
+        self.write_metadata(task.id, &records, move |tier, result, now| {
+            // Without a metadata topic there are no copies, and the disk must not fill.
+            let may_raise = result.is_ok() || tier.metadata_topic_id().is_none();
+            if may_raise && replica.bounds().is_some_and(|bounds| bounds.leader_epoch == start.leader_epoch) {
+                tier.raise_log_start(&replica, start.offset, now);
+            }
+            task.is_recording_start.store(false, Ordering::Release);
+            match result {
+                Ok(()) => tier.read_metadata_of([task.id], now),
+                Err(why) => tier.note_failure(task.id, Operation::Delete, why),
+            }
+        });
     }
 
     fn delete_objects(
@@ -71,13 +110,21 @@ impl Tier {
         if let Some(stored) = attempt.as_ref().filter(|attempt| attempt.segment.summary.is_some()) {
             return self.record(task, std::slice::from_ref(&stored.segment), SegmentState::CopyFinished, Some(start));
         }
+        // Before the records are taken, so that a copy never claims a later tier epoch than theirs.
+        let image_offset = self.replicas.image().offset();
         let local = replica.prepare_copy(offsets, now).map_err(|error| error.to_string());
         let local = match local.and_then(|local| local.ok_or("the segment has changed".to_owned())) {
             Ok(local) => local,
             Err(why) => return self.end_step(&task, Operation::Copy, Err(why), now),
         };
         let attempt = attempt.unwrap_or_else(|| {
-            let segment = RemoteSegment::new(self.context().random.uuid(), Arc::clone(&replica.topic), task.id, &local);
+            let segment = RemoteSegment::new(
+                self.context().random.uuid(),
+                Arc::clone(&replica.topic),
+                task.id,
+                &local,
+                image_offset,
+            );
             Attempt { segment: Arc::new(segment), leader_epoch: start.leader_epoch, is_recorded: false }
         });
         task.state.lock().attempt = Some(attempt.clone());
@@ -87,7 +134,7 @@ impl Tier {
         if attempt.is_recorded {
             return self.put_log(copying, content, now);
         }
-        let started = Record::copy_started(&copying.segment, self.replicas.image().offset(), self.author());
+        let started = Record::copy_started(&copying.segment, self.author());
         self.write_metadata(id, &[started], move |tier, result, now| match result {
             Ok(()) => {
                 copying.task.state.lock().attempt.iter_mut().for_each(|attempt| attempt.is_recorded = true);

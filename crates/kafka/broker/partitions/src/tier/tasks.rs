@@ -1,41 +1,57 @@
-//! Decides what is to be done next for a partition: for a replica on this broker, or for a deleted partition whose records are in
-//! a partition of the metadata topic that this broker leads. One step runs at a time, and the next is chosen only after a round
+//! Decides what is to be done next for a partition: for a replica on this broker, or for copies that have ended and whose records
+//! are in a partition of the metadata topic that this broker leads. One step runs at a time, and the next is chosen only after a round
 //! has read what that one wrote.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
 
 use andiron_broker_context::Component as _;
-use andiron_metadata::config::Effective;
+use andiron_metadata::config::{Effective, TOPIC_TIER_ENABLE};
 use andiron_protocol::Uuid;
 use andiron_tier::records::LogStart;
-use andiron_tier::{RemoteSegment, RemoteSegments, SegmentState, retention};
+use andiron_tier::retention::Expiry;
+use andiron_tier::{FOREIGN, RemoteSegment, RemoteSegments, SegmentState, retention};
 
+use super::metadata::is_deleted;
 use super::{Operation, Tier};
-use crate::limits::{REPLICATION_RETRY_MS, TIER_DELETIONS_MAX, TIER_GRACE_INTERVALS};
+use crate::limits::{REPLICATION_RETRY_MS, TIER_DELETIONS_MAX, TIER_GRACE_INTERVALS, TIER_UNCOPIED_MS};
 use crate::partition::{Partition, PartitionId, TierStatus};
 
 pub(super) type Segments = Vec<Arc<RemoteSegment>>;
 
-const NOT_LOADED: i64 = i64::MIN;
+/// Those of a replica. With each new one it must read the metadata again before it serves its tier.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Epochs {
+    pub(super) leader: i32,
+    pub(super) tier: i64,
+}
+
+/// The copies of a partition that have ended: its topic was deleted, or its tier was turned off.
+struct Ended {
+    metadata_offsets: Range<i64>,
+    /// Whether those without a metadata offset must wait, because they may be newer than the image.
+    doubts_foreign: bool,
+    /// Whether the tier is on again, so that the partition's leader deletes the objects.
+    is_tiered: bool,
+}
 
 pub(super) struct Task {
     pub(super) id: PartitionId,
-    /// The leader epoch in which the replica has taken in a round.
-    loaded_epoch: AtomicI64,
-    pub(super) has_wake_timer: AtomicBool,
+    /// The epochs in which the replica has taken in a round.
+    loaded: Mutex<Option<Epochs>>,
+    pub(super) is_recording_start: AtomicBool,
     pub(super) is_restarting: AtomicBool,
     pub(super) state: Mutex<State>,
 }
 
 #[derive(Default)]
 pub(super) struct State {
-    /// The leader epoch of the replica and the id of the metadata topic, as of the last image.
-    role: Option<(i32, Option<Uuid>)>,
+    /// The epochs of the replica and the id of the metadata topic, as of the last image.
+    role: Option<(Epochs, Option<Uuid>)>,
     /// The first round that may be used.
     round_needed: u64,
     is_busy: bool,
@@ -45,8 +61,11 @@ pub(super) struct State {
     retention_at: i64,
     /// The copy that this broker has started and does not know to be finished.
     pub(super) attempt: Option<Attempt>,
-    /// Since when each unfinished copy is useless.
-    useless_since: BTreeMap<Uuid, i64>,
+    /// Since when each unfinished copy is superseded, or has ended.
+    superseded_since: BTreeMap<Uuid, i64>,
+    ended_since: BTreeMap<Uuid, i64>,
+    /// The end of the expired segments that the tier lacks, and when they go.
+    uncopied: Option<(i64, i64)>,
 }
 
 /// A failed copy is taken up again under its id, so that a store which is down adds no records.
@@ -61,7 +80,9 @@ pub(super) struct Attempt {
 
 pub(super) enum Step {
     /// Records that segments are being deleted.
-    StartDeletion(Segments, Option<LogStart>),
+    StartDeletion(Segments, LogStart),
+    /// Records that segments are being deleted because they have ended.
+    End(Segments),
     /// Deletes the objects of such segments, and records that.
     Delete(Segments),
     /// Deletes what this broker may have put after another has deleted the segment.
@@ -71,12 +92,12 @@ pub(super) enum Step {
 
 impl Task {
     fn new(id: PartitionId) -> Arc<Task> {
-        let (has_wake_timer, is_restarting, state) = Default::default();
-        Arc::new(Task { id, loaded_epoch: AtomicI64::new(NOT_LOADED), has_wake_timer, is_restarting, state })
+        let (loaded, is_recording_start, is_restarting, state) = Default::default();
+        Arc::new(Task { id, loaded, is_recording_start, is_restarting, state })
     }
 
-    pub(super) fn is_loaded_in(&self, leader_epoch: i32) -> bool {
-        self.loaded_epoch.load(Ordering::Acquire) == i64::from(leader_epoch)
+    pub(super) fn is_loaded_in(&self, epochs: Epochs) -> bool {
+        *self.loaded.lock() == Some(epochs)
     }
 }
 
@@ -85,94 +106,130 @@ impl Tier {
         Arc::clone(self.tasks.lock().entry(id).or_insert_with(|| Task::new(id)))
     }
 
-    /// This broker's replica, if the tier may have segments of it.
+    pub(super) fn task_ids(&self) -> Vec<PartitionId> {
+        self.tasks.lock().keys().copied().collect()
+    }
+
+    /// This broker's replica, if its tier is on.
     fn tiered_replica(&self, id: PartitionId) -> Option<Arc<Partition>> {
-        let snapshot = self.replicas.snapshot();
-        let effective = Effective::new(&self.config().settings, &snapshot.image);
-        let is_tiered =
-            |it: &&Arc<Partition>| it.has_tier() || effective.topic_bool(&it.topic, "remote.log.delete.on.disable");
-        snapshot.partition(id).filter(is_tiered).cloned()
+        self.replicas.snapshot().partition(id).filter(|replica| replica.has_tier()).cloned()
     }
 
-    /// Gives each tiered replica a task. Returns the partitions of the metadata topic in which a task needs a new round.
-    pub(super) fn update_tasks(&self) -> BTreeSet<i32> {
-        let (snapshot, topic_id) = (self.replicas.snapshot(), self.metadata_topic_id());
-        let mut needed = BTreeSet::new();
-        for partition in snapshot.partitions().filter_map(|partition| self.tiered_replica(partition.id())) {
-            let (task, role) =
-                (self.task(partition.id()), partition.local_bounds().map(|it| (it.leader_epoch, topic_id)));
-            let mut state = task.state.lock();
-            if std::mem::replace(&mut state.role, role) != role {
-                task.loaded_epoch.store(NOT_LOADED, Ordering::Release);
-                (state.round_needed, state.copy_at, state.deletion_at) = (self.next_round(), 0, 0);
-                needed.insert(self.metadata_index(task.id));
-            }
+    /// Gives a tiered replica a task. Returns whether that needs a new round.
+    pub(super) fn update_task(&self, id: PartitionId) -> bool {
+        let Some(replica) = self.tiered_replica(id) else { return false };
+        let task = self.task(id);
+        let mut state = task.state.lock();
+        let epochs = replica.local_bounds().zip(replica.tier_epoch());
+        let role =
+            epochs.map(|(bounds, tier)| (Epochs { leader: bounds.leader_epoch, tier }, self.metadata_topic_id()));
+        let is_new = std::mem::replace(&mut state.role, role) != role;
+        if is_new {
+            *task.loaded.lock() = None;
+            (state.round_needed, state.copy_at, state.deletion_at) = (self.next_round(), 0, 0);
         }
-        needed
+        is_new
     }
 
-    /// Lets the tasks of one partition of the metadata topic go on after a round.
+    /// Lets the tasks that are due in one partition of the metadata topic go on after a round.
     pub(super) fn advance_tasks(&self, index: i32, round: u64, now: i64) {
-        let mut deleted = self.deleted_partitions(index);
-        if !self.leads_metadata(index) {
-            deleted.clear();
-        }
-        deleted.iter().for_each(|id| _ = self.task(*id));
-        let mut tasks: Vec<Arc<Task>> = self.tasks.lock().values().cloned().collect();
-        tasks.retain(|task| self.metadata_index(task.id) == index);
-        for task in tasks {
+        let leads_metadata = self.leads_metadata(index);
+        for id in self.take_due(index).into_iter().filter(|id| self.metadata_index(*id) == index) {
+            let segments = self.settled_segments_of(id);
+            let ended = leads_metadata.then(|| self.ended_copies(id, &segments)).flatten();
+            let task = if ended.is_some() { Some(self.task(id)) } else { self.tasks.lock().get(&id).cloned() };
+            let Some(task) = task else { continue };
             let mut state = task.state.lock();
             if round < state.round_needed {
+                self.keep_due(index, id);
                 continue;
             }
-            let step = self.decide(&task, &mut state, deleted.contains(&task.id), now);
+            let step = self.decide(&task, &mut state, &segments, ended, now);
             state.is_busy |= step.is_some();
             drop(state);
             step.into_iter().for_each(|step| self.run(Arc::clone(&task), step));
         }
     }
 
-    fn decide(&self, task: &Task, state: &mut State, is_deleted: bool, now: i64) -> Option<Step> {
-        let (segments, replica) = (self.segments_of(task.id), self.tiered_replica(task.id));
-        let epoch = state.role.map(|(leader_epoch, _)| leader_epoch);
-        let status =
-            replica.as_ref().zip(epoch).and_then(|(replica, epoch)| self.take_in(task, replica, epoch, &segments, now));
-        if state.is_busy {
-            return None;
-        }
-        let led = replica.as_ref().zip(status.filter(|status| status.leads));
-        let wanted = led.as_ref().and_then(|(_, status)| Some((status.to_copy.clone()?, status.leader_epoch)));
-        if let Some(overtaken) = state.settle_attempt(&segments, wanted) {
-            return (now >= state.deletion_at).then_some(Step::Discard(overtaken));
-        }
-        match led {
-            Some((replica, status)) => self.decide_as_leader(state, replica, &status, &segments, now),
-            None if is_deleted => {
-                let mut useless = self.past_grace(state, segments.changing(SegmentState::CopyStarted), now);
-                useless.extend(segments.finished().take(TIER_DELETIONS_MAX).cloned());
-                state.delete(&segments, now).or_else(|| state.start_deletion(useless, None, now))
+    /// `None` if there are none. A copy that is newer than the image has not ended, whatever that says.
+    fn ended_copies(&self, id: PartitionId, segments: &RemoteSegments) -> Option<Ended> {
+        let image = self.replicas.image();
+        let effective = Effective::new(&self.config().settings, &image);
+        let ended = match image.topic_by_id(id.0) {
+            None if is_deleted(id, segments, &image) => {
+                Ended { metadata_offsets: FOREIGN..i64::MAX, doubts_foreign: false, is_tiered: false }
             }
-            None => {
-                // Under this lock, so that the task of a replica that an image has just added stays.
-                let mut tasks = self.tasks.lock();
-                if self.tiered_replica(task.id).is_none() {
-                    tasks.remove(&task.id);
-                }
-                None
+            None => return None,
+            Some(topic) if effective.topic_bool(&topic.name, TOPIC_TIER_ENABLE) => {
+                Ended { metadata_offsets: 0..topic.tier_epoch, doubts_foreign: false, is_tiered: true }
             }
-        }
+            Some(topic) => Ended {
+                metadata_offsets: FOREIGN..image.offset() + 1,
+                doubts_foreign: !effective.topic_bool(&topic.name, "remote.log.delete.on.disable"),
+                is_tiered: false,
+            },
+        };
+        Some(ended).filter(|ended| segments.copied_at(ended.metadata_offsets.clone()).next().is_some())
     }
 
-    /// Tells a replica what the metadata says of it. `None` while it cannot take that in, or has left the `epoch` of the round.
+    fn decide(
+        &self,
+        task: &Arc<Task>,
+        state: &mut State,
+        segments: &RemoteSegments,
+        ended: Option<Ended>,
+        now: i64,
+    ) -> Option<Step> {
+        let replica = self.tiered_replica(task.id);
+        if replica.is_none() {
+            state.role = None;
+            *task.loaded.lock() = None;
+        }
+        let role = replica.as_ref().zip(state.role);
+        let status = role.and_then(|(replica, (epochs, _))| self.take_in(task, replica, epochs, segments, now));
+        let led = replica.as_ref().zip(status.filter(|status| status.leads));
+        let start = led.as_ref().map(|(_, status)| self.apply_retention(state, status, segments, now));
+
+        let mut step = None;
+        if !state.is_busy {
+            step = match state.settle_attempt(segments, led.as_ref().map(|(_, status)| status)) {
+                Some(overtaken) => (now >= state.deletion_at).then_some(Step::Discard(overtaken)),
+                None => ended.as_ref().and_then(|ended| self.end_copies(state, segments, ended, now)).or_else(|| {
+                    let ((replica, status), start) = led.as_ref().zip(start)?;
+                    self.decide_as_leader(state, replica, status, segments, start, now)
+                }),
+            };
+        }
+        if let Some(((replica, status), start)) = led.as_ref().zip(start)
+            && start.offset > status.lineage.start
+            && !matches!(step, Some(Step::StartDeletion(..)))
+        {
+            self.record_log_start(task, replica, &status.lineage, start);
+        }
+
+        if replica.is_none() && ended.is_none() && !state.is_busy && state.attempt.is_none() {
+            // Under this lock, so that the task of a replica that an image has just added stays.
+            let mut tasks = self.tasks.lock();
+            if self.tiered_replica(task.id).is_none() {
+                tasks.remove(&task.id);
+            }
+        }
+        step
+    }
+
+    /// Tells a replica what the metadata says of it. `None` while it cannot take that in, or has left the `epochs` of the round.
     fn take_in(
         &self,
         task: &Task,
         replica: &Partition,
-        epoch: i32,
+        epochs: Epochs,
         segments: &RemoteSegments,
         now: i64,
     ) -> Option<TierStatus> {
-        let compare = || replica.compare_with_tier(segments, now).filter(|status| status.leader_epoch == epoch);
+        let is_current =
+            |status: &TierStatus| Epochs { leader: status.leader_epoch, tier: status.lineage.tier_epoch } == epochs;
+        let image_offset = self.replicas.snapshot().image.offset();
+        let compare = || replica.compare_with_tier(segments, image_offset, now).filter(is_current);
         let mut status = compare()?;
         // After an unclean election, other records have the offsets that were given up.
         let applies = |start: &LogStart| {
@@ -185,23 +242,41 @@ impl Tier {
                 self.raise_log_start(replica, start.offset.min(status.committed), now);
             }
             if start.offset > status.committed {
-                let index = self.metadata_index(task.id);
-                self.schedule(now + REPLICATION_RETRY_MS, move |tier, now| tier.read_metadata(index, now));
+                let id = task.id;
+                self.schedule(now + REPLICATION_RETRY_MS, move |tier, now| tier.read_metadata_of([id], now));
                 return None;
             }
             status = compare()?;
         }
-        if task.loaded_epoch.swap(status.leader_epoch.into(), Ordering::AcqRel) != i64::from(status.leader_epoch) {
+        let start = status.leads.then(|| retention::start_after_ended(segments, &status.lineage));
+        if let Some(start) = start.filter(|start| *start > status.lineage.start) {
+            self.raise_log_start(replica, start, now);
+            status = compare()?;
+        }
+        let before = task.loaded.lock().replace(epochs);
+        if before != Some(epochs) {
             replica.wake_readers(now);
         }
         Some(status)
     }
 
-    fn raise_log_start(&self, replica: &Partition, offset: i64, now: i64) {
+    pub(super) fn raise_log_start(&self, replica: &Partition, offset: i64, now: i64) {
         if let Ok(log_start_offset) = replica.delete_records(offset, now) {
             let (topic, partition) = (&*replica.topic, replica.index);
             tracing::info!(topic, partition, log_start_offset, "retention deleted tiered segments");
         }
+    }
+
+    /// Returns the log start offset that a leader is to have.
+    fn apply_retention(&self, state: &mut State, status: &TierStatus, segments: &RemoteSegments, now: i64) -> LogStart {
+        let mut offset = status.lineage.start;
+        if let Some(limits) = status.retention.filter(|_| now >= state.retention_at) {
+            state.retention_at = now + self.interval_ms / 2;
+            let wall_time = self.context().wall_clock.at(now);
+            let expiry = retention::log_start(segments, &status.lineage, &status.untiered, limits, wall_time);
+            offset = state.expire(expiry, now).min(status.committed).max(offset);
+        }
+        LogStart { offset, leader_epoch: status.leader_epoch }
     }
 
     fn decide_as_leader(
@@ -210,43 +285,55 @@ impl Tier {
         replica: &Arc<Partition>,
         status: &TierStatus,
         segments: &RemoteSegments,
+        start: LogStart,
         now: i64,
     ) -> Option<Step> {
         let TierStatus { lineage, leader_epoch, .. } = status;
-        let mut start = LogStart { offset: lineage.start, leader_epoch: *leader_epoch };
-        let to_copy = status.to_copy.clone().map(|offsets| Step::Copy(Arc::clone(replica), offsets, start));
-        if let Some(limits) = status.retention.filter(|_| now >= state.retention_at) {
-            state.retention_at = now + self.interval_ms / 2;
-            let wall_time = self.context().wall_clock.at(now);
-            start.offset = retention::log_start(segments, lineage, &status.untiered, limits, wall_time);
-            start.offset = start.offset.min(status.committed).max(lineage.start);
-        }
         let mut useless: Segments =
             retention::expired(segments, start.offset, *leader_epoch).take(TIER_DELETIONS_MAX).cloned().collect();
-        if useless.is_empty() && start.offset > lineage.start {
-            // Only a part of a segment is on this log's lineage, so no record can carry the offset.
-            self.raise_log_start(replica, start.offset, now);
-        }
-        useless.extend(self.past_grace(state, retention::superseded(segments, lineage, *leader_epoch), now));
+        let superseded = retention::superseded(segments, lineage, *leader_epoch);
+        useless.extend(self.past_grace(&mut state.superseded_since, superseded, now));
 
+        let to_copy = status.to_copy.clone().filter(|offsets| offsets.end > start.offset);
         let may_copy = now >= state.copy_at && self.metadata_topic_id().is_some();
-        (state.start_deletion(useless, Some(start), now))
+        let copy = |offsets| Step::Copy(Arc::clone(replica), offsets, LogStart { offset: lineage.start, ..start });
+        (state.may_delete(useless, now).map(|useless| Step::StartDeletion(useless, start)))
             .or_else(|| state.delete(segments, now))
-            .or_else(|| to_copy.filter(|_| may_copy && !self.copy_quota.is_exceeded(&self.replicas, now)))
+            .or_else(|| to_copy.filter(|_| may_copy && !self.copy_quota.is_exceeded(&self.replicas, now)).map(copy))
     }
 
-    /// Those of the useless unfinished copies to which no put can be on its way any more.
+    fn end_copies(&self, state: &mut State, segments: &RemoteSegments, ended: &Ended, now: i64) -> Option<Step> {
+        let (mut useless, mut waiting) = (Segments::new(), Vec::new());
+        for (copy_state, segment) in segments.copied_at(ended.metadata_offsets.clone()) {
+            match copy_state {
+                SegmentState::CopyFinished if segment.metadata_offset.is_some() || !ended.doubts_foreign => {
+                    useless.push(Arc::clone(segment));
+                }
+                SegmentState::CopyStarted | SegmentState::CopyFinished => waiting.push(segment),
+                SegmentState::DeleteStarted | SegmentState::DeleteFinished => {}
+            }
+            if useless.len() == TIER_DELETIONS_MAX {
+                break;
+            }
+        }
+        useless.extend(self.past_grace(&mut state.ended_since, waiting.into_iter(), now));
+        // The records come first, so that a store which is down does not leave copies that might count again.
+        state
+            .may_delete(useless, now)
+            .map(Step::End)
+            .or_else(|| state.delete(segments, now).filter(|_| !ended.is_tiered))
+    }
+
+    /// Those of the useless copies that have been so for long enough: no put can be on its way to them any more.
     fn past_grace<'a>(
         &self,
-        state: &mut State,
+        since: &mut BTreeMap<Uuid, i64>,
         useless: impl Iterator<Item = &'a Arc<RemoteSegment>>,
         now: i64,
     ) -> Segments {
-        let (known, grace_ms) =
-            (std::mem::take(&mut state.useless_since), self.interval_ms.saturating_mul(TIER_GRACE_INTERVALS));
-        let mut is_due = |id: Uuid| {
-            now - *state.useless_since.entry(id).or_insert(known.get(&id).copied().unwrap_or(now)) >= grace_ms
-        };
+        let (known, grace_ms) = (std::mem::take(since), self.interval_ms.saturating_mul(TIER_GRACE_INTERVALS));
+        let mut is_due =
+            |id: Uuid| now - *since.entry(id).or_insert(known.get(&id).copied().unwrap_or(now)) >= grace_ms;
         useless.filter(|segment| is_due(segment.id)).cloned().collect()
     }
 
@@ -260,17 +347,13 @@ impl Tier {
         }
         drop(state);
         self.note_outcome(task.id, operation, result);
-        self.read_metadata(self.metadata_index(task.id), now);
+        self.read_metadata_of([task.id], now);
     }
 }
 
 impl State {
-    /// Forgets an attempt that has finished or is not `wanted` any more. Returns its segment if another broker has deleted that.
-    fn settle_attempt(
-        &mut self,
-        segments: &RemoteSegments,
-        wanted: Option<(Range<i64>, i32)>,
-    ) -> Option<Arc<RemoteSegment>> {
+    /// Forgets an attempt that has finished or that the leader does not want any more. Returns its segment if that was deleted.
+    fn settle_attempt(&mut self, segments: &RemoteSegments, leader: Option<&TierStatus>) -> Option<Arc<RemoteSegment>> {
         let attempt = self.attempt.as_mut()?;
         match segments.state(attempt.segment.id) {
             Some(SegmentState::CopyStarted) => attempt.is_recorded = true,
@@ -278,18 +361,32 @@ impl State {
             _ if attempt.is_recorded => return Some(Arc::clone(&attempt.segment)),
             _ => {}
         }
-        self.attempt.take_if(|attempt| wanted != Some((attempt.segment.offsets.clone(), attempt.leader_epoch)));
+        let is_wanted = leader.is_some_and(|status| {
+            status.to_copy.as_ref() == Some(&attempt.segment.offsets)
+                && status.leader_epoch == attempt.leader_epoch
+                && !attempt.segment.is_before(status.lineage.tier_epoch)
+        });
+        self.attempt.take_if(|_| !is_wanted);
         None
     }
 
-    fn start_deletion(&self, mut useless: Segments, start: Option<LogStart>, now: i64) -> Option<Step> {
+    /// The offset up to which records go now. Segments that the tier lacks wait for a moment, since their copies usually come.
+    fn expire(&mut self, expiry: Expiry, now: i64) -> i64 {
+        let due = self.uncopied.take_if(|(_, at)| now >= *at).map_or(expiry.tiered, |(end, _)| end);
+        let offset = due.min(expiry.all).max(expiry.tiered);
+        if expiry.all > offset {
+            self.uncopied.get_or_insert((expiry.all, now + TIER_UNCOPIED_MS));
+        }
+        offset
+    }
+
+    fn may_delete(&self, mut useless: Segments, now: i64) -> Option<Segments> {
         useless.truncate(TIER_DELETIONS_MAX);
-        (!useless.is_empty() && now >= self.deletion_at).then_some(Step::StartDeletion(useless, start))
+        Some(useless).filter(|useless| !useless.is_empty() && now >= self.deletion_at)
     }
 
     fn delete(&self, segments: &RemoteSegments, now: i64) -> Option<Step> {
-        let started: Segments =
-            segments.changing(SegmentState::DeleteStarted).take(TIER_DELETIONS_MAX).cloned().collect();
-        (!started.is_empty() && now >= self.deletion_at).then_some(Step::Delete(started))
+        let started = segments.changing(SegmentState::DeleteStarted).take(TIER_DELETIONS_MAX);
+        self.may_delete(started.cloned().collect(), now).map(Step::Delete)
     }
 }

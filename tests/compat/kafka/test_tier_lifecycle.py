@@ -1,0 +1,202 @@
+"""The life of tiered copies: a tier that is turned off and on, retention without copies, and the snapshots of the metadata."""
+import threading
+import time
+
+import pytest
+import tiers
+from confluent_kafka import Consumer, TopicPartition
+from differential import steps
+from differential.batches import TIME, Batch, record
+from differential.wire import Connection
+from load import create
+from nodes import wait_for
+from stores import Proxy
+from tiered_topic import EARLIEST, EARLIEST_LOCAL, TOPIC, list_offset
+
+pytestmark = [pytest.mark.kafka, pytest.mark.usefixtures("no_cloud")]
+
+LATEST, LATEST_TIERED, DELETE, YEAR_MS = -1, -5, 1, 365 * 86_400_000
+# Each batch with a later timestamp begins a segment.
+TIERED = {**tiers.TIERED, "segment.ms": "1"}
+OFF = {"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"}
+
+
+class Topic:
+    def __init__(self, server, name=TOPIC, **config):
+        self.server, self.name, self.time = server, name, TIME
+        create(server.bootstrap, name, **{**TIERED, **config})
+
+    def add_segments(self, *contents):
+        """Each is a dict of keys and values."""
+        connection = Connection(self.server.bootstrap)
+        for content in contents:
+            self.time += 10
+            records = tuple(record(at, key, value) for at, (key, value) in enumerate(content.items()))
+            request = steps.produce(Batch(records, time=self.time).encode(-1), self.name)
+            wait_for("the append", lambda request=request: not connection.call("Produce", 12, request)["Responses"][0]["PartitionResponses"][0]["ErrorCode"])
+
+    def alter(self, config):
+        """None removes a setting."""
+        configs = [{"Name": key, "Value": value, "ConfigOperation": DELETE * (value is None)} for key, value in config.items()]
+        request = {"Resources": [{"ResourceType": steps.TOPIC, "ResourceName": self.name, "Configs": configs}]}
+        assert Connection(self.server.bootstrap).call("IncrementalAlterConfigs", 1, request)["Responses"][0]["ErrorCode"] == 0
+
+    def offset(self, which):
+        return list_offset(self.server.bootstrap, which, self.name)
+
+    def await_offset(self, which, offset):
+        wait_for(f"the offset {offset}", lambda: self.offset(which) == offset)
+
+    def read(self):
+        start, end, found = wait_for("the log start", lambda: self.offset(EARLIEST) + 1) - 1, self.offset(LATEST), []
+        reader = Consumer({"bootstrap.servers": self.server.bootstrap, "group.id": "reader", "auto.offset.reset": "error", "enable.auto.commit": False,
+                           "fetch.wait.max.ms": 10})
+        reader.assign([TopicPartition(self.name, 0, start)])
+        while not found or found[-1].offset() < end - 1:
+            found.append(wait_for("a record", lambda: [message for message in [reader.poll(1)] if message is not None])[0])
+            assert not found[-1].error()
+        reader.close()
+        return [(message.key(), message.value()) for message in found]
+
+
+@pytest.fixture
+def store(tmp_path):
+    return tmp_path / "tier"
+
+
+@pytest.fixture
+def server(start, store):
+    settings = {"log.cleaner.backoff.ms": 100, "rlmm.config.remote.log.metadata.topic.num.partitions": 1, "andiron.fsync": "false"}
+    return start(overrides=tiers.overrides({**tiers.in_folder(store), **settings}))
+
+
+def set_interval(server, ms):
+    server.stop()
+    server.overrides = [*server.overrides, f"remote.log.manager.task.interval.ms={ms}"]
+    server.start()
+
+
+def test_what_compaction_has_removed_stays_removed_although_the_old_copies_are_still_there(server, store):
+    topic = Topic(server, **{"local.retention.bytes": "-2"})
+    topic.add_segments({b"ann": b"private", b"bob": b"old"}, {b"x": b""}, {b"x": b""})
+    topic.await_offset(LATEST_TIERED, 2)
+    old = list(store.rglob("*.log"))
+    set_interval(server, 3_600_000)
+    topic.await_offset(LATEST_TIERED, 2)
+
+    topic.alter({**OFF, "cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0"})
+    topic.add_segments({b"ann": b"erased", b"bob": b"new"}, {b"end": b""})
+    compacted = [(b"x", b""), (b"ann", b"erased"), (b"bob", b"new"), (b"end", b"")]
+    wait_for("the compaction", lambda: topic.read() == compacted)
+    assert all(path.exists() for path in old)
+
+    topic.alter({"remote.storage.enable": "true", "cleanup.policy": "delete", "local.retention.bytes": "1"})
+    topic.await_offset(EARLIEST_LOCAL, 6)
+    assert topic.read() == compacted
+    wait_for("the deletion of the old copies", lambda: not any(path.exists() for path in old))
+
+
+def test_off_and_on_at_once_give_up_the_tiered_records_also_after_a_kill_and_off_leaves_no_object(server, store):
+    topic = Topic(server)
+    topic.add_segments(*[{b"old": b""}] * 4)
+    topic.await_offset(EARLIEST_LOCAL, 3)
+    topic.alter(OFF)
+    topic.alter({"remote.storage.enable": "true"})
+    server.kill()
+    server.start()
+    topic.add_segments(*[{b"new": b""}] * 2)
+    topic.await_offset(EARLIEST_LOCAL, 5)
+    assert topic.read() == [(b"old", b""), (b"new", b""), (b"new", b"")]
+    wait_for("only the new copies", lambda: sorted(int(path.name[:20]) for path in store.rglob("*.log")) == [3, 4])
+
+    topic.alter(OFF)
+    topic.alter(dict.fromkeys(OFF))
+    wait_for("an empty store", lambda: not any(store.iterdir()))
+    assert topic.read() == [(b"new", b"")]
+
+
+def test_retention_bounds_the_disk_while_the_store_is_down_and_the_log_start_survives_a_kill(server, store):
+    by_time, by_size = Topic(server, "time"), Topic(server, "size")
+    for topic in by_time, by_size:
+        topic.add_segments(*[{b"k": bytes(1000)}] * 3)
+        topic.await_offset(EARLIEST_LOCAL, 2)
+    store.rename(store.with_name("away"))
+    for topic in by_time, by_size:
+        topic.add_segments(*[{b"k": bytes(1000)}] * 5)
+    by_time.time = int(time.time() * 1000)
+    by_time.add_segments({b"recent": b""})
+    by_time.alter({"retention.ms": "3600000"})
+    by_size.alter({"retention.bytes": "2000"})
+    by_time.await_offset(EARLIEST, 8)
+    by_size.await_offset(EARLIEST, 6)
+    wait_for("the deletion of the files", lambda: [len(list(server.log_dir.glob(f"{name}-0/*.log"))) for name in ("time", "size")] == [1, 2])
+
+    server.kill()
+    (server.log_dir / "log-start-offset-checkpoint").unlink()
+    store.mkdir()
+    server.start()
+    assert (by_time.read(), len(by_size.read())) == ([(b"recent", b"")], 2)
+
+
+def test_a_segment_from_the_future_is_copied_and_leaves_the_disk_but_not_the_tier(server):
+    config = {"local.retention.bytes": "-2", "local.retention.ms": "300", "remote.copy.lag.ms": "300", "retention.ms": "400"}
+    topic = Topic(server, **config, **{"message.timestamp.after.max.ms": str(2 * YEAR_MS)})
+    topic.time = int(time.time() * 1000) + YEAR_MS
+    topic.add_segments({b"a": b""}, {b"b": b""})
+    topic.await_offset(EARLIEST_LOCAL, 2)
+    assert topic.read() == [(b"a", b""), (b"b", b"")]
+
+
+def test_a_start_goes_on_from_a_snapshot_and_needs_none(server):
+    topic = Topic(server)
+    topic.add_segments(*[{b"k": b""}] * 40)
+    topic.await_offset(EARLIEST_LOCAL, 39)
+    snapshot, log = server.log_dir / "remote-log-metadata-0.snapshot", server.log_dir / f"{tiers.METADATA_TOPIC}-0/{0:020}.log"
+    wait_for("the snapshot", snapshot.exists)
+    server.stop()
+
+    # A broker that read the log from its start would stop at this batch.
+    whole = log.read_bytes()
+    log.write_bytes(whole[:100] + bytes([whole[100] ^ 1]) + whole[101:])
+    server.start()
+    assert len(topic.read()) == 40
+    server.stop()
+
+    log.write_bytes(whole)
+    snapshot.write_bytes(snapshot.read_bytes()[:-1])
+    server.start()
+    assert len(topic.read()) == 40
+    assert "snapshot is damaged" in server.said()
+
+
+class Hanging(Proxy):
+    """Answers no upload for the topics `hangs...` until it is closed."""
+
+    def __init__(self, minio):
+        super().__init__(minio)
+        self.hanging, self.closed = [], threading.Event()
+
+    def record(self, method, target):
+        if method == "PUT" and "/hangs" in target:
+            self.hanging.append(target)
+            self.closed.wait()
+        return super().record(method, target)
+
+    def __exit__(self, *details):
+        self.closed.set()
+        super().__exit__(*details)
+
+
+def test_uploads_that_hang_hold_up_neither_other_copies_nor_retention(start, minio):
+    with Hanging(minio) as proxy:
+        server = start(overrides=tiers.overrides(tiers.on_minio(minio, "stalled", proxy.endpoint)))
+        stuck = [Topic(server, f"hangs{number}") for number in range(3)]
+        for topic in stuck:
+            topic.add_segments({b"k": b""}, {b"k": b""})
+        wait_for("the uploads", lambda: len(proxy.hanging) == len(stuck))
+        stuck[0].alter({"retention.bytes": "1"})
+        other = Topic(server)
+        other.add_segments({b"k": b""}, {b"k": b""})
+        other.await_offset(EARLIEST_LOCAL, 1)
+        stuck[0].await_offset(EARLIEST, 1)
+        assert len(proxy.hanging) == len(stuck), "an upload has timed out"
