@@ -9,6 +9,7 @@ mod operator;
 mod producer;
 mod schemas;
 mod share_member;
+mod switcher;
 mod transactional;
 
 use std::cell::{Cell, RefCell};
@@ -101,6 +102,7 @@ impl Clients {
         }
         if self.shared.plan.faults.contains(&FaultKind::Tier) {
             self.spawn(queue, "archivist", archivist::run);
+            self.spawn(queue, "switcher", switcher::run);
         }
         if self.shared.plan.operator {
             self.spawn(queue, "operator", operator::move_partitions);

@@ -6,6 +6,7 @@ mod atomic_transactions;
 mod committed_offsets;
 mod committed_records;
 mod deliveries;
+mod ended_copies;
 mod history;
 mod no_duplicates;
 mod recovery;
@@ -29,12 +30,13 @@ use andiron_protocol::Uuid;
 use anyhow::{Context as _, Result};
 
 use super::Counts;
-use super::plan::{ARCHIVE, BALANCES, OFFSETS, ORDERS, SCHEMAS, TIER_METADATA};
+use super::plan::{ARCHIVE, BALANCES, LEDGER, OFFSETS, ORDERS, SCHEMAS, TIER_METADATA};
 use super::trace::trace;
 use atomic_transactions::{AtomicTransactions, TransactionId};
 use committed_offsets::CommittedOffsets;
 use deliveries::Deliveries;
 pub(super) use deliveries::{Acknowledge, Delivery, ShareEvent};
+use ended_copies::EndedCopies;
 use history::History;
 pub(super) use history::RecordId;
 use no_duplicates::NoDuplicates;
@@ -102,6 +104,10 @@ pub(super) enum Observation {
         broker: i32,
         sent_at: i64,
     },
+    /// A fetch of the topic whose tier is turned off and on.
+    LedgerRequest {
+        broker: i32,
+    },
     Schema(Registration),
     /// The status 404 for an acknowledged registration.
     SchemaMissing {
@@ -143,6 +149,7 @@ pub(super) struct Invariants {
     schemas: RegisteredSchemas,
     deliveries: Deliveries,
     pub(super) tier: TieredRecords,
+    ended_copies: EndedCopies,
     /// When each partition last got a leader of a newer epoch.
     elected_at: BTreeMap<PartitionId, i64>,
     checked: Counts,
@@ -181,6 +188,7 @@ impl Invariants {
         }
         self.metadata.check(id, quorum, &image).with_context(|| format!("single_metadata_log: node{id}"))?;
         self.deliveries.note_loads(id, node.share_state_loads(), now);
+        self.ended_copies.note_image(id, &image);
         for topic in image.topics() {
             for index in 0..topic.partitions.len() as i32 {
                 let partition = (topic.id, index);
@@ -251,6 +259,8 @@ impl Invariants {
         let image = self.metadata.newest();
         if [ORDERS, ARCHIVE].contains(&topic) {
             self.tier.check_replica(partition, history, status, image).context("tiered_records")?;
+        } else if topic == LEDGER {
+            self.ended_copies.check_replica(&self.tier, (id, partition), before, status).context("ended_copies")?;
         }
         for value in tier_records {
             let counted = self.tier.check_record(&value, &self.histories, image).context("tiered_records")?;
@@ -266,6 +276,14 @@ impl Invariants {
         if is_current { self.tier.check_reported_start(partition, offset).context("tiered_records") } else { Ok(()) }
     }
 
+    fn check_removed(&mut self, fetch: &Fetch) -> Result<()> {
+        if self.histories.get(&fetch.partition).is_some_and(|history| history.topic == LEDGER) {
+            let removed = self.ended_copies.check_fetch(&self.tier, fetch)?;
+            *self.checked.entry("offsets removed between tiers".to_owned()).or_default() += removed as u64;
+        }
+        Ok(())
+    }
+
     pub(super) fn check_observation(&mut self, observation: &Observation, now: i64) -> Result<()> {
         let history = |partition| self.histories.get(partition).context("a response for a partition without replicas");
         let (name, count) = match observation {
@@ -275,7 +293,12 @@ impl Invariants {
             }
             Observation::Fetch(fetch) => {
                 stable_reads::check_fetch(history(&fetch.partition)?, fetch).context("stable_reads")?;
+                self.check_removed(fetch).context("ended_copies")?;
                 ("fetched records", fetch.records.len())
+            }
+            Observation::LedgerRequest { broker } => {
+                self.ended_copies.note_request(*broker);
+                return Ok(());
             }
             Observation::ProducerEpoch { id, epoch } => {
                 return self.duplicates.check_producer(*id, *epoch).context("no_duplicates");

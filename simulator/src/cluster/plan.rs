@@ -19,6 +19,8 @@ pub(super) const SCRATCH: &str = "scratch";
 /// The tiered topic that has a retention by size, and is deleted and created again.
 pub const ARCHIVE: &str = "archive";
 pub(super) const ARCHIVE_BYTES: usize = 2_500;
+/// The topic whose tier is turned off and on, and which is compacted in between.
+pub(super) const LEDGER: &str = "ledger";
 pub(super) const TIER_METADATA: &str = andiron_protocol::topic::REMOTE_LOG_METADATA_TOPIC;
 pub(super) const OFFSETS: &str = "__consumer_offsets";
 pub(super) const SHARE_STATE: &str = "__share_group_state";
@@ -85,6 +87,7 @@ metadata.max.retention.bytes=3000
 const TIER_SETTINGS: &str = "
 andiron.remote.storage.url=s3://simulated
 remote.log.manager.task.interval.ms=600
+log.cleaner.backoff.ms=1500
 rlmm.config.remote.log.metadata.topic.num.partitions=2
 ";
 

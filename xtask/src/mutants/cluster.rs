@@ -153,9 +153,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "tier: a segment that is also local counts twice towards retention.bytes",
         file: "crates/kafka/tier/src/retention.rs",
-        original: "let mut start = log.start;",
-        mutated: "later_bytes += pieces.iter().filter(|piece| piece.end > log.local_start).map(size).sum::<u64>();
-            let mut start = log.start;",
+        original: "let mut expiry = Expiry { tiered: log.start, all: log.start };",
+        mutated: "let twice = parts(segments, log, local).filter(|part| part.is_tiered && part.offsets.end > log.local_start);
+            let beyond_size = beyond_size + limit.map_or(0, |_| twice.count());
+            let mut expiry = Expiry { tiered: log.start, all: log.start };",
         found_by: Check::Seed(1),
     },
     Mutant {
@@ -175,8 +176,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "tier: an abort marker in a later segment is missed",
         file: "crates/kafka/tier/src/read.rs",
-        original: "            from = end;\n",
-        mutated: "from = end.max(self.lineage.local_start);",
+        original: "self.segments.next_aborted_or_gap(end).min(self.lineage.local_start)",
+        mutated: "self.segments.next_aborted_or_gap(end).max(self.lineage.local_start)",
         found_by: Check::Seed(1),
     },
     Mutant {
@@ -184,6 +185,20 @@ pub(super) const MUTANTS: &[Mutant] = &[
         file: "crates/kafka/broker/partitions/src/partition/tiered.rs",
         original: "|log| log.closed_segment(offsets))",
         mutated: "|log| log.closed_segment(offsets.clone()).inspect(|_| log.raise_tiered_end(offsets.end)))",
+        found_by: Check::Seed(1),
+    },
+    Mutant {
+        name: "tier: a copy from before the tier was turned off counts",
+        file: "crates/kafka/metadata/src/controller/tier_configs.rs",
+        original: "{ image.offset() + 1 }",
+        mutated: "{ image.offset().min(0) }",
+        found_by: Check::Seed(1),
+    },
+    Mutant {
+        name: "tier: the objects of a tier that is off stay",
+        file: "crates/kafka/broker/partitions/src/tier/tasks.rs",
+        original: "metadata_offsets: FOREIGN..image.offset() + 1,",
+        mutated: "metadata_offsets: FOREIGN..0,",
         found_by: Check::Seed(1),
     },
     Mutant {

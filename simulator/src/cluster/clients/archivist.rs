@@ -12,11 +12,11 @@ use super::connection::{Client, Route, check_error};
 use super::operator::{TIERED, create_topic, delete_records, delete_topic, write_once};
 use super::producer::Producer;
 use crate::cluster::invariants::{Fetch, Observation};
-use crate::cluster::plan::{ARCHIVE, ARCHIVE_BYTES};
+use crate::cluster::plan::{ARCHIVE, ARCHIVE_BYTES, LEDGER};
 use crate::wire;
 
 const ROUTE: Route = Route::Leader((ARCHIVE, 0));
-const EARLIEST: i64 = -2;
+pub(super) const EARLIEST: i64 = -2;
 
 pub(super) async fn run(mut client: Client) -> Result<()> {
     let (mut producer, retention) = (Producer::new(13), ARCHIVE_BYTES.to_string());
@@ -38,7 +38,7 @@ pub(super) async fn run(mut client: Client) -> Result<()> {
             client.sleep(150).await;
         }
         if client.phase() == Phase::Finish {
-            return read_all(&mut client).await;
+            return read_all(&mut client, ARCHIVE).await;
         }
         delete_topic(&mut client, ARCHIVE).await?;
     }
@@ -54,7 +54,7 @@ async fn step(client: &mut Client, producer: &mut Producer, deletes_records: boo
         delete_records(client, ARCHIVE, leader, offset).await?;
     } else if client.random.one_in(3) {
         let sent_at = client.now();
-        let Some(offset) = list_offset(client, leader, EARLIEST).await? else { return Ok(false) };
+        let Some(offset) = list_offset(client, ARCHIVE, leader, EARLIEST).await? else { return Ok(false) };
         client.report(Observation::LogStart {
             partition: (client.topic_id(ARCHIVE), 0),
             offset,
@@ -63,25 +63,26 @@ async fn step(client: &mut Client, producer: &mut Producer, deletes_records: boo
         });
         if client.random.one_in(3) {
             let offset = client.random.between(offset.min(end), end);
-            return Ok(fetch(client, leader, offset).await?.is_some());
+            return Ok(fetch(client, ARCHIVE, leader, offset).await?.is_some());
         }
     }
     Ok(true)
 }
 
 /// Reads from the log start offset to the end, and requires that a search by time finds the first record.
-async fn read_all(client: &mut Client) -> Result<()> {
+pub(super) async fn read_all(client: &mut Client, name: &'static str) -> Result<()> {
+    let route = Route::Leader((name, 0));
     loop {
-        client.back_off(&ROUTE).await;
-        let Some(leader) = client.find(&ROUTE).await? else { continue };
-        let Some(start) = list_offset(client, leader, EARLIEST).await? else { continue };
-        let Some(first) = list_offset(client, leader, 0).await? else { continue };
+        client.back_off(&route).await;
+        let Some(leader) = client.find(&route).await? else { continue };
+        let Some(start) = list_offset(client, name, leader, EARLIEST).await? else { continue };
+        let Some(first) = list_offset(client, name, leader, 0).await? else { continue };
         let mut offset = start;
-        while let Some((next, end)) = fetch(client, leader, offset).await? {
+        while let Some((next, end)) = fetch(client, name, leader, offset).await? {
             offset = next;
-            if next >= end && list_offset(client, leader, EARLIEST).await? == Some(start) {
+            if next >= end && list_offset(client, name, leader, EARLIEST).await? == Some(start) {
                 ensure!(
-                    first == start || (first < 0 && start == end),
+                    first == start || (first < 0 && start == end) || (name == LEDGER && first > start),
                     "the first record is at {start}, not at {first}"
                 );
                 return Ok(());
@@ -92,9 +93,9 @@ async fn read_all(client: &mut Client) -> Result<()> {
     }
 }
 
-async fn list_offset(client: &mut Client, broker: i32, timestamp: i64) -> Result<Option<i64>> {
+pub(super) async fn list_offset(client: &mut Client, name: &str, broker: i32, timestamp: i64) -> Result<Option<i64>> {
     let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
-    let topic = ListOffsetsTopic::default().with_name(wire::topic(ARCHIVE)).with_partitions(vec![partition]);
+    let topic = ListOffsetsTopic::default().with_name(wire::topic(name)).with_partitions(vec![partition]);
     let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
     let Some(response) = client.send(broker, 7, &request).await? else { return Ok(None) };
     let listed = &response.topics[0].partitions[0];
@@ -102,9 +103,9 @@ async fn list_offset(client: &mut Client, broker: i32, timestamp: i64) -> Result
 }
 
 /// Returns the next offset and the high watermark.
-async fn fetch(client: &mut Client, broker: i32, offset: i64) -> Result<Option<(i64, i64)>> {
+pub(super) async fn fetch(client: &mut Client, name: &str, broker: i32, offset: i64) -> Result<Option<(i64, i64)>> {
     let partition = FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(1 << 16);
-    let topic = FetchTopic::default().with_topic_id(client.topic_id(ARCHIVE)).with_partitions(vec![partition]);
+    let topic = FetchTopic::default().with_topic_id(client.topic_id(name)).with_partitions(vec![partition]);
     let Some(response) = client.send(broker, 13, &FetchRequest::default().with_topics(vec![topic])).await? else {
         return Ok(None);
     };
@@ -112,7 +113,7 @@ async fn fetch(client: &mut Client, broker: i32, offset: i64) -> Result<Option<(
     if !check_error::<FetchRequest>(data.error_code, &[ErrorCode::OffsetOutOfRange])?.is_none() {
         return Ok(None);
     }
-    let ((records, next), partition) = (wire::consume(data, offset)?, (client.topic_id(ARCHIVE), 0));
+    let ((records, next), partition) = (wire::consume(data, offset)?, (client.topic_id(name), 0));
     client.report(Observation::Fetch(Fetch {
         broker,
         partition,

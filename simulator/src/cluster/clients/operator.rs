@@ -20,13 +20,14 @@ use super::connection::{Client, Route, TIMEOUT_MS, check_error};
 use super::producer::Producer;
 use crate::cluster::invariants::Observation;
 use crate::cluster::plan::{
-    ARCHIVE, BALANCES, CLUSTER_ID, CONTROLLER_PORT, DEAD_LETTERS, JOBS, LOCK_MS, OFFSETS, ORDERS, ORDERS_PARTITIONS,
-    PARTITIONS, SCHEMAS, SCRATCH, SHARE_GROUP, SHARE_STATE, TIER_METADATA, host_name,
+    ARCHIVE, BALANCES, CLUSTER_ID, CONTROLLER_PORT, DEAD_LETTERS, JOBS, LEDGER, LOCK_MS, OFFSETS, ORDERS,
+    ORDERS_PARTITIONS, PARTITIONS, SCHEMAS, SCRATCH, SHARE_GROUP, SHARE_STATE, TIER_METADATA, host_name,
 };
 use crate::cluster::{FaultKind, Topology};
 use crate::wire;
 
 const UNCLEAN_ELECTION: i8 = 1;
+pub(super) const TOPIC_RESOURCE: i8 = 2;
 const GROUP_RESOURCE: i8 = 32;
 const DELETE: (&str, &str) = ("cleanup.policy", "delete");
 pub(super) const TIERED: (&str, &str) = ("remote.storage.enable", "true");
@@ -65,16 +66,27 @@ async fn configure_share_group(client: &mut Client) -> Result<()> {
         create_topic(client, DEAD_LETTERS, 1, &[("errors.deadletterqueue.group.enable", "true")]).await?;
         settings.push(("errors.deadletterqueue.topic.name", DEAD_LETTERS.to_owned()));
     }
-    let setting = |(key, value): &(&str, String)| {
-        AlterableConfig::default().with_name(wire::text(key)).with_value(Some(wire::text(value)))
+    let settings: Vec<_> = settings.iter().map(|(key, value)| (*key, Some(value.as_str()))).collect();
+    alter_configs(client, (GROUP_RESOURCE, SHARE_GROUP), &settings, &[]).await.map(drop)
+}
+
+/// Sets configs, and removes those without a value. Returns the error, which is none or one of the `expected`.
+pub(super) async fn alter_configs(
+    client: &mut Client,
+    (kind, name): (i8, &str),
+    settings: &[(&str, Option<&str>)],
+    expected: &[ErrorCode],
+) -> Result<ErrorCode> {
+    let setting = |(key, value): &(&str, Option<&str>)| {
+        let config = AlterableConfig::default().with_name(wire::text(key)).with_value(value.map(wire::text));
+        config.with_config_operation(value.is_none().into())
     };
     let resource = AlterConfigsResource::default()
-        .with_resource_type(GROUP_RESOURCE)
-        .with_resource_name(wire::text(SHARE_GROUP))
+        .with_resource_type(kind)
+        .with_resource_name(wire::text(name))
         .with_configs(settings.iter().map(setting).collect());
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    client.call(&Route::Any, 1, &request, &[], |response| response.responses[0].error_code).await?;
-    Ok(())
+    Ok(client.call(&Route::Any, 1, &request, expected, |response| response.responses[0].error_code).await?.0)
 }
 
 /// Returns whether the topic exists, which it does not if too few brokers are up.
@@ -178,7 +190,7 @@ pub(super) async fn move_partitions(mut client: Client) -> Result<()> {
         partitions.extend([(SHARE_STATE, 0), (SHARE_STATE, 1)]);
     }
     if client.plan().faults.contains(&FaultKind::Tier) {
-        partitions.extend([(TIER_METADATA, 0), (TIER_METADATA, 1), (ARCHIVE, 0), (ARCHIVE, 0)]);
+        partitions.extend([(TIER_METADATA, 0), (TIER_METADATA, 1), (ARCHIVE, 0), (ARCHIVE, 0), (LEDGER, 0)]);
     }
     while client.phase() == Phase::Faults {
         let partition = client.random.pick(&partitions);

@@ -8,7 +8,7 @@ use andiron_protocol::batch::Batches;
 use anyhow::{Context as _, Result, ensure};
 
 use super::history::{Entry, History};
-use crate::cluster::plan::{ARCHIVE, ORDERS, SCRATCH, SHARE_STATE};
+use crate::cluster::plan::{ARCHIVE, LEDGER, ORDERS, SCRATCH, SHARE_STATE};
 
 pub(super) fn check_leader(history: &History, status: ReplicaStatus) -> Result<()> {
     let (end, committed) = (status.log_end, history.end());
@@ -19,8 +19,8 @@ pub(super) fn check_leader(history: &History, status: ReplicaStatus) -> Result<(
 /// Compares a replica with the history from `from` to its high watermark. Returns the entries that are new.
 pub(super) fn check_replica(history: &History, node: &Node, from: i64, status: ReplicaStatus) -> Result<Vec<Entry>> {
     ensure!(status.high_watermark <= status.log_end, "the high watermark is past the log end: {status:?}");
-    // A client and the share coordinator delete records, and `tiered_records` checks the start of the other two topics.
-    let may_start_later = [SCRATCH, SHARE_STATE, ORDERS, ARCHIVE].contains(&history.topic.as_str());
+    // A client and the share coordinator delete records, and the tier's invariants check the start of the others.
+    let may_start_later = [SCRATCH, SHARE_STATE, ORDERS, ARCHIVE, LEDGER].contains(&history.topic.as_str());
     let from = if may_start_later { from.max(status.local_start) } else { from };
     let mut found = read(history, node, from.max(status.local_start)..status.high_watermark)?.into_iter().peekable();
     let mut new = Vec::new();

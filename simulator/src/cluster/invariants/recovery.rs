@@ -38,6 +38,9 @@ impl Cluster {
         // Heartbeats append records, so replicas would seldom have the same end.
         self.engines.end_all();
         self.run_until(RECOVERY_MS_MAX, Cluster::check_converged).context("recovery")?;
+        let has_no_ended =
+            |cluster: &Cluster| cluster.invariants.ended_copies.check_tidy(&cluster.invariants.tier, cluster.image());
+        self.run_until(RECOVERY_MS_MAX, has_no_ended).context("ended_copies")?;
         let is_tidy = |cluster: &Cluster| cluster.invariants.tier.check_tidy(cluster.image());
         self.run_until(RECOVERY_MS_MAX, is_tidy).context("tiered_records")?;
         if self.plan.faults.contains(&FaultKind::ShareGroup) {

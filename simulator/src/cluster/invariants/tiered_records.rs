@@ -2,11 +2,12 @@
 //! records. The log start offset passes only what retention or DeleteRecords gives up, and clients never see it go back. Every
 //! object has a record, and in the end every object belongs to a finished segment of an existing topic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use andiron_broker::ReplicaStatus;
 use andiron_metadata::Image;
+use andiron_metadata::image::{Resource, ResourceKind};
 use andiron_protocol::batch::Batches;
 use andiron_protocol::{KafkaUuid as _, Uuid};
 use andiron_tier::records::Record;
@@ -15,7 +16,7 @@ use bytes::Bytes;
 
 use super::PartitionId;
 use super::history::{Entry, History};
-use crate::cluster::plan::{ARCHIVE, ARCHIVE_BYTES};
+use crate::cluster::plan::{ARCHIVE, ARCHIVE_BYTES, LEDGER};
 use crate::cluster::trace::trace;
 
 const COPY_FINISHED: i8 = 1;
@@ -24,11 +25,20 @@ const SUFFIXES: [&str; 4] = ["log", "indexes", "rsm-manifest", "timestamps"];
 
 type Histories = BTreeMap<PartitionId, History>;
 
-struct Segment {
+pub(super) struct Segment {
     partition: PartitionId,
-    offsets: Range<i64>,
+    pub(super) offsets: Range<i64>,
+    pub(super) metadata_offset: i64,
+    /// The offsets of its records, once it has been finished.
+    pub(super) records: Option<BTreeSet<i64>>,
     state: i8,
     broker: i32,
+}
+
+impl Segment {
+    pub(super) fn is_deleted(&self) -> bool {
+        self.state == DELETE_FINISHED
+    }
 }
 
 /// The highest of each offset so far.
@@ -53,6 +63,11 @@ pub(crate) struct TieredRecords {
 }
 
 impl TieredRecords {
+    /// All that a partition has ever had, by their keys without the suffix.
+    pub(super) fn segments_of(&self, partition: PartitionId) -> impl Iterator<Item = (&String, &Segment)> {
+        self.segments.iter().filter(move |(_, segment)| segment.partition == partition)
+    }
+
     fn segment_of(&self, key: &str) -> Result<&Segment> {
         let stem = key.rsplit_once('.').map_or(key, |(stem, _)| stem);
         self.segments.get(stem).with_context(|| format!("no record names the object {key}"))
@@ -95,6 +110,8 @@ impl TieredRecords {
                 self.segments.entry(stem).or_insert(Segment {
                     partition,
                     offsets,
+                    metadata_offset: started.metadata_offset,
+                    records: None,
                     state: 0,
                     broker: started.broker_id,
                 });
@@ -106,9 +123,12 @@ impl TieredRecords {
         let (before, state) = (segment.state, update.remote_log_segment_state);
         segment.state = before.max(state);
         if before < state && state == COPY_FINISHED {
-            self.check_objects(&stem, &histories[&partition])?;
+            let records = self.check_objects(&stem, &histories[&partition])?;
+            self.segments.entry(stem).and_modify(|segment| segment.records = Some(records));
         }
-        self.check_starts(partition, &histories[&partition], (update.log_start_offset, 0), image)?;
+        if histories[&partition].topic != LEDGER {
+            self.check_starts(partition, &histories[&partition], (update.log_start_offset, 0), image)?;
+        }
         Ok(match state {
             COPY_FINISHED if before < state => Some("copied segments"),
             DELETE_FINISHED if before < state => Some("deleted segments"),
@@ -116,20 +136,28 @@ impl TieredRecords {
         })
     }
 
-    fn check_objects(&self, stem: &str, history: &History) -> Result<()> {
+    /// Returns the offsets of the records.
+    fn check_objects(&self, stem: &str, history: &History) -> Result<BTreeSet<i64>> {
         let objects = SUFFIXES.map(|suffix| self.get(&format!("{stem}.{suffix}")));
         ensure!(objects.iter().all(Option::is_some), "{stem} is finished without all its objects");
-        let (mut offsets, mut scratch) = (self.segments[stem].offsets.clone(), Vec::new());
+        let (offsets, mut records, mut scratch) = (&self.segments[stem].offsets, BTreeSet::new(), Vec::new());
         for batch in Batches::new(objects[0].map_or(&[], |log| &log[..])) {
             let batch = batch?;
             batch.check_crc()?;
             for record in batch.records(&mut scratch)? {
                 let entry = Entry::new(&batch.header, &record?);
-                ensure!(offsets.next().and_then(|offset| history.get(offset)) == Some(&entry), "{stem} has {entry}");
+                let is_next = offsets.contains(&entry.offset) && records.last() < Some(&entry.offset);
+                ensure!(is_next && history.get(entry.offset) == Some(&entry), "{stem} has {entry}");
+                records.insert(entry.offset);
             }
         }
-        ensure!(offsets.is_empty(), "{stem} lacks the offsets {offsets:?}");
-        Ok(())
+        for offset in offsets.clone().filter(|offset| !records.contains(offset)) {
+            ensure!(
+                history.get(offset).is_some_and(|entry| history.is_obsolete(entry)),
+                "{stem} lacks the offset {offset}"
+            );
+        }
+        Ok(records)
     }
 
     pub(super) fn check_replica(
@@ -211,14 +239,16 @@ impl TieredRecords {
     }
 
     /// Whether this is the unfinished copy of a former leader, which stays until the tier has its records. The leader may have them
-    /// in its active segment.
+    /// in its active segment. With `remote.log.copy.disable`, the leader's own stays too.
     fn awaits_copy(&self, segment: &Segment, image: &Image) -> bool {
         let (topic_id, index) = segment.partition;
-        let leader = image.topic_by_id(topic_id).map(|topic| topic.partitions[index as usize].leader);
+        let Some(topic) = image.topic_by_id(topic_id) else { return false };
+        let is_read_only =
+            image.config(&Resource::new(ResourceKind::TOPIC, &topic.name), "remote.log.copy.disable") == Some("true");
         let mut finished =
             self.segments.values().filter(|it| it.partition == segment.partition && it.state == COPY_FINISHED);
         segment.state < COPY_FINISHED
-            && leader.is_some_and(|leader| leader != segment.broker)
+            && (is_read_only || topic.partitions[index as usize].leader != segment.broker)
             && finished.all(|it| it.offsets.end < segment.offsets.end)
     }
 }
