@@ -21,6 +21,10 @@ TIERED = {**tiers.TIERED, "segment.ms": "1"}
 OFF = {"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"}
 
 
+def is_appended(response):
+    return response["Responses"][0]["PartitionResponses"][0]["ErrorCode"] == 0
+
+
 class Topic:
     def __init__(self, server, name=TOPIC, **config):
         self.server, self.name, self.time = server, name, TIME
@@ -33,7 +37,7 @@ class Topic:
             self.time += 10
             records = tuple(record(at, key, value) for at, (key, value) in enumerate(content.items()))
             request = steps.produce(Batch(records, time=self.time).encode(-1), self.name)
-            wait_for("the append", lambda request=request: not connection.call("Produce", 12, request)["Responses"][0]["PartitionResponses"][0]["ErrorCode"])
+            wait_for("the append", lambda request=request: is_appended(connection.call("Produce", 12, request)))
 
     def alter(self, config):
         """None removes a setting."""
@@ -49,8 +53,8 @@ class Topic:
 
     def read(self):
         start, end, found = wait_for("the log start", lambda: self.offset(EARLIEST) + 1) - 1, self.offset(LATEST), []
-        reader = Consumer({"bootstrap.servers": self.server.bootstrap, "group.id": "reader", "auto.offset.reset": "error", "enable.auto.commit": False,
-                           "fetch.wait.max.ms": 10})
+        reader = Consumer({"bootstrap.servers": self.server.bootstrap, "group.id": "reader", "auto.offset.reset": "error",
+                           "enable.auto.commit": False, "fetch.wait.max.ms": 10})
         reader.assign([TopicPartition(self.name, 0, start)])
         while not found or found[-1].offset() < end - 1:
             found.append(wait_for("a record", lambda: [message for message in [reader.poll(1)] if message is not None])[0])

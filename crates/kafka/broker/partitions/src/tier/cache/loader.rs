@@ -38,8 +38,8 @@ impl<'a> Loader<'a> {
         (self.requests.into_inner(), self.is_refused.get())
     }
 
-    fn request(&self, cache: &mut Cache, wanted: Wanted, pool: Pool, is_needed: bool) -> bool {
-        let is_reserved = self.may_request && cache.reserve(&wanted, pool, is_needed, self.now);
+    fn request(&self, cache: &mut Cache, wanted: Wanted, pool: Pool, is_awaited: bool) -> bool {
+        let is_reserved = self.may_request && cache.reserve(&wanted, pool, is_awaited, self.now);
         self.requests.borrow_mut().extend(is_reserved.then_some(wanted));
         is_reserved
     }
@@ -109,7 +109,8 @@ impl Objects for Loader<'_> {
                     let end = next.min(positions.end).min(positions.start + TIER_REQUEST_CHUNKS * cache.chunk_bytes);
                     let is_worth = end - positions.start >= self.share.get() / TIER_READ_AHEAD_REQUESTS
                         || end == next.min(object_bytes);
-                    if !(is_worth && self.request(&mut cache, batches(key, positions.start..end), Pool::Ahead, false)) {
+                    // A fetch may wait for it, to reach its `fetch.min.bytes`.
+                    if !(is_worth && self.request(&mut cache, batches(key, positions.start..end), Pool::Ahead, true)) {
                         return;
                     }
                     end
