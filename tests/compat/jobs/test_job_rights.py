@@ -104,6 +104,6 @@ def test_the_nodes_of_a_cluster_run_each_others_jobs_with_a_shared_secret(binary
     cluster.nodes[1].stop()
     second.wait("orders", lambda job: job["node"] != 1, state="running")
 
-    cluster.tool("kafka-topics", "--delete", "--topic", "__andiron_jobs")
+    third.ok("jobs", "remove", "orders")
     wait_for("the end of the job", lambda: all(json.loads(jobs.ok("queries", "--json")) == [] for jobs in (second, third)))
     assert second.all() == {}

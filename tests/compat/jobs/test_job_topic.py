@@ -63,3 +63,6 @@ def test_only_the_cluster_creates_the_topic_and_rights_for_all_topics_do_not_cov
         wait_for("the right to read", lambda: "total of 1 " in read())
         broker.tool("kafka-acls", "--remove", "--force", *denial)
         wait_for("ClusterAction", lambda: "Completed" in as_bob(*alter, "--delete-config=segment.ms"))
+        assert "is prohibited" in as_bob("kafka-topics", "--delete", "--topic", TOPIC)
+        assert "Error" not in as_bob("kafka-topics", "--alter", "--topic", TOPIC, "--partitions=2")
+        assert list(jobs.all()) == ["kept"]

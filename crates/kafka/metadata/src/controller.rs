@@ -9,7 +9,6 @@ mod directories;
 mod elections;
 mod features;
 mod group_configs;
-mod jobs_configs;
 mod partition_change;
 mod partitions;
 mod placement;
@@ -230,7 +229,9 @@ impl StateMachine for Controller {
                 wrap(Response::AlterPartition, alter_partition::alter(image, config, &request))
             }
             Request::DeleteTopics(request) => wrap(Response::DeleteTopics, topics::delete(image, config, &request)),
-            Request::CreatePartitions(request) => wrap(Response::CreatePartitions, partitions::create(image, &request)),
+            Request::CreatePartitions(request) => {
+                wrap(Response::CreatePartitions, partitions::create(image, config, &request))
+            }
             Request::AlterConfigs(request) => wrap(Response::AlterConfigs, configs::alter(image, config, &request)),
             Request::IncrementalAlterConfigs(request) => {
                 wrap(Response::IncrementalAlterConfigs, configs::alter_incrementally(image, config, &request))

@@ -5,11 +5,12 @@ use andiron_broker_context::response::Responder;
 use andiron_broker_context::session::ListenerType;
 use andiron_broker_handlers::call::Call;
 use andiron_broker_handlers::duplicates::{DUPLICATE_NAME, distinct};
+use andiron_metadata::config::Effective;
 use andiron_metadata::controller::{METADATA_TOPIC, Request, Response};
+use andiron_metadata::internal_topics;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::create_topics_response::CreatableTopicResult;
 use andiron_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
-use andiron_protocol::topic::JOBS_TOPIC;
 use andiron_protocol::{ErrorCode, Uuid};
 
 use crate::forward::log_unexpected_response;
@@ -29,7 +30,7 @@ pub(crate) fn handle(call: &Call<'_>, mut request: CreateTopicsRequest, responde
         false => failure(name, ErrorCode::TopicAuthorizationFailed, "Authorization failed."),
     });
     let mut refused: Vec<_> = denied.collect();
-    refused.extend(take_jobs_topic(call, &mut request));
+    refused.extend(take_reserved(call, &mut request));
 
     let default = call.config().settings.int("num.partitions");
     let (over_quota, throttle_ms) = take_over_quota(call, &mut request.topics, STRICT_QUOTA_FROM, |_, topic| {
@@ -62,17 +63,23 @@ pub(crate) fn handle(call: &Call<'_>, mut request: CreateTopicsRequest, responde
     );
 }
 
-/// Only a node creates the topic of jobs, and its request does not come through a broker's listener.
-fn take_jobs_topic(call: &Call<'_>, request: &mut CreateTopicsRequest) -> Option<CreatableTopicResult> {
+/// Removes the topics that only a node creates. Its request does not come through a broker's listener.
+fn take_reserved(call: &Call<'_>, request: &mut CreateTopicsRequest) -> Vec<CreatableTopicResult> {
     if call.session.listener_type == ListenerType::Controller {
-        return None;
+        return Vec::new();
     }
-    let name = request.topics.extract_if(.., |topic| topic.name.as_str() == JOBS_TOPIC).last()?.name;
-    Some(if call.snapshot().image.topic(JOBS_TOPIC).is_some() {
-        failure(name, ErrorCode::TopicAlreadyExists, &format!("Topic '{JOBS_TOPIC}' already exists."))
-    } else {
-        failure(name, ErrorCode::InvalidRequest, &format!("Creation of internal topic {JOBS_TOPIC} is prohibited."))
-    })
+    let image = &call.snapshot().image;
+    let settings = Effective::new(&call.config().settings, image);
+    let is_reserved = |name: &str| internal_topics::refuses(name, |rules| rules.creation, image, &settings);
+    let reserved = request.topics.extract_if(.., |topic| is_reserved(&topic.name));
+    let results = distinct(reserved.map(|topic| topic.name)).map(|(name, _)| {
+        let (error, message) = match image.topic(&name) {
+            Some(_) => (ErrorCode::TopicAlreadyExists, format!("Topic '{}' already exists.", name.as_str())),
+            None => (ErrorCode::InvalidRequest, format!("Creation of internal topic {} is prohibited.", name.as_str())),
+        };
+        failure(name, error, &message)
+    });
+    results.collect()
 }
 
 fn failure(name: TopicName, error: ErrorCode, message: &str) -> CreatableTopicResult {

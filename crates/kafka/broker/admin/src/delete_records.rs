@@ -9,6 +9,8 @@ use andiron_broker_handlers::call::Call;
 use andiron_broker_handlers::duplicates;
 use andiron_broker_partitions::replicas::ReplicaManager;
 use andiron_broker_partitions::topics::{MetadataCache, TopicEntry};
+use andiron_metadata::config::Effective;
+use andiron_metadata::internal_topics;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use andiron_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
@@ -22,12 +24,15 @@ const HIGH_WATERMARK: i64 = -1;
 pub(crate) fn handle(call: &Call<'_>, mut request: DeleteRecordsRequest, responder: Responder) {
     duplicates::keep_last(&mut request.topics, |t| (t.name.clone(), &mut t.partitions), |p| p.partition_index);
     let snapshot = call.snapshot();
+    let settings = Effective::new(&call.config().settings, &snapshot.image);
     let topics = request.topics.into_iter().map(|topic| {
         let entry = snapshot.topic(&topic.name);
         let allowed = call.permissions.check(Operation::Delete, Resource::Topic(&topic.name)).is_ok();
+        let is_refused =
+            internal_topics::refuses(&topic.name, |rules| rules.record_deletion, &snapshot.image, &settings);
         let partitions = topic.partitions.iter().map(|partition| {
             let moved = if allowed {
-                delete(entry.map(AsRef::as_ref), partition.partition_index, partition.offset, call.now)
+                delete(entry.map(AsRef::as_ref), is_refused, partition.partition_index, partition.offset, call.now)
             } else {
                 Err(ErrorCode::TopicAuthorizationFailed)
             };
@@ -91,11 +96,15 @@ fn low_watermark(snapshot: &MetadataCache, topic: &str, index: i32) -> Result<i6
     Ok(partition.served_bounds()?.log_start.min(lowest))
 }
 
-fn delete(entry: Option<&TopicEntry>, index: i32, offset: i64, now: i64) -> Result<i64, ErrorCode> {
+fn delete(entry: Option<&TopicEntry>, is_refused: bool, index: i32, offset: i64, now: i64) -> Result<i64, ErrorCode> {
     let entry = entry.ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let partition = entry.served(index)?;
-    if is_internal(&entry.name) {
-        return Err(ErrorCode::InvalidTopicException);
+    if is_refused {
+        return Err(if is_internal(&entry.name) {
+            ErrorCode::InvalidTopicException
+        } else {
+            ErrorCode::PolicyViolation
+        });
     }
     let bounds = partition.served_bounds()?;
     if partition.is_only_compacted() {

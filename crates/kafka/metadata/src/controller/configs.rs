@@ -234,7 +234,7 @@ fn write(
             }
             check_values(config::topic(), "topic", &after)?;
             check_lags(&after)?;
-            super::jobs_configs::check(&resource.name, before, &after)?;
+            crate::internal_topics::check_configs(&resource.name, before, &after)?;
             super::tier_configs::check(&Effective::new(broker, image), &resource.name, before, &after)?;
         }
         ResourceKind::GROUP => {

@@ -10,11 +10,17 @@ use andiron_protocol::messages::{CreatePartitionsRequest, CreatePartitionsRespon
 use super::placement::ReplicaPlacer;
 use super::topics::{check_manual_replicas, new_partition};
 use super::{Refusal, words};
+use crate::config::{BrokerConfig, Effective};
 use crate::image::{Image, Topic};
+use crate::internal_topics;
 use crate::limits::PARTITIONS_PER_REQUEST_MAX;
 use crate::records::Record;
 
-pub(super) fn create(image: &Image, request: &CreatePartitionsRequest) -> (Vec<Record>, CreatePartitionsResponse) {
+pub(super) fn create(
+    image: &Image,
+    config: &BrokerConfig,
+    request: &CreatePartitionsRequest,
+) -> (Vec<Record>, CreatePartitionsResponse) {
     let mut records = Vec::new();
     let mut results = Vec::new();
     let mut seen = BTreeSet::new();
@@ -28,7 +34,7 @@ pub(super) fn create(image: &Image, request: &CreatePartitionsRequest) -> (Vec<R
             }
             Err((ErrorCode::InvalidRequest, Some("Duplicate topic name.".into())))
         } else {
-            create_one(image, topic, records.len())
+            create_one(image, config, topic, records.len())
         };
         let (code, message) = match outcome {
             Ok(new) => {
@@ -48,7 +54,12 @@ pub(super) fn create(image: &Image, request: &CreatePartitionsRequest) -> (Vec<R
     (records, CreatePartitionsResponse::default().with_results(results))
 }
 
-fn create_one(image: &Image, request: &CreatePartitionsTopic, before: usize) -> Result<Vec<Record>, Refusal> {
+fn create_one(
+    image: &Image,
+    config: &BrokerConfig,
+    request: &CreatePartitionsTopic,
+    before: usize,
+) -> Result<Vec<Record>, Refusal> {
     let topic = image.topic(&request.name).ok_or((ErrorCode::UnknownTopicOrPartition, None))?;
     let now = topic.partitions.len();
     let invalid = |message: String| (ErrorCode::InvalidPartitions, Some(message));
@@ -60,6 +71,12 @@ fn create_one(image: &Image, request: &CreatePartitionsTopic, before: usize) -> 
         return Err(invalid(format!(
             "The topic {} currently has {now} partition(s); {} would not be an increase.",
             topic.name, request.count
+        )));
+    }
+    if internal_topics::refuses(&topic.name, |rules| rules.more_partitions, image, &Effective::new(config, image)) {
+        return Err(invalid(format!(
+            "The internal topic {} cannot get more partitions: its records would be looked for in the wrong ones.",
+            topic.name
         )));
     }
     let more = wanted - now;

@@ -17,6 +17,7 @@ use super::placement::{ReplicaPlacer, default_directory};
 use super::{Refusal, words};
 use crate::config::{BrokerConfig, Effective};
 use crate::image::{Image, NO_LEADER, Partition, Resource, ResourceKind};
+use crate::internal_topics;
 use crate::limits::{PARTITIONS_PER_REQUEST_MAX, TOPIC_NAME_BYTES_MAX};
 use crate::records::{ConfigRecord, PartitionRecord, Record, RemoveTopicRecord, TopicRecord};
 
@@ -134,8 +135,10 @@ fn create_one(
         let value = config.value.as_ref().map(ToString::to_string);
         configs.insert(config.name.to_string(), value);
     }
-    let set = configs.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
+    let mut set = configs.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
+    internal_topics::complete_configs(name, &mut set);
     check_topic_config(&configs, &set)?;
+    internal_topics::check_configs(name, &Default::default(), &set)?;
     super::tier_configs::check(&Effective::new(config, image), name, &Default::default(), &set)?;
 
     let placements = if request.assignments.is_empty() {
@@ -287,6 +290,14 @@ pub(super) fn new_partition(
     Ok(partition.to_record(topic, number))
 }
 
+fn check_deletion(image: &Image, config: &BrokerConfig, name: &str) -> Result<(), Refusal> {
+    if internal_topics::refuses(name, |rules| rules.deletion, image, &Effective::new(config, image)) {
+        let message = format!("Deletion of internal topic {name} is prohibited while the cluster depends on it.");
+        return Err((ErrorCode::InvalidRequest, Some(message)));
+    }
+    Ok(())
+}
+
 pub(super) fn delete(
     image: &Image,
     config: &BrokerConfig,
@@ -322,7 +333,7 @@ pub(super) fn delete(
                 (None, false) => image.topic_by_id(*id).ok_or_else(|| unknown(ErrorCode::UnknownTopicId)),
             }
         };
-        responses.push(match found {
+        responses.push(match found.and_then(|topic| check_deletion(image, config, &topic.name).map(|()| topic)) {
             // A topic that is named both ways is kept, and has one result.
             Ok(topic) if name.is_none() && count.get(&(Some(&*topic.name), Uuid::nil())) == Some(&1) => continue,
             Ok(topic) if name.is_some() && count.contains_key(&(None, topic.id)) => {
