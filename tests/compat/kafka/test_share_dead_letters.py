@@ -114,13 +114,14 @@ def test_a_missing_topic_is_created_and_letters_have_only_headers_by_default(boo
     assert queue.settings(TOPIC, "dlq.plain") == {**ENABLED, "message.timestamp.type": "CreateTime"}
 
 
-def test_letters_are_split_to_fit_their_topic_and_a_larger_record_is_not_copied(bootstrap):
+def test_letters_are_split_to_fit_their_topic_and_a_larger_record_is_not_copied(bootstrap, apache):
     create(bootstrap, "dlq.small", **ENABLED, **{"max.message.bytes": "2000"})
     records = [(b"%d" % offset, b"v" * (5000 if offset == 7 else 500)) for offset in range(20)]
     queue = Queue(bootstrap, "small", records, {"errors.deadletterqueue.topic.name": "dlq.small", **COPY})
     queue.answer(dict.fromkeys(range(20), REJECT))
-    records[7] = None, None
-    assert queue.letters(20, "dlq.small") == [(*record, queue.headers(offset)) for offset, record in enumerate(records)]
+    expected = [(*record, queue.headers(offset)) for offset, record in enumerate(records)]
+    expected[7] = None, None, queue.headers(7) + ([] if apache else [("andiron.dlq.incomplete", b"too-large")])
+    assert queue.letters(20, "dlq.small") == expected
 
 
 @pytest.mark.parametrize("topic, settings", [("dlq.disabled", {}), ("no-prefix", ENABLED), ("dlq.compact", {**ENABLED, "cleanup.policy": "compact"})])

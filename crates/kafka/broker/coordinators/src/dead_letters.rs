@@ -16,7 +16,7 @@ use andiron_metadata::config::Effective;
 use andiron_metadata::features::{SHARE_VERSION, SHARE_VERSION_DEAD_LETTERS};
 
 use self::destination::{Destination, Failure};
-use self::letters::Extent;
+use self::letters::{Extent, Originals, Unready};
 use crate::auto_topics::AutoTopics;
 use crate::limits::{DEAD_LETTER_ATTEMPTS_MAX, DEAD_LETTER_RANGES_PER_BATCH_MAX, DEAD_LETTER_RETRY};
 use crate::registry::Schemas;
@@ -57,6 +57,8 @@ pub struct DeadLetterWriter {
 struct Queue {
     waiting: VecDeque<(DeadLetters, Callback)>,
     failures: u32,
+    /// The attempts that could not read the record of the first letter.
+    failed_reads: u32,
 }
 
 type Callback = Box<dyn FnOnce(Outcome) + Send>;
@@ -121,7 +123,10 @@ impl DeadLetterWriter {
         let first = |queue: &Queue| -> Vec<DeadLetters> {
             queue.waiting.iter().take(DEAD_LETTER_RANGES_PER_BATCH_MAX).map(|(letters, _)| letters.clone()).collect()
         };
-        let Some(ranges) = self.queues.lock().get(key).map(first) else { return };
+        let Some((ranges, failed_reads)) = self.queues.lock().get(key).map(|queue| (first(queue), queue.failed_reads))
+        else {
+            return;
+        };
         let all = Extent { ranges: ranges.len(), ..Extent::default() };
         let snapshot = self.replicas.snapshot();
         let source = snapshot.partition((key.topic_id, key.partition)).filter(|source| source.bounds().is_some());
@@ -143,10 +148,25 @@ impl DeadLetterWriter {
         let Some(topic) = snapshot.topic(&destination.topic) else {
             return destination.create(&self.auto_topics, now, settle(all));
         };
-        match letters::batch(&ranges, source, &destination, self.context().wall_clock.at(now)) {
+        let originals = Originals::new(source, failed_reads >= DEAD_LETTER_ATTEMPTS_MAX);
+        match letters::batch(&ranges, originals, &destination, self.context().wall_clock.at(now)) {
             Ok((batch, extent)) => self.produce(topic, key, batch, now, settle(extent)),
-            Err(failure) => self.settle(key, all, Err(failure)),
+            Err(Unready::Unread) => self.read_again(key),
+            Err(Unready::Failed(failure)) => self.settle(key, all, Err(failure)),
         }
+    }
+
+    fn read_again(&self, key: &ShareKey) {
+        let count_failure = |queue: &mut Queue| {
+            queue.failed_reads += 1;
+            queue.failed_reads
+        };
+        let Some(failures) = self.queues.lock().get_mut(key).map(count_failure) else { return };
+        self.retry(key.clone(), failures);
+    }
+
+    fn retry(&self, key: ShareKey, failures: u32) {
+        self.schedule(self.now() + DEAD_LETTER_RETRY.after_ms(failures), |me, _| me.start_attempt(key));
     }
 
     /// Takes the result of an attempt.
@@ -161,8 +181,7 @@ impl DeadLetterWriter {
         };
         let Some(failures) = self.queues.lock().get_mut(key).map(count_failure) else { return };
         if error.is_retriable() && failures < DEAD_LETTER_ATTEMPTS_MAX {
-            let key = key.clone();
-            return self.schedule(self.now() + DEAD_LETTER_RETRY.after_ms(failures), |me, _| me.start_attempt(key));
+            return self.retry(key.clone(), failures);
         }
         let ShareKey { group, topic_id, partition } = key;
         let topic = self.replicas.snapshot().topic_by_id(*topic_id).map(|topic| Arc::clone(&topic.name));
@@ -179,6 +198,7 @@ impl DeadLetterWriter {
         let whole = extent.ranges - usize::from(extent.rest.is_some());
         let finished: Vec<_> = queue.waiting.drain(..whole.min(queue.waiting.len())).collect();
         queue.failures = 0;
+        queue.failed_reads = 0;
         if let (Some(rest), Some((letters, _))) = (extent.rest, queue.waiting.front_mut()) {
             letters.offsets = rest..=*letters.offsets.end();
         }

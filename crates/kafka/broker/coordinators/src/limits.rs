@@ -41,7 +41,7 @@ pub(crate) const SHARE_CALLS_PER_REQUEST_MAX: usize = 500;
 /// The timeout of such a request, and of one with dead letters.
 pub(crate) const SHARE_REQUEST_MS_MAX: i64 = 8_000;
 
-/// Attempts to write a batch of dead letters, which with these pauses last for half a minute.
+/// Attempts to read the record of a dead letter, and then to write a batch of them, which with these pauses last for half a minute.
 pub(crate) const DEAD_LETTER_ATTEMPTS_MAX: u32 = 20;
 pub(crate) const DEAD_LETTER_RETRY: Backoff = Backoff::new(50, 2_000);
 

@@ -156,14 +156,20 @@ fn an_answered_write_survives_its_coordinator_and_one_without_followers_is_not_a
 
 /// Broker 1 leads `orders`, which has one record. Broker 2 has its state, and broker 3 its dead letters.
 fn with_record() -> (Brokers, Uuid) {
+    with_record_on(&[1], "false")
+}
+
+fn with_record_on(replicas: &[i32], letters_copy_records: &str) -> (Brokers, Uuid) {
     let mut brokers = Brokers::new("");
-    brokers.create("orders", &[1], &[]);
+    brokers.create("orders", replicas, &[]);
     brokers.create(SHARE_STATE_TOPIC, &[2, 3], &[]);
     brokers.create("dlq.orders", &[3], &[("errors.deadletterqueue.group.enable", "true")]);
     brokers.produce(1, -1, 1).unwrap();
     let name = AlterableConfig::default().with_name(text("errors.deadletterqueue.topic.name"));
     let group = AlterConfigsResource::default().with_resource_type(32).with_resource_name(text("workers"));
-    let group = group.with_configs(vec![name.with_value(Some(text("dlq.orders")))]);
+    let copy = AlterableConfig::default().with_name(text("errors.deadletterqueue.copy.record.enable"));
+    let copy = copy.with_value(Some(text(letters_copy_records)));
+    let group = group.with_configs(vec![name.with_value(Some(text("dlq.orders"))), copy]);
     brokers.ask(1, 1, &IncrementalAlterConfigsRequest::default().with_resources(vec![group]));
     let topic = brokers.nodes[&1].image().topic("orders").unwrap().id;
     brokers.ask(2, 0, &request::<InitializeShareGroupStateRequest>(topic, INITIALIZE));
@@ -224,6 +230,38 @@ fn writes_and_dead_letters_are_retried_until_another_broker_has_them() {
     assert_eq!(progress(&mut brokers, Some(ApiKey::Produce)), (0, 0));
     assert_eq!(acknowledgement_error(&pending), Some(0));
     assert_eq!(progress(&mut brokers, None), (1, 1));
+}
+
+/// The value and the header `andiron.dlq.incomplete` of the letter for a record that is held during `mishap`.
+fn letter_after(replicas: &[i32], mishap: fn(&mut Brokers)) -> [Option<String>; 2] {
+    let (mut brokers, topic) = with_record_on(replicas, "true");
+    assert_eq!(brokers.ask(1, 2, &fetch(topic)).responses[0].partitions[0].acquired_records.len(), 1);
+    mishap(&mut brokers);
+    reject(&brokers, topic);
+    brokers.until(|brokers| brokers.nodes[&3].replica_status("dlq.orders", 0).unwrap().log_end > 0);
+
+    let bytes = std::fs::read(brokers.dir(3).join("dlq.orders-0/00000000000000000000.log")).unwrap();
+    let (batch, mut scratch) = (andiron_protocol::batch::Batch::first(&bytes).unwrap(), Vec::new());
+    let letter = batch.records(&mut scratch).unwrap().next().unwrap().unwrap();
+    let mark = letter
+        .headers
+        .clone()
+        .flatten()
+        .find(|(name, _)| *name == b"andiron.dlq.incomplete")
+        .and_then(|(_, value)| value);
+    [letter.value, mark].map(|bytes| bytes.map(|bytes| String::from_utf8_lossy(bytes).into_owned()))
+}
+
+#[test]
+fn a_dead_letter_waits_for_a_record_that_cannot_be_read_yet() {
+    assert_eq!(letter_after(&[1, 2], |brokers| brokers.corrupt(1, 0xFF)), [Some("value".into()), None]);
+}
+
+#[test]
+fn a_dead_letter_says_that_its_record_stayed_unreadable() {
+    let unreadable = [None, Some("unreadable".into())];
+    assert_eq!(letter_after(&[1, 2], |brokers| (1..=2).for_each(|id| brokers.corrupt(id, 0xFF))), unreadable);
+    assert_eq!(letter_after(&[1], |brokers| brokers.corrupt(1, 0xFF)), unreadable);
 }
 
 #[test]
