@@ -1,5 +1,6 @@
 """Voters whose metadata log is damaged."""
 import pytest
+from nodes import wait_for
 
 pytestmark = pytest.mark.kafka
 
@@ -32,6 +33,20 @@ def test_each_voter_in_turn_fetches_its_log_again(new_cluster, is_dynamic):
             flip_a_bit(node)
         cluster.start().wait_until_in_sync("orders")
         assert b"orders" in segment(node).read_bytes() and str(segment(node)) in node.output()
+
+
+def test_a_voter_with_a_corrupt_quorum_state_votes_again(new_cluster):
+    cluster = new_cluster().start()
+    damaged = cluster.active_controller()
+    damaged.kill()
+    state = damaged.log_dir / "__cluster_metadata-0/quorum-state"
+    state.write_bytes(b"\0" * 100)
+    cluster.start()
+    wait_for("a new state", lambda: b"leaderEpoch" in state.read_bytes())
+
+    next(node for node in cluster.running() if node is not damaged).kill()
+    cluster.create("orders", replica_assignment=[[damaged.id]])
+    assert cluster.partitions("orders")[0].leader == damaged.id
 
 
 def test_a_leader_that_finds_its_log_corrupt_goes_on(new_cluster):

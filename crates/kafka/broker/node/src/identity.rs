@@ -135,7 +135,7 @@ pub(crate) fn check_metadata_exists(
 pub(crate) fn provisional_image(config: &BrokerConfig, stored: &mut StoredMetadata) -> Image {
     let mut image = latest_image(config, stored);
     if image.metadata_version() == 0 {
-        stored.bootstrap.iter().for_each(|record| _ = image.apply(0, record));
+        stored.bootstrap.iter().flatten().for_each(|record| _ = image.apply(0, record));
     }
     image
 }

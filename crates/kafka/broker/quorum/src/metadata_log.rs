@@ -54,6 +54,7 @@ pub struct MetadataLog {
     pub(crate) is_corrupt: bool,
     /// Records that were lost have not been fetched again yet.
     is_incomplete: bool,
+    had_corrupt_state: bool,
 }
 
 /// What a node starts from.
@@ -63,7 +64,8 @@ pub struct StoredMetadata {
     pub state: Option<QuorumState>,
     /// The image of the latest snapshot.
     pub image: Image,
-    pub bootstrap: Vec<Record>,
+    /// The records with which a new cluster begins, or why they cannot be read. No other cluster needs them.
+    pub bootstrap: Result<Vec<Record>, String>,
 }
 
 fn wrong(path: &Path, reason: impl Display) -> NodeError {
@@ -101,7 +103,8 @@ pub fn open(config: &BrokerConfig, dir: &LogDir, cluster_id: &str, now: i64) -> 
     let (disk, space) = (Arc::clone(dir.disk()), Arc::clone(dir.free_space()));
     let path = dir.partition_dir(&TopicPartition::new(TOPIC, 0));
     let state = read_state(&*disk, &path)?;
-    let bootstrap = read_file(&*disk, &dir.path().join(BOOTSTRAP), snapshot::read_bootstrap)?;
+    let had_corrupt_state = state.is_none() && disk.exists(&path.join(QUORUM_STATE));
+    let bootstrap = read_if_valid(&*disk, &dir.path().join(BOOTSTRAP), snapshot::read_bootstrap)?;
     let mut synced_end = SyncedEnd::read(&disk, &path).map_err(|e| wrong(&path, e))?;
 
     let is_clean = dir.was_clean();
@@ -120,12 +123,15 @@ pub fn open(config: &BrokerConfig, dir: &LogDir, cluster_id: &str, now: i64) -> 
         is_full: false,
         is_corrupt: false,
         is_incomplete: false,
+        had_corrupt_state,
     };
     let (index, image) = log.load(cluster_id, now)?;
     // After a later snapshot the records are not needed, and this file has not been checked.
     let initial = log.path().join(INITIAL.file_name());
-    let initial = if image.offset() < 0 { read_file(&*log.disk, &initial, snapshot::read_bootstrap)? } else { None };
-    let bootstrap = initial.filter(|records| !records.is_empty()).or(bootstrap).unwrap_or_else(features::fresh);
+    let initial =
+        if image.offset() < 0 { read_if_valid(&*log.disk, &initial, snapshot::read_bootstrap)? } else { None };
+    let initial = initial.filter(|records| !records.as_ref().is_ok_and(Vec::is_empty));
+    let bootstrap = initial.or(bootstrap).unwrap_or_else(|| Ok(features::fresh()));
     Ok(StoredMetadata { log, index, state, image, bootstrap })
 }
 
@@ -153,8 +159,10 @@ fn open_log(
     Ok(log)
 }
 
+/// `None` if the file is missing or corrupt. The replica then recovers the state from the other voters.
 fn read_state(disk: &dyn Disk, dir: &Path) -> Result<Option<QuorumState>, NodeError> {
-    read_file(disk, &dir.join(QUORUM_STATE), |bytes| QuorumState::from_json(&String::from_utf8_lossy(bytes)))
+    let parse = |bytes: &[u8]| QuorumState::from_json(&String::from_utf8_lossy(bytes));
+    Ok(read_if_valid(disk, &dir.join(QUORUM_STATE), parse)?.and_then(Result::ok))
 }
 
 /// The stored snapshots, oldest first.
@@ -175,13 +183,19 @@ fn read_snapshot_file(disk: &dyn Disk, dir: &Path, id: SnapshotId) -> io::Result
     read_range(disk, &dir.join(id.file_name()), 0, SNAPSHOT_BYTES_MAX).map(|(_, bytes)| bytes)
 }
 
-fn read_file<T, E: Display>(
+/// Fails only if the disk does. What is wrong with the content is logged, and returned with the path.
+fn read_if_valid<T, E: Display>(
     disk: &dyn Disk,
     path: &Path,
     parse: impl FnOnce(&[u8]) -> Result<T, E>,
-) -> Result<Option<T>, NodeError> {
+) -> Result<Option<Result<T, String>>, NodeError> {
     let bytes = read_small(disk, path).map_err(|e| wrong(path, e))?;
-    bytes.map(|bytes| parse(&bytes).map_err(|e| wrong(path, e))).transpose()
+    Ok(bytes.map(|bytes| {
+        parse(&bytes).map_err(|error| {
+            tracing::warn!(file = %path.display(), %error, "a file of the controller quorum is corrupt, and is not used");
+            wrong(path, error).to_string()
+        })
+    }))
 }
 
 fn log_config(config: &BrokerConfig) -> LogConfig {
@@ -360,6 +374,10 @@ impl MetadataLog {
 impl QuorumStorage for MetadataLog {
     fn store_state(&mut self, state: &QuorumState) -> Result<(), StorageError> {
         self.replace(QUORUM_STATE, state.to_json().as_bytes())
+    }
+
+    fn had_corrupt_state(&self) -> bool {
+        self.had_corrupt_state
     }
 
     fn append(&mut self, batches: &[u8], now: i64) -> Result<(), StorageError> {

@@ -7,6 +7,7 @@
 mod election;
 mod follower;
 mod leader;
+mod recovery;
 mod voter_changes;
 
 #[cfg(test)]
@@ -22,6 +23,7 @@ use andiron_protocol::{ErrorCode, Uuid};
 use self::election::Tally;
 use self::follower::Fetcher;
 use self::leader::Leadership;
+use self::recovery::Recovery;
 use super::{
     Address, Body, LogIndex, LogPosition, QuorumState, ReplicaKey, Request, Response, SnapshotId, Voter, VoterEndpoint,
 };
@@ -60,6 +62,10 @@ pub struct StorageError;
 pub trait QuorumStorage {
     /// Replaces the election state.
     fn store_state(&mut self, state: &QuorumState) -> Result<(), StorageError>;
+    /// Whether the election state could not be parsed at the start.
+    fn had_corrupt_state(&self) -> bool {
+        false
+    }
     /// Appends one batch, which has its offset and epoch.
     fn append(&mut self, batch: &[u8], now: i64) -> Result<(), StorageError>;
     /// The record timestamp for the monotonic time `now`.
@@ -179,6 +185,7 @@ enum Role {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Purpose {
     Vote(i32),
+    AskEpoch(i32),
     BeginEpoch(ReplicaKey),
     EndEpoch,
     Fetch,
@@ -194,6 +201,8 @@ pub struct Replica<S> {
     log: LogIndex,
     high_watermark: i64,
     election: Election,
+    /// While the election state is lost.
+    recovery: Option<Recovery>,
     role: Role,
     /// When the role times out.
     deadline: i64,
@@ -232,10 +241,14 @@ impl<S: QuorumStorage> Replica<S> {
             voted: (state.voted_id >= 0)
                 .then_some(ReplicaKey { id: state.voted_id, directory: state.voted_directory_id }),
         });
+        // A replica stores an epoch before it gets any record of it.
+        let LogPosition { epoch, offset } = log.end().max(storage.synced_end());
+        let is_lost = stored.is_none() && (offset > 0 || storage.had_corrupt_state());
         let mut replica = Replica {
+            recovery: (is_lost && !config.endpoints.is_empty()).then(Recovery::default),
             must_lead: was_alone && log.end().offset > 0 && log.voters().is_none() && config.static_voters.len() > 1,
             high_watermark: log.snapshot().end_offset,
-            election: stored.unwrap_or(Election { epoch: log.end().epoch, ..Election::default() }),
+            election: stored.unwrap_or(Election { epoch, ..Election::default() }),
             config,
             storage,
             log,
@@ -289,6 +302,7 @@ impl<S: QuorumStorage> Replica<S> {
     /// Does what is due and returns all effects since the last call.
     pub fn poll(&mut self, now: i64) -> Vec<Effect> {
         self.now = now;
+        self.poll_recovery();
         if now >= self.deadline && self.on_timeout().is_err() {
             self.become_unattached();
         }
@@ -299,7 +313,7 @@ impl<S: QuorumStorage> Replica<S> {
 
     /// When to poll again if no event arrives; `i64::MAX` for never.
     pub fn next_deadline(&self) -> i64 {
-        self.deadline.min(self.leader_deadline()).min(self.next_fetch())
+        self.deadline.min(self.leader_deadline()).min(self.next_fetch()).min(self.recovery_deadline())
     }
 
     /// The settings.
@@ -482,6 +496,9 @@ impl<S: QuorumStorage> Replica<S> {
     fn on_response(&mut self, id: RequestId, result: Result<Response, SendError>) -> Result<(), StorageError> {
         let Some((from, purpose)) = self.in_flight.remove(&id) else { return Ok(()) };
         self.note_reachability(from, &result);
+        if let (Purpose::AskEpoch(voter), Ok(response)) = (purpose, &result) {
+            self.note_epoch_of(voter, response);
+        }
         if let Ok(response) = &result
             && self.learn(response.epoch, response.leader, response.leader_address.clone())?
         {
@@ -492,7 +509,7 @@ impl<S: QuorumStorage> Replica<S> {
             Purpose::Fetch => self.on_fetch_response(result)?,
             Purpose::CheckNewVoter(voter) => self.on_new_voter_response(voter, result.ok()),
             Purpose::BeginEpoch(_) if self.is_majority_down() => self.resign(),
-            Purpose::BeginEpoch(_) | Purpose::EndEpoch | Purpose::UpdateVoter => {}
+            Purpose::AskEpoch(_) | Purpose::BeginEpoch(_) | Purpose::EndEpoch | Purpose::UpdateVoter => {}
         }
         Ok(())
     }
@@ -521,9 +538,14 @@ impl<S: QuorumStorage> Replica<S> {
     }
 
     fn store(&mut self, election: Election) -> Result<(), StorageError> {
-        if election == self.election {
-            return Ok(());
+        if self.recovery.is_some() {
+            // A restart must find the state still lost.
+            self.election = election;
         }
+        if election == self.election { Ok(()) } else { self.write_state(election) }
+    }
+
+    fn write_state(&mut self, election: Election) -> Result<(), StorageError> {
         let me = self.config.key.id;
         let must_lead = self.must_lead && election.leader != Some(me);
         let ids = self.voters().iter().map(|voter| voter.voter_id).filter(|id| !must_lead || *id == me);

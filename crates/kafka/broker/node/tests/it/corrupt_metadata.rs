@@ -213,3 +213,43 @@ fn the_first_voter_of_a_cluster_waits_for_the_others_if_all_its_records_are_lost
     let quorum = Node::open(config, Arc::new(RealDisk::new()), START).unwrap().quorum_status();
     assert_eq!((quorum.is_leader, quorum.log_end), (false, 0));
 }
+
+const STATE: &str = "__cluster_metadata-0/quorum-state";
+const BOOTSTRAP: &str = "bootstrap.checkpoint";
+
+#[test]
+fn a_node_starts_with_a_corrupt_quorum_state_or_bootstrap_checkpoint() {
+    let fixture = Fixture::new();
+    fixture.metadata(&["orders"]);
+    let mut epoch = fixture.node.image().epoch();
+    let folder = stop(fixture, false);
+    let mut brokers = Brokers::new("");
+    brokers.create("orders", &[1, 2, 3], &[]);
+
+    for (file, content) in [(STATE, ""), (STATE, "{\"leaderId\":1,\0"), (BOOTSTRAP, ""), (BOOTSTRAP, "damaged")] {
+        let log_dir = folder.path().join("log");
+        std::fs::write(log_dir.join(file), content).unwrap();
+        let node = open_alone(&log_dir).unwrap();
+        assert!(node.image().topic("orders").is_some() && node.image().epoch() > epoch, "{file}");
+        epoch = node.image().epoch();
+        node.drain();
+        node.stop();
+        assert!(std::fs::read_to_string(log_dir.join(STATE)).unwrap().contains(&format!("\"leaderEpoch\":{epoch}")));
+
+        brokers.kill(2);
+        std::fs::write(brokers.dir(2).join(file), content).unwrap();
+        brokers.start(2);
+        assert_whole(&mut brokers, file);
+    }
+}
+
+#[test]
+fn a_cluster_does_not_begin_from_a_corrupt_bootstrap_checkpoint() {
+    let folder = stop(Fixture::new(), true);
+    let log_dir = folder.path().join("log");
+    let is_of_format = |path: &PathBuf| path.ends_with("00000000000000000000-0000000000.checkpoint");
+    files(&log_dir).into_keys().filter(|path| !is_of_format(path)).for_each(|path| std::fs::remove_file(path).unwrap());
+    std::fs::write(log_dir.join(BOOTSTRAP), "damaged").unwrap();
+    let error = open_alone(&log_dir).unwrap_err();
+    assert!(error.contains(BOOTSTRAP) && error.contains("format them again"), "{error}");
+}

@@ -70,7 +70,17 @@ impl Driver {
 
     fn activate(&mut self, quorum: &Quorum) {
         let level = self.loader.image().metadata_version();
-        let to_write = if level == 0 { &self.bootstrap[..] } else { &[] };
+        let bootstrap = match &self.bootstrap {
+            Ok(records) => records.clone(),
+            Err(reason) if level == 0 => {
+                let reason = format!(
+                    "{reason}; the cluster has no metadata yet, so empty this node's directories and format them again"
+                );
+                return self.fail(quorum, reason);
+            }
+            Err(_) => Vec::new(),
+        };
+        let to_write = if level == 0 { &bootstrap[..] } else { &[] };
         let supported = features::levels(to_write).try_for_each(|(name, level)| features::check_supported(name, level));
         if let Err(reason) = supported.and_then(|()| self.loader.image().check_features()) {
             return self.fail(quorum, reason);
@@ -84,7 +94,7 @@ impl Driver {
             controller.replay(end.offset - 1, &BeginTransactionRecord::default().into());
         }
         let mut machine = ReplicatedMachine::new(controller, end.offset);
-        let request = Request::Activate { bootstrap: self.bootstrap.clone() };
+        let request = Request::Activate { bootstrap };
         let outcome = machine.request(self.now, Ticket::UNSOLICITED, request, |records| {
             append(&mut self.replica, level, self.now, records)
         });

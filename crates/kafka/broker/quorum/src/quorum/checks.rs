@@ -130,6 +130,11 @@ impl Driver {
 
     fn unreachable_quorum(&self) -> String {
         let (setting, peers) = self.quorum_location();
+        if let awaited @ [_, ..] = &self.replica.awaited_voters()[..] {
+            return format!(
+                "this node has lost its quorum-state, and votes again when all other controllers have answered: start the nodes {awaited:?}"
+            );
+        }
         if self.replica.has_lost_records() {
             return format!(
                 "this node has lost records of the metadata log and waits for a leader that has them: start all other controllers ({peers})"

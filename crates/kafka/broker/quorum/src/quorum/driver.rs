@@ -36,7 +36,7 @@ pub struct Driver {
     pub(super) loader: Loader,
     pub(super) controller: Option<ActiveController>,
     /// The records with which an empty log begins.
-    pub(super) bootstrap: Vec<Record>,
+    pub(super) bootstrap: Result<Vec<Record>, String>,
     pub(super) calls: BTreeMap<Ticket, PendingCall>,
     pub(super) call_timeout_ms: i64,
     pub(super) lifecycle: Lifecycle,

@@ -40,7 +40,7 @@ impl<S: QuorumStorage> Replica<S> {
         told: Option<Address>,
     ) -> Result<bool, StorageError> {
         let (me, is_newer) = (self.config.key.id, epoch > self.election.epoch);
-        if leader == Some(me) && is_newer {
+        if leader == Some(me) && is_newer && self.recovery.is_none() {
             self.effects.extend(told.clone().map(|address| Effect::Fault(Fault::LeaderWithOwnId(address))));
         }
         let leader = leader.filter(|leader| *leader != me);
@@ -81,6 +81,7 @@ impl<S: QuorumStorage> Replica<S> {
         self.learn(epoch, None, None)?;
         let is_up_to_date = log_end >= self.log.end().max(self.storage.synced_end()) && !self.must_lead;
         let granted = match self.election {
+            _ if self.recovery.is_some() => false,
             _ if pre_vote => is_up_to_date && !self.has_live_leader(),
             Election { leader: Some(_), .. } => false,
             Election { voted: Some(voted), .. } => voted.matches(candidate),
@@ -190,6 +191,7 @@ impl<S: QuorumStorage> Replica<S> {
         (self.is_voter() || previous.is_some_and(|voters| self.is_among(voters)))
             && !self.shutting_down
             && !self.has_lost_records()
+            && self.recovery.is_none()
             && self.election.epoch < i32::MAX
     }
 

@@ -6,7 +6,9 @@ use andiron_protocol::ErrorCode;
 
 use super::{Effect, Fault, NEVER, Purpose, QuorumStorage, Replica, Role, SendError, StorageError};
 use crate::limits::SNAPSHOT_BYTES_MAX;
-use crate::quorum::{Body, Fetch, LogIndex, LogPosition, Request, Response, SnapshotId, SnapshotReader, Voter};
+use crate::quorum::{
+    Body, Fetch, LogIndex, LogPosition, ReplicaKey, Request, Response, SnapshotId, SnapshotReader, Voter,
+};
 
 /// How long the leader may delay a fetch, as in Kafka.
 const FETCH_WAIT_MS_MAX: i64 = 500;
@@ -66,7 +68,8 @@ impl<S: QuorumStorage> Replica<S> {
     }
 
     fn fetch_request(&self) -> Request {
-        let (epoch, replica, config) = (self.election.epoch, self.config.key, &self.config);
+        let (epoch, config) = (self.election.epoch, &self.config);
+        let replica = if self.recovery.is_some() { ReplicaKey { id: -1, ..config.key } } else { config.key };
         if let Some((id, bytes)) = &self.fetcher.download {
             let (position, bytes_max) = (bytes.len() as i64, config.fetch_snapshot_max_bytes);
             return Request::FetchSnapshot { epoch, replica, id: *id, position, bytes_max };

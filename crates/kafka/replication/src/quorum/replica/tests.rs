@@ -86,6 +86,74 @@ fn a_voter_that_lost_records_elects_no_leader_without_them() {
     }
 }
 
+fn restart_without_state(cluster: &mut Cluster, id: i32) {
+    replica(cluster, id).storage.state = None;
+    cluster.start(id);
+}
+
+/// Whether `id` grants its vote in `epoch` to a candidate with the same log.
+fn grants_vote(cluster: &mut Cluster, id: i32, candidate: i32, epoch: i32) -> bool {
+    let (candidate, log_end) = (voter(candidate).key(), cluster.running[&id].log().end());
+    let vote = Vote { epoch, candidate, voter: voter(id).key(), log_end, pre_vote: false };
+    ask(replica(cluster, id), Request::Vote(vote)).1 == Body::Granted
+}
+
+#[test]
+fn a_voter_that_lost_its_state_does_not_vote_twice_in_an_epoch() {
+    for seed in 0..6 {
+        let (mut cluster, [leader, candidate, forgetful]) = settled(seed, seed % 2 == 0);
+        let epoch = cluster.running[&leader].epoch() + 3;
+        let election = Election { epoch, leader: None, voted: Some(voter(candidate).key()) };
+        replica(&mut cluster, candidate).store(election).unwrap();
+        cluster.kill(candidate);
+        assert!(grants_vote(&mut cluster, forgetful, candidate, epoch));
+
+        restart_without_state(&mut cluster, forgetful);
+        cluster.run(10_000).start(forgetful);
+        assert_eq!(cluster.run(1_000).running[&forgetful].awaited_voters(), [candidate], "also after a restart");
+        cluster.kill(leader);
+        assert!(!grants_vote(&mut cluster, forgetful, leader, epoch), "seed {seed}");
+
+        cluster.start(candidate);
+        while !cluster.run(1).running[&forgetful].awaited_voters().is_empty() {}
+        cluster.start(forgetful);
+        assert_eq!(cluster.running[&forgetful].awaited_voters(), [0; 0]);
+        assert!(!grants_vote(&mut cluster, forgetful, leader, epoch), "seed {seed}");
+
+        assert!(cluster.run(10_000).leader().is_some(), "seed {seed}: it votes in a later epoch");
+        cluster.assert_converged();
+    }
+}
+
+#[test]
+fn a_voter_that_lost_its_state_follows_but_commits_nothing_until_all_voters_have_answered() {
+    for is_dynamic in [false, true] {
+        let (mut cluster, [leader, other, forgetful]) = settled(1, is_dynamic);
+        cluster.kill(other);
+        restart_without_state(&mut cluster, forgetful);
+        let end = cluster.running[&leader].log().end().offset;
+        cluster.write(leader);
+        assert_eq!(cluster.run(900).running[&forgetful].log().end().offset, end + 1);
+        assert_eq!(cluster.running[&leader].high_watermark(), end);
+
+        cluster.start(other);
+        cluster.run(1_000).kill(other);
+        cluster.write(leader);
+        assert_eq!(cluster.run(600).running[&leader].high_watermark(), end + 2);
+    }
+}
+
+#[test]
+fn a_quorum_whose_voters_have_all_lost_their_state_elects_a_leader() {
+    for voters in 1..=3 {
+        let mut cluster = Cluster::new(1, voters, voters, voters != 2);
+        let epoch = cluster.run(2_000).running[&1].epoch();
+        (1..=voters).for_each(|id| restart_without_state(&mut cluster, id));
+        cluster.run(5_000).assert_converged();
+        assert!(cluster.running[&1].epoch() > epoch);
+    }
+}
+
 #[test]
 fn an_isolated_leader_resigns_and_loses_its_uncommitted_records_and_voters() {
     let (mut cluster, [leader, follower, _]) = settled(1, true);
