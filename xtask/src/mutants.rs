@@ -88,15 +88,15 @@ const MUTANTS: [Mutant; 31] = [
     Mutant {
         name: "producers are not read from the log",
         file: "crates/kafka/storage/src/log/recover.rs",
-        original: "            rebuilt |= self.replay_producers(at, from, txn_from)?;\n",
-        mutated: "            _ = (at, txn_from);\n",
+        original: "            rebuilt |= self.replay_producers(at, from, txn_from, &mut aborts)?;\n",
+        mutated: "            _ = (at, txn_from, &mut aborts, &mut rebuilt);\n",
         found_by: POWER,
     },
     Mutant {
         name: "aborted transactions are not indexed again",
         file: "crates/kafka/storage/src/log/recover.rs",
-        original: "                && rebuild\n",
-        mutated: "                && !rebuild\n",
+        original: "                if rebuild {\n",
+        mutated: "                if !rebuild {\n",
         found_by: POWER,
     },
     Mutant {

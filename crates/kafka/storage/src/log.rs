@@ -22,6 +22,7 @@ mod append;
 mod clean;
 mod hold;
 mod maintain;
+mod missing;
 mod open;
 mod read;
 mod recover;
@@ -33,6 +34,7 @@ mod tier;
 mod verify;
 
 pub use hold::Held;
+pub use missing::Removals;
 pub use open::OpenLog;
 pub use tier::{ClosedSegment, TieredState};
 pub use verify::VerifiedRead;
@@ -61,6 +63,11 @@ pub struct Log {
     loaded_snapshot: Option<i64>,
     /// The offset of a corrupt batch that the producer state was replayed over, until [`Log::reload_repaired`] has run.
     replayed_damage: Option<i64>,
+    /// The transaction indexes may have entries from such a state, or lack some, and the batch has been repaired since.
+    has_stale_txn_indexes: bool,
+    /// Until [`Log::find_missing_records`] has run.
+    signs: missing::Signs,
+    gap: Option<missing::Gap>,
     epochs: LeaderEpochs,
     pending: PendingSync,
     /// Cached batch boundaries as (offset, segment base offset, position), ascending.
@@ -244,6 +251,7 @@ impl Log {
     /// Records that this node became leader in `epoch`, starting at `start_offset`.
     pub fn assign_epoch(&mut self, epoch: i32, start_offset: i64) -> Result<(), LogError> {
         self.online()?;
+        self.accept_gaps()?;
         self.begin_epoch(epoch, start_offset)
     }
 

@@ -64,6 +64,12 @@ pub(crate) fn write_all(disk: &dyn Disk, path: &Path, all: &[AbortedTransaction]
     Ok(file)
 }
 
+/// Replaces the file atomically and durably.
+pub(crate) fn replace(disk: &dyn Disk, path: &Path, all: &[AbortedTransaction]) -> io::Result<()> {
+    let bytes: Vec<u8> = all.iter().flat_map(|aborted| aborted.to_bytes()).collect();
+    crate::disk::replace_small(disk, path, &bytes)
+}
+
 /// All whole entries of the file; none when it does not exist.
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<AbortedTransaction>> {
     let bytes = crate::disk::read_small(disk, path)?.unwrap_or_default();

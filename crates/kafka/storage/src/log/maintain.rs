@@ -200,11 +200,15 @@ impl Log {
         if offset > self.start {
             self.start = offset;
             self.producers.on_log_start(offset);
-            if self.epochs.truncate_from_start(offset)
-                && let Err(error) = self.replace_epochs()
-                // Stale entries left in the file are dropped on the next startup.
-                && !is_no_space(&error)
-            {
+            if !self.epochs.truncate_from_start(offset) {
+                return Ok(());
+            }
+            if self.config.tier.is_none() {
+                // The next startup would take a stale first entry for a sign of lost segments.
+                return self.write_truncated_epochs();
+            }
+            // Stale entries left in the file are dropped on the next startup.
+            if let Some(error) = self.replace_epochs().err().filter(|error| !is_no_space(error)) {
                 return self.fail("writing leader-epoch-checkpoint", Err(error));
             }
         }

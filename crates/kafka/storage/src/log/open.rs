@@ -8,13 +8,15 @@ use std::sync::Arc;
 use base64::Engine;
 use uuid::Uuid;
 
+use super::missing::{self, Signs};
+use super::repair::STALE_TXN_INDEXES;
 use super::{JournalPosition, Log, PendingSync};
 use crate::config::LogConfig;
 use crate::disk::{Disk, OpenMode, read_small};
 use crate::journal::JournalRecovery;
 use crate::leader_epoch::LeaderEpochs;
 use crate::producer_state::ProducerState;
-use crate::segment::{CLEANED, DELETED, SWAP, Segment, parse_file_name, remove_files};
+use crate::segment::{CLEANED, DELETED, SWAP, Segment, file_name, parse_file_name, remove_files};
 use crate::types::{LogError, RecoveryInfo, TopicPartition};
 
 const PARTITION_METADATA: &str = "partition.metadata";
@@ -47,6 +49,33 @@ pub struct OpenLog {
 struct SegmentFiles {
     logs: BTreeMap<i64, u64>,
     snapshots: BTreeSet<i64>,
+    /// The base offsets of the segments that retention or compaction has replaced, and whose files were still there.
+    deleted: BTreeSet<i64>,
+    /// The base offsets of other indexes without a segment.
+    orphans: Vec<i64>,
+    has_missing_records: bool,
+    has_stale_txn_indexes: bool,
+}
+
+impl SegmentFiles {
+    /// The signs of segments that something else than a broker has deleted or emptied.
+    fn signs(&self, disk: &dyn Disk, open: &OpenLog, epochs: &LeaderEpochs) -> Signs {
+        // Apache Kafka does not write a log start offset at which a segment begins, but the first epoch follows it.
+        let start = epochs.entries().first().map(|(_, start)| open.log_start_offset.max(*start));
+        let is_lost = |start: &i64| {
+            self.logs.first_key_value().is_some_and(|(first, size)| {
+                // A follower was killed while it restarted at its leader's log start offset.
+                let has_restarted = self.logs.len() == 1 && *size == 0 && *first >= open.recovery_point;
+                start < first && self.deleted.range(..first).next().is_none() && (open.clean_shutdown || !has_restarted)
+            })
+        };
+        // A segment that compaction has emptied has an empty index too.
+        let had_records =
+            |base: &i64| disk.file_size(&open.dir.join(file_name(*base, "timeindex"))).is_ok_and(|size| size > 0);
+        let empty = self.logs.iter().rev().skip(1).filter(|(_, size)| **size == 0).map(|(base, _)| *base);
+        let segments = empty.filter(had_records).chain(self.orphans.iter().copied()).collect();
+        Signs { start: start.filter(is_lost), segments, has_file: self.has_missing_records }
+    }
 }
 
 impl Log {
@@ -70,6 +99,7 @@ impl Log {
         }
         let found = take_stock(&*disk, &dir).map_err(at("reading", &dir))?;
         let (epochs, epochs_whole) = LeaderEpochs::open(&*disk, &dir).map_err(at("reading", &dir))?;
+        let signs = found.signs(&*disk, &open, &epochs);
         let mut log = Log {
             disk,
             partition,
@@ -86,6 +116,9 @@ impl Log {
             snapshots: found.snapshots,
             loaded_snapshot: None,
             replayed_damage: None,
+            has_stale_txn_indexes: found.has_stale_txn_indexes,
+            signs,
+            gap: None,
             epochs,
             pending,
             marks: VecDeque::new(),
@@ -224,8 +257,13 @@ fn take_stock(disk: &dyn Disk, dir: &Path) -> io::Result<SegmentFiles> {
         let name = entry.name.as_str();
         if name.ends_with(DELETED) || name.ends_with(".tmp") {
             disk.remove_file(&dir.join(name))?;
+            found
+                .deleted
+                .extend(parse_file_name(name).filter(|(_, suffix)| *suffix == "log.deleted").map(|(base, _)| base));
             continue;
         }
+        found.has_missing_records |= name == missing::FILE;
+        found.has_stale_txn_indexes |= name == STALE_TXN_INDEXES;
         match parse_file_name(name) {
             Some((base, suffix)) if suffix.ends_with(CLEANED) => cleaned.push((base, entry.name)),
             Some((base, suffix)) if suffix.ends_with(SWAP) => swaps.push((base, entry.name)),
@@ -248,8 +286,11 @@ fn take_stock(disk: &dyn Disk, dir: &Path) -> io::Result<SegmentFiles> {
         finish_swap(disk, dir, &swaps, &mut found, &mut others)?;
     }
     // Remove indexes orphaned by an interrupted segment deletion.
-    for (_, name) in others.into_iter().filter(|(base, _)| !found.logs.contains_key(base)) {
+    for (base, name) in others.into_iter().filter(|(base, _)| !found.logs.contains_key(base)) {
         disk.remove_file(&dir.join(name))?;
+        if swaps.is_empty() && !found.deleted.contains(&base) {
+            found.orphans.push(base);
+        }
     }
     Ok(found)
 }

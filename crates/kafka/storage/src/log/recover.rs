@@ -11,7 +11,7 @@ use crate::journal::JournalRecovery;
 use crate::limits::{BATCH_SEARCH_BYTES_MAX, PRODUCER_RECALL_MS, PRODUCER_RECALL_OFFSETS};
 use crate::producer_state::snapshot;
 use crate::scan::{Scan, ScanError, find_header};
-use crate::txn_index;
+use crate::txn_index::{self, AbortedTransaction};
 use crate::types::{LogError, RecoveryInfo};
 
 /// A batch whose header was read, but not verified.
@@ -408,15 +408,22 @@ impl Log {
         }
         self.recall_batches(from, now)?;
         let mut rebuilt = false;
+        let mut aborts = Vec::new();
         for at in self.floor_segment(from)..self.segments.len() {
-            rebuilt |= self.replay_producers(at, from, txn_from)?;
+            rebuilt |= self.replay_producers(at, from, txn_from, &mut aborts)?;
         }
         if rebuilt {
             self.sync_names()?;
         }
         self.producers.map_end_offset = end;
         self.producers.expire(now, expiration);
-        match self.take_snapshot() {
+        let is_due = self.has_stale_txn_indexes && self.replayed_damage.is_none();
+        let corrected = if is_due { self.correct_txn_indexes(from, &aborts) } else { Ok(()) };
+        if corrected.is_err() {
+            // No snapshot may shorten the replay that tries again.
+            self.replayed_damage = Some(from);
+        }
+        match corrected.and_then(|()| self.take_snapshot()) {
             // The snapshot is optional: without it, the next startup replays more of the log.
             Err(LogError::NoSpace(_)) => Ok(()),
             other => other,
@@ -447,8 +454,15 @@ impl Log {
         Ok(())
     }
 
-    /// Replays a segment into the producer state. Returns whether it wrote to the transaction index.
-    fn replay_producers(&mut self, at: usize, from: i64, txn_from: Option<i64>) -> Result<bool, LogError> {
+    /// Replays a segment into the producer state, and adds the transactions that it aborts to `aborts`. Returns whether it wrote
+    /// to the transaction index.
+    fn replay_producers(
+        &mut self,
+        at: usize,
+        from: i64,
+        txn_from: Option<i64>,
+        aborts: &mut Vec<AbortedTransaction>,
+    ) -> Result<bool, LogError> {
         let segment = &self.segments[at];
         let Some((position, _)) = self.io("reading", segment.find(from))? else { return Ok(false) };
         let rebuild = txn_from.is_some_and(|base| segment.base >= base);
@@ -470,10 +484,12 @@ impl Log {
                 self.producers.update(&batch.header);
             } else if let Some((kind, marker)) = control_of(&batch)
                 && let Some(aborted) = end_transaction(&mut self.producers, &batch.header, kind, marker)
-                && rebuild
             {
-                let noted = txn_index::append(&*self.disk, &txn_path, &aborted);
-                index = Some(self.fail("indexing", noted)?);
+                aborts.push(aborted);
+                if rebuild {
+                    let noted = txn_index::append(&*self.disk, &txn_path, &aborted);
+                    index = Some(self.fail("indexing", noted)?);
+                }
             }
         }
         let synced = index.as_ref().map_or(Ok(()), |file| file.sync_data());

@@ -6,7 +6,12 @@ use andiron_protocol::batch::{Batch, BatchError, BatchHeader, Batches, HEADER_BY
 
 use super::Log;
 use super::verify::Cursor;
+use crate::disk::OpenMode;
+use crate::txn_index::{self, AbortedTransaction};
 use crate::types::LogError;
+
+/// An empty file that makes the next replay of the producer state correct the transaction indexes, also after a crash.
+pub(super) const STALE_TXN_INDEXES: &str = "andiron-stale-transactions";
 
 /// The position of the checksum in a batch. It covers everything after it.
 const CRC: std::ops::Range<usize> = 17..21;
@@ -37,6 +42,12 @@ impl Log {
             None => self.corrected_batch(damage),
         };
         let Some(patch) = self.io("reading", patch)? else { return Ok(false) };
+        if self.replayed_damage.is_some() && !self.has_stale_txn_indexes {
+            let created = self.disk.open(&self.dir.join(STALE_TXN_INDEXES), OpenMode::Create).map(drop);
+            self.unless_full("repairing", created)?;
+            self.sync_names()?;
+            self.has_stale_txn_indexes = true;
+        }
         let file = self.io("repairing", self.segments[damage.segment].log())?.clone();
         self.unless_full("repairing", file.write_at(&[IoSlice::new(&patch)], damage.position))?;
         self.fail("repairing", file.sync_data())?;
@@ -44,9 +55,28 @@ impl Log {
     }
 
     /// Replays the producer state again if it was replayed over a corrupt batch; to be called after [`Log::repair`]. Such a
-    /// header can leave a transaction that never ends, or hide a producer's last batches.
+    /// header can leave a transaction that never ends, or hide a producer's last batches and the abort of their transaction.
     pub fn reload_repaired(&mut self, now: i64) -> Result<(), LogError> {
         if self.replayed_damage.is_some() { self.reload_producers(now, None, true) } else { Ok(()) }
+    }
+
+    /// Replaces the entries from the offset `from` on by those that a replay of intact batches has found.
+    pub(super) fn correct_txn_indexes(&mut self, from: i64, replayed: &[AbortedTransaction]) -> Result<(), LogError> {
+        for at in self.floor_segment(from)..self.segments.len() {
+            let (path, offsets) = (self.segments[at].path("txnindex"), self.segments[at].base..self.segment_end(at));
+            let stored = self.io("reading", txn_index::read(&*self.disk, &path))?;
+            let earlier = stored.iter().filter(|aborted| aborted.last_offset < from);
+            let later = replayed.iter().filter(|aborted| offsets.contains(&aborted.last_offset));
+            let correct: Vec<_> = earlier.chain(later).copied().collect();
+            if correct != stored {
+                let written = txn_index::replace(&*self.disk, &path, &correct);
+                self.unless_full("indexing", written)?;
+            }
+        }
+        let removed = self.disk.remove_file(&self.dir.join(STALE_TXN_INDEXES));
+        self.fail("indexing", removed)?;
+        self.has_stale_txn_indexes = false;
+        Ok(())
     }
 
     /// Corrects single flipped bits in a range of offsets. Returns the offset of the first batch that needs another replica.

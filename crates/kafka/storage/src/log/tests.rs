@@ -536,32 +536,25 @@ fn a_ticket_says_how_far_the_log_is_durable() {
     assert!(log.append_as_leader(&batch(0, 1), 3, AppendOrigin::Client, NOW).unwrap_err().may_have_happened());
 }
 
+/// Ten records of a transaction.
+fn data(producer_id: i64, base_sequence: i32) -> Bytes {
+    let options =
+        BatchOptions { producer_id, base_sequence, producer_epoch: 0, transactional: true, ..BatchOptions::default() };
+    batch_of(options, 0, 10)
+}
+
+fn marker(producer_id: i64, kind: ControlType) -> Bytes {
+    let options =
+        BatchOptions { producer_id, producer_epoch: 0, transactional: true, control: true, ..BatchOptions::default() };
+    let mut builder = BatchBuilder::new(options);
+    builder.append(NOW, Some(&control_key(kind)), Some(&EndTxnMarker { coordinator_epoch: 0 }.to_bytes()));
+    builder.build().unwrap()
+}
+
 #[test]
 fn transactions_hold_the_stable_offset_and_aborted_ones_are_indexed() {
     let place = Fixture::new();
     let (mut log, _) = place.open(small(), true, 0);
-    let data = |id: i64, sequence: i32| {
-        let o = BatchOptions {
-            producer_id: id,
-            base_sequence: sequence,
-            producer_epoch: 0,
-            transactional: true,
-            ..BatchOptions::default()
-        };
-        batch_of(o, 0, 10)
-    };
-    let marker = |id: i64, kind: ControlType| {
-        let o = BatchOptions {
-            producer_id: id,
-            producer_epoch: 0,
-            transactional: true,
-            control: true,
-            ..BatchOptions::default()
-        };
-        let mut builder = BatchBuilder::new(o);
-        builder.append(NOW, Some(&control_key(kind)), Some(&EndTxnMarker { coordinator_epoch: 0 }.to_bytes()));
-        builder.build().unwrap()
-    };
     append(&mut log, &data(1, 0));
     append(&mut log, &data(2, 0));
     assert_eq!(log.last_stable_offset(20), 0);

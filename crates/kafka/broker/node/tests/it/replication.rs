@@ -243,6 +243,21 @@ fn a_divergent_tail_is_removed_also_if_the_leader_has_deleted_its_own_records_th
 }
 
 #[test]
+fn every_replica_describes_its_producers() {
+    use andiron_protocol::messages::DescribeProducersRequest;
+    use andiron_protocol::messages::describe_producers_request::TopicRequest;
+
+    let mut brokers = with_orders("", &[1, 2], &[]);
+    let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence: 0, ..BatchOptions::default() };
+    assert_eq!(brokers.write(1, &produce_request(ALL, batch(options, &[START; 2]))), Ok(0));
+    let topic = TopicRequest::default().with_name(name_of("orders")).with_partition_indexes(vec![0]);
+    let request = DescribeProducersRequest::default().with_topics(vec![topic]);
+    let [leader, follower, other] = [1, 2, 3].map(|id| brokers.ask(id, 0, &request).topics[0].partitions[0].clone());
+    assert_eq!((leader.active_producers[0].producer_id.0, leader.active_producers[0].last_sequence), (7, 1));
+    assert_eq!((follower, other.error_code), (leader, ErrorCode::NotLeaderOrFollower.code()));
+}
+
+#[test]
 fn a_new_leader_of_the_schemas_knows_those_that_it_has_read_as_a_follower() {
     let mut brokers = Brokers::new("replica.lag.time.max.ms=60000");
     brokers.create("_schemas", &[1, 2, 3], &[("cleanup.policy", "compact")]);

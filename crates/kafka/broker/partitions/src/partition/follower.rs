@@ -133,6 +133,19 @@ impl Partition {
         }
     }
 
+    /// Whether segments are missing. The leader must not learn the end of such a log, which would bring it into the ISR.
+    pub(crate) fn has_gap(&self) -> bool {
+        self.core.lock().log.as_ref().is_some_and(|log| log.missing_from().is_some())
+    }
+
+    /// The truncation after which a follower copies its missing segments.
+    pub(crate) fn truncation_at_gap(&self) -> Option<(FetchPosition, Truncation)> {
+        let core = self.core.lock();
+        let (leader_epoch, offset) = (core.following?.leader_epoch, core.log.as_ref()?.missing_from()?);
+        drop(core);
+        Some((self.fetch_position(leader_epoch)?, Truncation::To(offset)))
+    }
+
     /// Whether the log ends in uncommitted records of an earlier epoch that a leader with this log start offset cannot
     /// compare with its own. They may diverge, and would be served again if a crash took the log start offsets back.
     pub(crate) fn has_unverifiable_tail(&self, from: FetchPosition, leader_start: i64) -> bool {
@@ -186,6 +199,7 @@ impl Partition {
                     restarted => restarted,
                 },
             };
+            let result = result.and_then(|()| log.forget_truncated_gap());
             let (topic, partition, from, to) = (&*self.topic, self.index, from.offset, log.log_end_offset());
             match &result {
                 Err(error) => {

@@ -65,6 +65,10 @@ impl Partition {
     pub(crate) fn lead(self: &Arc<Self>, now: i64, leadership: Leadership, checkpointed: i64) {
         self.replicated.store(leadership.replicas.len() > 1, Ordering::Relaxed);
         self.update(now, |core, deferred| {
+            if let Some(log) = core.log.as_mut().filter(|log| log.missing_from().is_some()) {
+                // This also accepts the gaps. A failure has taken the log offline.
+                let _ = log.assign_epoch(leadership.epoch, log.log_end_offset());
+            }
             let Some(log) = core.log.as_ref().filter(|log| !log.is_offline()) else { return };
             let (log_end, durable) = (log.log_end_offset(), log.durable_offset());
             let high_watermark = checkpointed.max(log.local_start_offset());
@@ -189,11 +193,9 @@ impl Partition {
         self.core.lock().log.as_ref()?.coordinator_epoch(producer_id)
     }
 
-    /// The producers that the partition knows, by id; none if this node does not lead it.
+    /// The producers that the partition knows, by id. A follower answers from its replica (KIP-664).
     pub fn producers(&self) -> Option<Vec<(i64, ProducerEntry)>> {
-        let core = self.core.lock();
-        core.replica.leader_epoch()?;
-        core.log.as_ref().map(Log::producers)
+        self.core.lock().log.as_ref().map(Log::producers)
     }
 
     /// Notifies `token` when the current high watermark is committed. Returns false, without notifying, if it already is.

@@ -320,6 +320,9 @@ impl ReplicaManager {
         if is_short && known && replicated && self.snapshot.load().image.offset() < 0 {
             self.maintenance.lock().lost.insert(partition.clone());
         }
+        if known && replicated {
+            self.check_segments(image, &mut log)?;
+        }
         if recovered.restored_bytes > 0 {
             tracing::info!(%partition, bytes = recovered.restored_bytes, "restored log tail from the journal");
         }

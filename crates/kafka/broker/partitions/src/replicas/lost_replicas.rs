@@ -9,10 +9,12 @@ use std::sync::Arc;
 
 use andiron_broker_context::Component as _;
 use andiron_metadata::image::{
-    Broker, DATA_LOSS_DIRECTORY, Image, NO_LEADER, Partition, UNASSIGNED_DIRECTORY, UNOPENED_DIRECTORY_FLAG,
+    Broker, DATA_LOSS_DIRECTORY, Image, NO_LEADER, Partition, Resource, ResourceKind, UNASSIGNED_DIRECTORY,
+    UNOPENED_DIRECTORY_FLAG,
 };
 use andiron_protocol::Uuid;
-use andiron_storage::{Log, LogDir, LogDirError, TopicPartition};
+use andiron_storage::log::Removals;
+use andiron_storage::{Log, LogDir, LogDirError, LogError, TopicPartition};
 
 use super::ReplicaManager;
 use super::strays::FoundLog;
@@ -98,6 +100,25 @@ impl ReplicaManager {
         for dir in self.dirs.iter().filter(|dir| dir.incarnations().is_ok_and(|all| all.len() > INCARNATIONS_MAX)) {
             warn(dir.write_incarnations(&[self.context.incarnation]));
         }
+    }
+
+    /// Counts a replica as lost if segments of its log, which has just been opened, were deleted or emptied. Its fetcher
+    /// truncates it there once another replica leads.
+    pub(super) fn check_segments(&self, image: &Image, log: &mut Log) -> Result<(), LogError> {
+        let partition = log.partition().clone();
+        let configs = image.configs(&Resource::new(ResourceKind::TOPIC, &partition.topic));
+        let removals = Removals {
+            compaction: log.config().compact || self.cleaner_checkpoint(&partition).is_some(),
+            // The tier may have been turned off while this broker was down.
+            tiering: log.config().tier.is_some()
+                || configs.is_some_and(|all| all.keys().any(|key| key.starts_with("remote."))),
+        };
+        let Some(offset) = log.find_missing_records(removals)? else { return Ok(()) };
+        tracing::warn!(%partition, offset, "segments are missing or empty; the replica is copied again from this offset");
+        if self.snapshot().image.offset() < 0 {
+            self.maintenance.lock().lost.insert(partition);
+        }
+        Ok(())
     }
 
     fn directory_changes(&self, previous: Option<&Broker>) -> DirectoryChanges {

@@ -178,13 +178,21 @@ impl Fetcher {
             return self.back_off(replicas, &mut state, &"the broker is not registered", now);
         };
 
+        for partition in state.partitions.changed().filter(|partition| partition.has_gap()).cloned() {
+            replicas.spawn_disk_job(move |replicas, now| {
+                if let Some((position, truncation)) = partition.truncation_at_gap() {
+                    replicas.truncate(&[(partition, position, truncation)], now);
+                }
+            });
+        }
         let held_back = |partition: &Partition, progress| {
             let over_quota = || {
                 progress != Progress::CaughtUp
                     && is_throttled(replicas, partition)
                     && self.throttle.is_exceeded(replicas, now)
             };
-            !partition.follows_in_sync() && (over_quota() || partition.stepped_down_recently(now))
+            partition.has_gap()
+                || (!partition.follows_in_sync() && (over_quota() || partition.stepped_down_recently(now)))
         };
         let request = state.partitions.request(self.partition_bytes_max, held_back, now);
         let retry_at = state.partitions.next_retry();

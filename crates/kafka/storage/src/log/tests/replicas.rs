@@ -415,6 +415,43 @@ fn the_loss_of_a_first_batch_that_contains_the_recovery_point_leaves_no_gap() {
 }
 
 #[test]
+fn a_transaction_that_a_corrupt_batch_has_hidden_is_indexed_as_aborted_after_the_repair() {
+    for crashes in [false, true] {
+        let place = Fixture::new();
+        let mut log = new_log(&place);
+        let abort = |log: &mut Log, id| {
+            log.append_as_leader(&marker(id, ControlType::Abort), 3, AppendOrigin::Coordinator, NOW).unwrap();
+        };
+        append(&mut log, &data(1, 0));
+        append(&mut log, &data(2, 0));
+        fill(&mut log, 1);
+        let intact = all_bytes(&log);
+        // The producer id of the first batch.
+        overwrite(&log, 43, &[0xFF; 8]);
+        log.truncate_to(20, NOW).unwrap();
+        abort(&mut log, 1);
+        log.roll(NOW).unwrap();
+        abort(&mut log, 2);
+        log.roll(NOW).unwrap();
+        sync(&mut log);
+        assert_eq!(log.aborted_transactions(0, 22).unwrap().len(), 1);
+
+        assert!(log.repair(0, Some(&intact)).unwrap());
+        if crashes {
+            log = recover_replica(&log, 22);
+        } else {
+            log.reload_repaired(NOW).unwrap();
+        }
+        let expected = [
+            AbortedTransaction { producer_id: 1, first_offset: 0, last_offset: 20, last_stable_offset: 10 },
+            AbortedTransaction { producer_id: 2, first_offset: 10, last_offset: 21, last_stable_offset: 22 },
+        ];
+        assert_eq!(log.aborted_transactions(0, 22).unwrap(), expected, "crashes: {crashes}");
+        assert!(!place.file(repair::STALE_TXN_INDEXES).exists());
+    }
+}
+
+#[test]
 fn a_flipped_epoch_in_the_last_batch_of_an_epoch_is_repaired_after_a_crash() {
     let place = Fixture::new();
     let mut log = new_log(&place);

@@ -1,0 +1,129 @@
+//! Segments that were deleted or emptied by hand while their broker was down.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use andiron_protocol::batch::BatchOptions;
+use andiron_protocol::messages::ElectLeadersRequest;
+use andiron_storage::file_name;
+
+use crate::brokers::Brokers;
+use crate::node::START;
+use crate::produce_and_fetch::{batch, produce_request};
+
+const ALL: i16 = -1;
+
+type Mishap = fn(&Path);
+
+/// Each with whether it can be told from compaction.
+const MISHAPS: [(&str, Mishap, bool); 6] = [
+    ("the first log", |dir| remove(dir, 0, "log"), true),
+    ("all files of the first segments", |dir| (0..2).for_each(|base| remove(dir, base, "")), true),
+    ("a later log", |dir| remove(dir, 2, "log"), true),
+    ("all files of a later segment", |dir| remove(dir, 1, ""), false),
+    ("an empty first log", |dir| fs::write(dir.join(file_name(0, "log")), "").unwrap(), true),
+    ("an empty later log", |dir| fs::write(dir.join(file_name(2, "log")), "").unwrap(), true),
+];
+
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let mut paths: Vec<_> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
+    paths.sort();
+    paths
+}
+
+fn remove(dir: &Path, base: i64, suffix: &str) {
+    let name = file_name(base, suffix);
+    let is_meant = |path: &&PathBuf| path.file_name().unwrap().to_string_lossy().starts_with(&name);
+    files(dir).iter().filter(is_meant).for_each(|path| fs::remove_file(path).unwrap());
+}
+
+fn folder(brokers: &Brokers, id: i32) -> PathBuf {
+    brokers.dir(id).join("orders-0")
+}
+
+fn records(brokers: &Brokers, id: i32) -> Vec<u8> {
+    let is_log = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "log");
+    files(&folder(brokers, id)).into_iter().filter(is_log).flat_map(|path| fs::read(path).unwrap()).collect()
+}
+
+fn leader(brokers: &Brokers) -> i32 {
+    brokers.nodes[&0].image().partition("orders", 0).unwrap().leader
+}
+
+/// `orders` has four segments of one record on the brokers 1 and 2.
+fn cluster(configs: &[(&str, &str)]) -> Brokers {
+    let mut brokers = Brokers::new(
+        "log.flush.offset.checkpoint.interval.ms=300\nlog.cleaner.enable=false\n\
+         log.initial.task.delay.ms=0\nlog.retention.check.interval.ms=100",
+    );
+    brokers.create("orders", &[1, 2], &[&[("segment.ms", "1"), ("min.insync.replicas", "2")], configs].concat());
+    for offset in 0..4 {
+        let request = produce_request(ALL, batch(BatchOptions::default(), &[START + 10 * offset]));
+        assert_eq!(brokers.write(1, &request), Ok(offset));
+    }
+    brokers.run_for(700);
+    brokers
+}
+
+fn check_mishaps(policy: &str, stop: fn(&mut Brokers, i32)) {
+    let mut brokers = cluster(&[("cleanup.policy", policy)]);
+    let whole = records(&brokers, 2);
+    for (name, mishap, _) in MISHAPS.into_iter().filter(|(.., is_distinct)| *is_distinct || policy == "delete") {
+        [2, 1].into_iter().for_each(|id| stop(&mut brokers, id));
+        mishap(&folder(&brokers, 1));
+        let left = records(&brokers, 1);
+        for _ in 0..2 {
+            brokers.start(1);
+            assert_eq!(leader(&brokers), -1, "{name}");
+            stop(&mut brokers, 1);
+        }
+        assert_eq!(records(&brokers, 1), left, "{name}: it keeps what it has while no other replica leads");
+
+        (1..=2).for_each(|id| brokers.start(id));
+        brokers.await_isr(&[1, 2]);
+        assert_eq!([1, 2].map(|id| records(&brokers, id)), [whole.clone(), whole.clone()], "{name}");
+        brokers.run_for(2_000);
+        brokers.ask(2, 2, &ElectLeadersRequest::default().with_topic_partitions(None));
+        assert_eq!(leader(&brokers), 1, "{name}");
+    }
+}
+
+#[test]
+fn a_replica_copies_its_missing_segments_before_it_leads() {
+    check_mishaps("delete", Brokers::stop);
+}
+
+#[test]
+fn missing_segments_are_found_after_a_crash() {
+    check_mishaps("delete", Brokers::kill);
+}
+
+#[test]
+fn missing_segments_are_found_in_a_compacted_log() {
+    check_mishaps("compact", Brokers::stop);
+}
+
+#[test]
+fn a_replica_that_an_unclean_election_has_chosen_keeps_its_gap_and_leads_after_a_restart() {
+    let mut brokers = cluster(&[]);
+    [2, 1].into_iter().for_each(|id| brokers.stop(id));
+    remove(&folder(&brokers, 1), 1, "");
+    brokers.start(1);
+    brokers.ask(1, 2, &ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None));
+    brokers.run_for(2_000);
+    brokers.stop(1);
+    brokers.start(1);
+    brokers.until(|brokers| leader(brokers) == 1);
+    assert_eq!(brokers.produce(1, 1, 1), Ok(4));
+}
+
+#[test]
+fn segments_that_retention_has_deleted_are_not_missing() {
+    let mut brokers = cluster(&[("retention.bytes", "1"), ("file.delete.delay.ms", "0")]);
+    assert_eq!(brokers.nodes[&1].replica_status("orders", 0).unwrap().log_start, 3);
+    [2, 1].into_iter().for_each(|id| brokers.stop(id));
+    // As Apache Kafka leaves it.
+    fs::remove_file(brokers.dir(1).join("log-start-offset-checkpoint")).unwrap();
+    brokers.start(1);
+    brokers.until(|brokers| leader(brokers) == 1);
+}

@@ -1,0 +1,135 @@
+//! Finds the segments that were deleted or emptied by hand while the broker was down. The file `andiron-missing-records` keeps
+//! what was found, because opening the log removes most signs of it.
+
+use std::io;
+
+use super::Log;
+use crate::disk::{read_small, replace_small};
+use crate::types::LogError;
+
+pub(super) const FILE: &str = "andiron-missing-records";
+
+/// What the files showed before the log was opened.
+#[derive(Debug, Default)]
+pub(super) struct Signs {
+    /// Where the checkpoints say that the log starts, if its first segment begins later and retention left no file.
+    pub(super) start: Option<i64>,
+    /// The base offsets of segments whose indexes have outlived their records.
+    pub(super) segments: Vec<i64>,
+    pub(super) has_file: bool,
+}
+
+/// The content of [`FILE`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Gap {
+    /// Records are missing at this offset, and perhaps at later ones.
+    MissingFrom(i64),
+    /// The replica has become the leader in spite of the gaps below this offset.
+    AcceptedBelow(i64),
+}
+
+impl Gap {
+    fn parse(text: &str) -> Option<Gap> {
+        match text.trim().split_once(' ')? {
+            ("missing", offset) => offset.parse().ok().map(Gap::MissingFrom),
+            ("accepted", offset) => offset.parse().ok().map(Gap::AcceptedBelow),
+            _ => None,
+        }
+    }
+
+    fn render(self) -> String {
+        match self {
+            Gap::MissingFrom(offset) => format!("missing {offset}\n"),
+            Gap::AcceptedBelow(offset) => format!("accepted {offset}\n"),
+        }
+    }
+}
+
+/// What else than a loss can have removed a log's records.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Removals {
+    /// The log is or was compacted, so a segment may end before the next one begins.
+    pub compaction: bool,
+    /// The log is or was tiered, so its first segment may begin after the log start offset.
+    pub tiering: bool,
+}
+
+impl Log {
+    /// Looks for missing records below the log end, and returns the offset of the first; to be called once, after the log was opened.
+    pub fn find_missing_records(&mut self, removals: Removals) -> Result<Option<i64>, LogError> {
+        let signs = std::mem::take(&mut self.signs);
+        if signs.has_file {
+            let bytes = self.io("reading", read_small(&*self.disk, &self.dir.join(FILE)))?;
+            self.gap = bytes.and_then(|bytes| Gap::parse(&String::from_utf8_lossy(&bytes)));
+            self.forget_truncated_gap()?;
+        }
+
+        // Above the recovery point, a power loss leaves the same signs.
+        let closed = self.segments[0].base..self.synced.min(self.segments[self.segments.len() - 1].base);
+        let is_lost = |base: &i64| closed.contains(base) && self.segment_end(self.floor_segment(*base)) > self.start;
+        let segment = signs.segments.into_iter().filter(is_lost).min().map(|base| base.max(self.start));
+        let start = signs.start.filter(|_| !removals.tiering);
+        let between = if removals.compaction { None } else { self.first_gap_between_segments()? };
+
+        let first = [start, segment, between, self.missing_from()].into_iter().flatten().min();
+        if let Some(offset) = first.filter(|_| first != self.missing_from()) {
+            self.store_gap(Gap::MissingFrom(offset))?;
+        }
+        Ok(first)
+    }
+
+    /// The first offset from which the log must be copied again.
+    pub fn missing_from(&self) -> Option<i64> {
+        match self.gap? {
+            Gap::MissingFrom(offset) => Some(offset),
+            Gap::AcceptedBelow(_) => None,
+        }
+    }
+
+    /// To be called after a truncation. Durably forgets the missing records if the log now ends before them.
+    pub fn forget_truncated_gap(&mut self) -> Result<(), LogError> {
+        if self.missing_from().is_none_or(|offset| offset < self.end) {
+            return Ok(());
+        }
+        let removed = match self.disk.remove_file(&self.dir.join(FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        };
+        self.fail("removing a file", removed)?;
+        self.gap = None;
+        self.sync_names()
+    }
+
+    /// A leader's log is the partition's, whatever it lacks.
+    pub(super) fn accept_gaps(&mut self) -> Result<(), LogError> {
+        if self.missing_from().is_some() { self.store_gap(Gap::AcceptedBelow(self.end)) } else { Ok(()) }
+    }
+
+    /// On a full disk only this process knows.
+    fn store_gap(&mut self, gap: Gap) -> Result<(), LogError> {
+        self.gap = Some(gap);
+        let written = replace_small(&*self.disk, &self.dir.join(FILE), gap.render().as_bytes());
+        match self.unless_full("writing a file", written) {
+            Err(LogError::NoSpace(_)) => Ok(()),
+            other => other,
+        }
+    }
+
+    fn first_gap_between_segments(&self) -> Result<Option<i64>, LogError> {
+        let from = match self.gap {
+            Some(Gap::AcceptedBelow(offset)) => offset.max(self.start),
+            _ => self.start,
+        };
+        for pair in self.segments[self.floor_segment(from)..].windows(2) {
+            let next = self.io("reading", pair[0].read_next_offset())?.0.max(from);
+            if next < pair[1].base {
+                // A corrupt header looks the same, and is repaired in place.
+                let read = self.read_verified(next, 0, pair[1].base, true)?;
+                if read.range.is_none() && read.damage.is_none() {
+                    return Ok(Some(next));
+                }
+            }
+        }
+        Ok(None)
+    }
+}
