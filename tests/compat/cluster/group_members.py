@@ -34,7 +34,8 @@ class Groups:
         self.epochs: dict[tuple[str, str], int] = {}
         self.tasks: dict[str, Body] = {}
         self.leader: Connection | None = None
-        cluster.create(TOPIC)
+        # The records have fixed timestamps, which the first check of retention would find expired.
+        cluster.create(TOPIC, config={"retention.ms": "-1"})
         self.variables = {steps.id_of(TOPIC): self.ask("Metadata", 12, {"Topics": [{"Name": TOPIC}]})["Topics"][0]["TopicId"]}
         self.ask("AlterShareGroupOffsets", 0, {**share_steps.start_at(TOPIC, 0), "GroupId": QUEUE})
 
