@@ -24,6 +24,9 @@ SETTINGS = {
     "transaction.state.log.num.partitions": 2, "transaction.state.log.segment.bytes": 1_048_576}
 # Every record of the coordinator's log has the id in it, so that this one fills segments.
 LONG_ID = "long" * 2_500
+# Errors of Apache Kafka that say nothing about its folder. The second is a check of retention that begins before its cleaner exists.
+ON_A_SLOW_MACHINE = (r"(?m)^.*Exceptionally slow controller event.*"
+                     r"|^.*Uncaught exception in scheduled task 'kafka-log-retention'.*\n.*cannot be resumed since it is not paused.*")
 
 
 class Contents:
@@ -243,7 +246,7 @@ class Folder:
 
     def complaints(self):
         """What its owner said of how it was found. Its metadata log Apache Kafka recovers at every start."""
-        said = self.who.said()[self.began:]
+        said = re.sub(ON_A_SLOW_MACHINE, "", self.who.said()[self.began:])
         if self.who is self.kafka:
             assert "LogManager" in said, "the log of Apache Kafka says how its folder was opened"
         wrong = (r"(?i:stray|recovering|unclean shutdown|corrupt|rebuilding index|uncleanable|resetting first dirty"
