@@ -243,18 +243,22 @@ fn a_divergent_tail_is_removed_also_if_the_leader_has_deleted_its_own_records_th
 }
 
 #[test]
-fn every_replica_describes_its_producers() {
+fn every_replica_describes_its_producers_until_they_expire() {
     use andiron_protocol::messages::DescribeProducersRequest;
     use andiron_protocol::messages::describe_producers_request::TopicRequest;
 
-    let mut brokers = with_orders("", &[1, 2], &[]);
+    let settings = "producer.id.expiration.ms=3000\nproducer.id.expiration.check.interval.ms=500";
+    let mut brokers = with_orders(settings, &[1, 2], &[]);
     let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence: 0, ..BatchOptions::default() };
-    assert_eq!(brokers.write(1, &produce_request(ALL, batch(options, &[START; 2]))), Ok(0));
+    assert_eq!(brokers.write(1, &produce_request(ALL, batch(options, &[brokers.now; 2]))), Ok(0));
     let topic = TopicRequest::default().with_name(name_of("orders")).with_partition_indexes(vec![0]);
     let request = DescribeProducersRequest::default().with_topics(vec![topic]);
     let [leader, follower, other] = [1, 2, 3].map(|id| brokers.ask(id, 0, &request).topics[0].partitions[0].clone());
     assert_eq!((leader.active_producers[0].producer_id.0, leader.active_producers[0].last_sequence), (7, 1));
     assert_eq!((follower, other.error_code), (leader, ErrorCode::NotLeaderOrFollower.code()));
+
+    brokers.run_for(3_600);
+    assert_eq!([1, 2].map(|id| brokers.ask(id, 0, &request).topics[0].partitions[0].active_producers.len()), [0, 0]);
 }
 
 #[test]

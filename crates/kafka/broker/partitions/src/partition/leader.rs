@@ -198,6 +198,11 @@ impl Partition {
         self.core.lock().log.as_ref().map(Log::producers)
     }
 
+    /// Forgets the producers that have been idle for `producer.id.expiration.ms`.
+    pub(crate) fn expire_producers(&self, now: i64) {
+        self.core.lock().log.iter_mut().for_each(|log| log.expire_producers(self.wall_clock.at(now)));
+    }
+
     /// Notifies `token` when the current high watermark is committed. Returns false, without notifying, if it already is.
     pub fn await_commit(&self, now: i64, token: PendingAppend) -> bool {
         self.update(now, |core, deferred| {

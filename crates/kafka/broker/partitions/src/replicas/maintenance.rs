@@ -36,6 +36,7 @@ pub(super) struct Maintenance {
     pub(super) deleted_dirs: Vec<(i64, PathBuf)>,
     pub(super) deleted_files: Vec<DeletedFiles>,
     pub(super) next_retention: i64,
+    next_producer_expiry: i64,
     pub(super) next_high_watermarks: i64,
     pub(super) next_recovery_points: i64,
     pub(super) next_log_starts: i64,
@@ -51,6 +52,7 @@ impl Maintenance {
     /// Schedules the first run of each task one interval after startup.
     pub(super) fn schedule(&mut self, config: &BrokerConfig, now: i64) {
         self.next_retention = now + config.settings.long("log.initial.task.delay.ms");
+        self.next_producer_expiry = now + config.settings.long("producer.id.expiration.check.interval.ms");
         self.next_high_watermarks = now + config.high_watermark_checkpoint_interval_ms;
         self.next_recovery_points = now + config.flush_checkpoint_interval_ms;
         self.next_log_starts = now + config.log_start_checkpoint_interval_ms;
@@ -77,6 +79,7 @@ impl ReplicaManager {
             )
         };
 
+        self.expire_producers_if_due(now);
         if retention {
             self.apply_retention(now);
         }
@@ -100,12 +103,23 @@ impl ReplicaManager {
         high_watermarks
     }
 
+    fn expire_producers_if_due(&self, now: i64) {
+        let mut maintenance = self.maintenance.lock();
+        if now < maintenance.next_producer_expiry {
+            return;
+        }
+        maintenance.next_producer_expiry =
+            now + self.config().settings.long("producer.id.expiration.check.interval.ms");
+        drop(maintenance);
+        self.snapshot().partitions().for_each(|partition| partition.expire_producers(now));
+    }
+
     /// When a periodic task, a move or a removal is due next.
     pub fn next_maintenance(&self, now: i64) -> i64 {
         let maintenance = self.maintenance.lock();
         let checkpoints =
             maintenance.next_high_watermarks.min(maintenance.next_recovery_points).min(maintenance.next_log_starts);
-        let mut next = maintenance.next_retention.min(checkpoints);
+        let mut next = maintenance.next_retention.min(checkpoints).min(maintenance.next_producer_expiry);
         if !maintenance.moves.is_empty() {
             next = next.min(now + MOVE_RETRY_MS);
         }
