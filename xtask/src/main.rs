@@ -8,6 +8,7 @@ mod console;
 mod demo;
 mod fuzz;
 mod golden;
+mod kafka;
 mod mutants;
 mod phases;
 mod programs;
@@ -73,6 +74,8 @@ enum Command {
     Pyspark(pyspark::Pyspark),
     /// Run Spark's own SQL tests against the binary
     Sql(sql::Sql),
+    /// Run Apache Kafka's own integration tests against the binary
+    Kafka(kafka::Kafka),
     /// Measure a path that carries records, beside its peer in the same run
     Bench(bench::Bench),
     /// Fuzz what faces a socket or a file, a minute each, from the committed corpus
@@ -108,6 +111,7 @@ fn main() -> anyhow::Result<()> {
         Command::Compare(what) => compare::run(&what),
         Command::Pyspark(what) => pyspark::run(&what),
         Command::Sql(what) => sql::run(&what),
+        Command::Kafka(what) => kafka::run(&what),
         Command::Bench(what) => bench::run(&what),
         Command::Fuzz(what) => fuzz::run(&what),
         Command::Simulate { options } => simulate::run(&options),

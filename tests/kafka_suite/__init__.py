@@ -1,0 +1,1 @@
+"""Apache Kafka's own integration tests, on clusters of Andiron: docs/development/kafka-tests.md."""

@@ -1,0 +1,78 @@
+"""Fetches Kafka's tests, compiles the adapter, and runs the tests of one class in a JVM."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import pathlib
+import signal
+import subprocess
+import tempfile
+import zipfile
+from collections.abc import Sequence
+
+from fetch import fetched
+from peers import jars
+
+HERE = pathlib.Path(__file__).resolve().parent
+LIST = HERE / "kafka-4.3.txt"
+JARS_WITH_TESTS = "kafka-clients-integration-tests-*-test.jar", "kafka_2.13-*-test.jar"
+ANNOTATION = b"Lorg/apache/kafka/common/test/api/ClusterTe"
+JAVA = ["java", "-Xmx1g", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
+# One for each listener of the largest cluster.
+PORT_COUNT = 12
+
+
+def compiled(sources: Sequence[pathlib.Path]) -> pathlib.Path:
+    libraries = jars("kafka-suite")
+    digest = hashlib.sha256(b"".join([libraries.name.encode(), *(source.read_bytes() for source in sources)])).hexdigest()[:12]
+    javac = ["javac", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-nowarn", "-cp", f"{libraries}/jars/*"]
+    return fetched(f"kafka-suite-classes-{digest}", lambda folder: [[*javac, "-d", folder, *sources]])
+
+
+def class_path(*, with_adapter: bool = True) -> str:
+    """Without the adapter, the tests start Apache Kafka inside their JVM."""
+    adapter = sorted(HERE.glob("adapter/*.java")) if with_adapter else []
+    return f"{compiled([HERE / 'RunTests.java', *adapter])}:{jars('kafka-suite')}/jars/*"
+
+
+def all_tests() -> list[str]:
+    """Each as `package.Class.method`."""
+    classes = []
+    for pattern in JARS_WITH_TESTS:
+        [path] = (jars("kafka-suite") / "jars").glob(pattern)
+        with zipfile.ZipFile(path) as jar:
+            names = [name for name in jar.namelist() if name.endswith(".class") and ANNOTATION in jar.read(name)]
+        classes += [name.removesuffix(".class").replace("/", ".") for name in names]
+
+    with tempfile.NamedTemporaryFile("r") as found:
+        subprocess.run([*JAVA, "-cp", class_path(), "RunTests", "list", found.name, *classes], check=True)
+        return found.read().split()
+
+
+def run_class(binary: str | None, tests: Sequence[str], folder: pathlib.Path, ports: Sequence[int]) -> dict[str, str | None]:
+    """The first error of each test, or None if it has passed on all its clusters. Without a binary these are Apache Kafka's."""
+    folder.mkdir(parents=True)
+    properties = {"andiron.binary": binary, "andiron.folder": folder, "andiron.ports": ",".join(map(str, ports)), "java.io.tmpdir": folder}
+    command = [*JAVA, *(f"-D{key}={value}" for key, value in properties.items()), "-cp", class_path(with_adapter=binary is not None)]
+    command += ["RunTests", "run", "results", tests[0].rpartition(".")[0], *(test.rpartition(".")[2] for test in tests)]
+    with open(folder / "java.log", "w") as log:
+        jvm = subprocess.Popen(command, cwd=folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
+    try:
+        has_finished = jvm.wait() == 0
+    finally:
+        # Also the nodes of a JVM that has crashed.
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(jvm.pid, signal.SIGKILL)
+
+    results: dict[str, str | None] = {}
+    for line in (folder / "results").read_text().splitlines() if has_finished else []:
+        test, _, error = line.partition("\t")
+        results[test] = results.get(test) or "\n".join(frame for frame in error.split("\t") if is_of_interest(frame)) or None
+    missing = f"did not run: {(folder / 'java.log').read_text()[-2000:]}"
+    return {test: results.get(test, missing) for test in tests}
+
+
+def is_of_interest(line: str) -> bool:
+    return bool(line) and not line.lstrip().startswith(("at java.base/", "at jdk.", "at org.junit.", "at RunTests"))
