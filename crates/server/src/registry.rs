@@ -168,7 +168,7 @@ fn failed(error: RegistryError) -> HttpAnswer {
 
 fn unreadable(error: &BodyError) -> HttpAnswer {
     match error {
-        BodyError::TooLarge(_) => HttpAnswer { status: 413, ..failed(RegistryError::SchemaTooLarge) },
+        BodyError::TooLarge(_) => failed(RegistryError::SchemaTooLarge),
         _ => failed(RegistryError::BadRequest(error.to_string())),
     }
 }

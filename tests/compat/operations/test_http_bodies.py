@@ -12,6 +12,8 @@ pytestmark = pytest.mark.kafka
 JSON = "Content-Type: application/json"
 ALICE = "Authorization: Basic YWxpY2U6YWxpY2Utc2VjcmV0"
 CONTINUE = "Expect: 100-continue"
+# The registry answers as Confluent's does for a schema that is too large.
+TOO_LARGE = {"login": 413, "page": 413, "metrics": 413, "registry": 422}
 
 
 @pytest.fixture(scope="module")
@@ -32,7 +34,7 @@ def first_status(url, *headers, body=b""):
 
 def test_an_announced_body_is_refused_by_its_head(urls):
     for headers in [], [CONTINUE], [CONTINUE, ALICE]:
-        assert {name: first_status(url, "Content-Length: 1000000000", *headers) for name, url in urls.items()} == dict.fromkeys(urls, 413)
+        assert {name: first_status(url, "Content-Length: 1000000000", *headers) for name, url in urls.items()} == TOO_LARGE
 
 
 def test_only_a_body_that_will_be_read_is_asked_for(urls):
@@ -42,9 +44,9 @@ def test_only_a_body_that_will_be_read_is_asked_for(urls):
 
 def test_a_chunked_body_is_refused_at_the_limit(urls):
     chunk = b"900000\r\n" + b" " * 0x900000
-    assert {first_status(urls[name], "Transfer-Encoding: chunked", ALICE, body=chunk) for name in ("login", "registry")} == {413}
+    assert [first_status(urls[name], "Transfer-Encoding: chunked", ALICE, body=chunk) for name in ("login", "registry")] == [413, 422]
 
 
 def test_a_client_that_sends_the_whole_body_gets_the_refusal(urls):
-    assert {get(url, data=b" " * 20_000_000)[0] for url in urls.values()} == {413}
+    assert {name: get(url, data=b" " * 20_000_000)[0] for name, url in urls.items()} == TOO_LARGE
     assert get(urls["registry"], data=b" " * 8_000_000)[0] == 401
