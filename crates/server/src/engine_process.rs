@@ -180,9 +180,17 @@ impl EngineProcess {
         let jobs = cluster.jobs;
         let of_worker = || Arc::new(NodeSecrets::new(None, &withheld_variables));
         let secrets = jobs.as_ref().map_or_else(of_worker, |jobs| Arc::clone(&jobs.secrets));
-        let supervise =
-            Supervisor { start, withheld_variables, launch, metrics: metrics.clone(), workers, jobs, secrets, connections }
-                .run(stopped);
+        let supervise = Supervisor {
+            start,
+            withheld_variables,
+            launch,
+            metrics: metrics.clone(),
+            workers,
+            jobs,
+            secrets,
+            connections,
+        }
+        .run(stopped);
         Ok(Self { accepting, stop, supervising: tokio::spawn(supervise), metrics, local })
     }
 

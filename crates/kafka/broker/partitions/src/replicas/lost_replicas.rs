@@ -111,6 +111,7 @@ impl ReplicaManager {
             compaction: log.config().compact || self.cleaner_checkpoint(&partition).is_some(),
             // The tier may have been turned off while this broker was down.
             tiering: log.config().tier.is_some()
+                || image.topic(&partition.topic).is_some_and(|topic| topic.tier_epoch > 0)
                 || configs.is_some_and(|all| all.keys().any(|key| key.starts_with("remote."))),
         };
         let Some(offset) = log.find_missing_records(removals)? else { return Ok(()) };
