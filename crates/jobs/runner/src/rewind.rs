@@ -13,7 +13,7 @@ mod decide;
 mod folder;
 mod history;
 mod jobs;
-mod outdated;
+pub(crate) mod outdated;
 mod recorder;
 mod refresh;
 mod sources;
@@ -161,15 +161,6 @@ impl StartHook for Rewinds {
             Recorder::open(session, job.settings(), query).await.map(Some)
         })
     }
-}
-
-/// See [`andiron_engine::job::JobRun::check_function`].
-pub(crate) fn check_function<'a>(
-    session: &'a Session,
-    checkpoint: &'a CheckpointStore,
-    query_id: &'a str,
-) -> Pending<'a, Option<SparkError>> {
-    Box::pin(outdated::check_function(session, checkpoint, query_id))
 }
 
 /// Whether a full refresh has started the query of this checkpoint over, and no batch was planned since.

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use andiron_connector_api::checkpoint::CheckpointStore;
+use andiron_connector_api::connector::{ConnectorSession, Connectors};
 use andiron_engine::conf::{Conf, Settings};
 use andiron_engine::job::{JobLease, JobRun, QueryMemory, StartedQuery, is_shared};
 use andiron_engine::query::StreamingQuery;
@@ -253,11 +254,12 @@ impl JobRun for Run {
 
     fn check_function<'a>(
         &'a self,
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
+        connectors: Connectors,
         checkpoint: &'a CheckpointStore,
         query_id: &'a str,
     ) -> BoxFuture<'a, Result<Option<SparkError>, SparkError>> {
-        crate::rewind::check_function(session, checkpoint, query_id)
+        Box::pin(crate::rewind::outdated::check_function(session, connectors, checkpoint, query_id))
     }
 
     fn watch(&self, started: StartedQuery<'_>) -> Result<(), SparkError> {

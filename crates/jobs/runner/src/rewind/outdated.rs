@@ -1,11 +1,10 @@
-//! Notices a checkpoint that is older than the Delta tables which its query has written, as one from a backup is.
+//! Notices a checkpoint that is older than the tables which its query has written, as one from a backup is.
 
 use std::collections::BTreeSet;
 
 use andiron_connector_api::checkpoint::CheckpointStore;
-use andiron_connector_api::connector::rewind::obstacle;
-use andiron_connector_api::connector::{QueryWrites, WrittenTable};
-use andiron_delta::{Repetition, repetition};
+use andiron_connector_api::connector::rewind::{Repetition, obstacle};
+use andiron_connector_api::connector::{ConnectorSession, Connectors, QueryWrites, WrittenTable};
 use andiron_engine::Session;
 use andiron_values::SparkError;
 
@@ -20,15 +19,16 @@ async fn last_planned(checkpoint: &CheckpointStore) -> Result<i64, SparkError> {
 
 /// The gravest repetition of the batches after `batch`, with the path of its table. A table that cannot be read has none.
 async fn gravest<'a>(
-    session: &Session,
+    session: &dyn ConnectorSession,
+    connectors: Connectors,
     tables: &'a [WrittenTable],
     query_id: &str,
     batch: i64,
 ) -> Option<(Repetition, &'a str)> {
-    let tables = tables.iter().filter(|table| table.format == andiron_delta::NAME);
     let mut gravest = None;
-    for path in BTreeSet::from_iter(tables.map(|table| table.path.as_str())) {
-        let found = Box::pin(repetition(session.for_connectors(), path, query_id, batch)).await;
+    for (format, path) in BTreeSet::from_iter(tables.iter().map(|table| (table.format.as_str(), table.path.as_str()))) {
+        let Some(format) = connectors.table_format(format).and_then(|it| it.rewindable()) else { continue };
+        let found = format.repetition(session, path, query_id, batch).await;
         gravest = gravest.max(found.ok().flatten().map(|repetition| (repetition, path)));
     }
     gravest
@@ -39,14 +39,17 @@ fn description(checkpoint: &CheckpointStore, table: &str) -> String {
 }
 
 /// The error of a query with `foreachBatch` that must not start. It only warns of writes that may be repeatable.
-pub(super) async fn check_function(
-    session: &Session,
+pub(crate) async fn check_function(
+    session: &dyn ConnectorSession,
+    connectors: Connectors,
     checkpoint: &CheckpointStore,
     query_id: &str,
 ) -> Result<Option<SparkError>, SparkError> {
     let last = last_planned(checkpoint).await?;
     let tables = QueryWrites::stored_tables(&Folder::new(checkpoint.root().clone()).store).await?;
-    let Some((repetition, table)) = gravest(session, &tables, query_id, last).await else { return Ok(None) };
+    let Some((repetition, table)) = gravest(session, connectors, &tables, query_id, last).await else {
+        return Ok(None);
+    };
     // Another run may have written the batch meanwhile.
     if last_planned(checkpoint).await? != last {
         return Ok(None);
@@ -56,7 +59,7 @@ pub(super) async fn check_function(
         Repetition::Skipped => "new rows would be skipped",
         Repetition::Doubled => "their rows would be appended again",
         Repetition::Unknown => {
-            session.job().iter().for_each(|job| job.print(&format!("WARNING: {fault}; they run again")));
+            session.conf().job().iter().for_each(|job| job.print(&format!("WARNING: {fault}; they run again")));
             return Ok(None);
         }
     };
@@ -73,7 +76,15 @@ pub(super) async fn check_rewind(session: &Session, history: &History<'_>, targe
     let last = last_planned(checkpoint).await?;
     let is_undone = history.is_beyond(target);
     let least = if is_undone { Repetition::Skipped } else { Repetition::Doubled };
-    match gravest(session, &history.tables, &history.query.id, last + i64::from(is_undone)).await {
+    match gravest(
+        session.for_connectors(),
+        session.connectors(),
+        &history.tables,
+        &history.query.id,
+        last + i64::from(is_undone),
+    )
+    .await
+    {
         Some((repetition, table)) if repetition >= least && last_planned(checkpoint).await? == last => {
             Err(obstacle(format!("{}; restore the latest checkpoint", description(checkpoint, table))))
         }

@@ -75,7 +75,6 @@ pub use self::assign::Assignment;
 pub use self::commit::Txn;
 use self::history::TimeTravel;
 use self::log::Log;
-pub use self::rewind::later::{Repetition, repetition};
 pub use self::write::{Prepared, prepare};
 
 /// The connector's name.

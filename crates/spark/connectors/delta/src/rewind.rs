@@ -1,6 +1,6 @@
 //! Undoes the commits that the queries of a job have made after some batch, by one new commit.
 
-pub(crate) mod later;
+mod later;
 pub(crate) mod summary;
 mod undo;
 
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use andiron_connector_api::connector::rewind::{
-    Drift, FoundTable, RewindableFormat, TableChange, TableRewind, Versions, obstacle,
+    Drift, FoundTable, Repetition, RewindableFormat, TableChange, TableRewind, Versions, obstacle,
 };
 use andiron_connector_api::connector::{ConnectorSession, Pending};
 use andiron_store::Location;
@@ -47,6 +47,16 @@ impl RewindableFormat for Delta {
             let id = table.state()?.id().to_owned();
             Ok(Some(FoundTable { url: reads::url_of(&table), id, version: table.version().unwrap_or(0) }))
         })
+    }
+
+    fn repetition<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        path: &'a str,
+        query_id: &'a str,
+        batch: i64,
+    ) -> Pending<'a, Option<Repetition>> {
+        Box::pin(later::repetition(session, path, query_id, batch))
     }
 
     fn plan<'a>(&'a self, session: &'a dyn ConnectorSession, wanted: &'a TableRewind) -> Pending<'a, TableChange> {

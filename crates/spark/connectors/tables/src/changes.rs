@@ -25,6 +25,7 @@ use andiron_planner::Resolved;
 use andiron_values::SparkError;
 
 pub use self::current::current_rows;
+pub use self::divergence::OnDivergence;
 pub use self::keyless::key_of_insert;
 pub(crate) use self::retype::conversion;
 pub use self::retype::retyped;

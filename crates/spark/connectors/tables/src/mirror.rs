@@ -24,7 +24,7 @@ use andiron_plan::spec::StructType;
 use andiron_values::SparkError;
 
 pub use self::merged_rows::merged_rows;
-pub use self::options::{LATEST_PER_KEY, MirrorOptions, OnDivergence, SCHEMA_EVOLUTION};
+pub use self::options::{LATEST_PER_KEY, MirrorOptions, SCHEMA_EVOLUTION};
 pub use self::table::{DELETED_KEYS, MirrorTable, merge_target};
 use self::upserts::LatestRecords;
 pub use self::upserts::{is_captured, no_rows};

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use andiron_connector_api::checkpoint::CheckpointStore;
-use andiron_connector_api::connector::Pending;
+use andiron_connector_api::connector::{ConnectorSession, Connectors, Pending};
 use andiron_jobs::job::{Position, Query};
 use andiron_python::Launcher;
 use andiron_values::SparkError;
@@ -17,7 +17,6 @@ pub use andiron_operators::codec::is_shared;
 pub use andiron_operators::memory::QueryMemory;
 
 pub(crate) use self::writes::write_of;
-use crate::Session;
 use crate::query_manager::StreamingQuery;
 
 /// A query that is about to run.
@@ -71,7 +70,8 @@ pub trait JobRun: JobLease {
     /// The refusal of a query whose `foreachBatch` has written later batches than its checkpoint has.
     fn check_function<'a>(
         &'a self,
-        _session: &'a Session,
+        _session: &'a dyn ConnectorSession,
+        _connectors: Connectors,
         _checkpoint: &'a CheckpointStore,
         _query_id: &'a str,
     ) -> Pending<'a, Option<SparkError>> {

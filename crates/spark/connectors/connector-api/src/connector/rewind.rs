@@ -48,6 +48,28 @@ pub trait RewindableFormat: Send + Sync {
     ) -> Pending<'a, Drift> {
         Box::pin(async { Ok(Drift::Possible) })
     }
+
+    /// None if the table has no commit that the query has made in a batch after `batch`, or if the format cannot tell.
+    fn repetition<'a>(
+        &'a self,
+        _session: &'a dyn ConnectorSession,
+        _path: &'a str,
+        _query_id: &'a str,
+        _batch: i64,
+    ) -> Pending<'a, Option<Repetition>> {
+        Box::pin(async { Ok(None) })
+    }
+}
+
+/// What happens if batches run again whose commits a table has. A later variant is the graver one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Repetition {
+    /// They have read or replaced rows, as a MERGE does, or another writer has removed rows since. They may be repeatable.
+    Unknown,
+    /// They append their rows again.
+    Doubled,
+    /// The table skips them by their transaction version, although they may have other rows now.
+    Skipped,
 }
 
 /// How a static table differs from the one that earlier batches have read.

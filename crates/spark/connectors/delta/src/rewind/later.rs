@@ -1,6 +1,7 @@
 //! Finds the commits of a job's query that its checkpoint does not know, as after the restore of a backup.
 
 use andiron_connector_api::connector::ConnectorSession;
+use andiron_connector_api::connector::rewind::Repetition;
 use andiron_values::SparkError;
 use serde_json::Value;
 
@@ -10,19 +11,7 @@ use crate::transaction::{BATCH_TAG, REWIND};
 /// So many commits of other writers may follow those of the query.
 const OTHER_COMMITS_MAX: usize = 200;
 
-/// What happens if the batches of such commits run again. A later variant is the graver one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Repetition {
-    /// They have read or replaced rows, as a MERGE does, or another writer has removed rows since. They may be repeatable.
-    Unknown,
-    /// They append their rows again.
-    Doubled,
-    /// The table skips them by their transaction version, although they may have other rows now.
-    Skipped,
-}
-
-/// None if the table has no commit that the query has made in a batch after `batch`.
-pub async fn repetition(
+pub(super) async fn repetition(
     session: &dyn ConnectorSession,
     path: &str,
     query_id: &str,

@@ -14,7 +14,6 @@ use super::fold::{Fold, Source};
 use super::horizon::{any_of, ended_by, may_be_of};
 use super::run::KEY_COLUMNS;
 use super::{KEY, by_keys, quoted};
-use crate::mirror::OnDivergence;
 use crate::same_name;
 
 const DAY_MS: i64 = 86_400_000;
@@ -24,6 +23,16 @@ const LIKELY_DAYS: RangeInclusive<i64> = 3_652..=47_481;
 
 /// The numbers of a day in each of Debezium's units of time.
 const UNITS_PER_DAY: [i64; 4] = [1, DAY_MS, DAY_MS * 1_000, DAY_MS * 1_000_000];
+
+/// What a batch does whose changes suggest that the table differs from its database.
+#[derive(Debug, Clone, Copy, Default)]
+pub enum OnDivergence {
+    #[default]
+    Warn,
+    /// Before it stores a row.
+    Fail,
+    Ignore,
+}
 
 pub(super) enum Divergence {
     MissedDeletes(Source),

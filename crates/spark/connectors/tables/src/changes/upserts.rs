@@ -18,7 +18,7 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use futures::TryStreamExt as _;
 
 use super::checks::Checks;
-use super::divergence::Divergence;
+use super::divergence::{Divergence, OnDivergence};
 use super::duplicates::{contested_keys, fingerprint};
 use super::fold::{Change, Fold, Op};
 use super::horizon::{Horizon, ended_by};
@@ -26,7 +26,6 @@ use super::keyless::{Keyless, TRANSACTION_OR_KEY, lookups, transaction_and_file}
 use super::rows::{Output, Rows};
 use super::run::FIRST_OFFSET;
 use super::{JSON_TIME_FORMATS, KEY, OP, SOURCE, by_keys, join, literal, may_be_unavailable, quoted, selected};
-use crate::mirror::OnDivergence;
 
 /// A deleted key is not kept itself.
 const KEY_HASH: &str = "unhex(sha2(_key, 256))";

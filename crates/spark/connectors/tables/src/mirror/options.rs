@@ -3,6 +3,7 @@
 use andiron_values::{Options, SparkError, option_table};
 
 pub use self::mirror_options::{LATEST_PER_KEY, SCHEMA_EVOLUTION};
+use crate::changes::OnDivergence;
 use crate::widening::Growth;
 
 option_table! {
@@ -11,16 +12,6 @@ option_table! {
         "latestPerKey" as LATEST_PER_KEY: Flag(false);
         "onDivergence" as ON_DIVERGENCE: Text("warn");
     }
-}
-
-/// What a batch does whose changes suggest that the table differs from its database.
-#[derive(Debug, Clone, Copy, Default)]
-pub enum OnDivergence {
-    #[default]
-    Warn,
-    /// Before it stores a row.
-    Fail,
-    Ignore,
 }
 
 #[derive(Debug, Clone, Copy, Default)]

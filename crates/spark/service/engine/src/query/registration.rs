@@ -104,7 +104,9 @@ impl JobQuery<'_> {
                 return Err(self.refuse(&**job, conf, self.outdated_checkpoint(batch)));
             }
             if self.start.foreach_batch.is_some()
-                && let Some(error) = job.check_function(session, self.store, self.query.id()).await?
+                && let Some(error) = job
+                    .check_function(session.for_connectors(), session.connectors(), self.store, self.query.id())
+                    .await?
             {
                 return Err(self.refuse(&**job, conf, error));
             }
