@@ -64,6 +64,6 @@ PYSPARK = {
 OWN = """
     _active _active_spark_context _attach _cached _clauses _condition _conf _evolves _fetch _fields _filters _fqn _gateway _gateway_client _getframe
     _hadoop _in_tasks _is_analyzed _is_cached _is_noted _is_of_context _is_of_start _least_partitions _load _lock _of _of_frame _of_tasks _own_schema
-    _pickled _prefix _query_ids _random_call _relations _released_checkpoints _released_models _root _size _source _spark _split _table _target _when
+    _pickled _query_ids _random_call _relations _released_checkpoints _released_models _root _size _source _spark _split _table _target _when
     _with _with_ids
 """
