@@ -8,7 +8,8 @@ from samples import every
 
 pytestmark = [pytest.mark.spark, pytest.mark.skipif(not pyspark.__version__.startswith("3.5"), reason="recorded from Spark 3.5")]
 
-NAMES = sorted(path.name.split(".")[0] for path in (harness.HERE / "recorded").glob("*.json.xz"))
+# The cases of program_states are whole scripts, which python/test_launch.py runs.
+NAMES = sorted({path.name.split(".")[0] for path in (harness.HERE / "recorded").glob("*.json.xz")} - {"program_states"})
 
 
 @every(6)
