@@ -227,7 +227,9 @@ def test_a_stream_ignores_the_option_data_change(spark, tmp_path):
 
 
 @pytest.mark.parametrize("way", ["saveAsTable", "insertInto"])
-def test_a_table_is_rearranged_by_its_name(spark, tmp_path, way):
+def test_a_table_is_rearranged_by_its_name(spark, apache, tmp_path, way):
+    if apache and way == "saveAsTable":
+        pytest.skip("Delta 3.2 cannot overwrite a table by saveAsTable in this release of Spark")
     name = f"rearranged_{way}"
     spark.range(0, 2, 1, 2).write.saveAsTable(name, "delta", path=str(tmp_path))
     getattr(spark.table(name).repartition(1).write.format("delta").mode("overwrite").option("dataChange", "false"), way)(name)
