@@ -66,6 +66,9 @@ class History:
         self.last = Version(0, {}, {})
         self.restorable: list[Version] = []
         self.keys_by_id: dict[int, int] = {}
+        # The feed cannot be read across a change of type, so it begins after the last one, with the rows of that version.
+        self.feed_start = 0
+        self.rows_before_feed: list[tuple[int, int, int]] = []
 
     def writer(self, step: str, needs_sql: bool = False) -> Any:
         writers: list[Sql | DeltaRs] = [*self.sessions, *[DeltaRs()] * (self.table.is_plain() and not needs_sql)]
@@ -153,6 +156,8 @@ class History:
     def alter(self) -> None:
         if WIDENING in self.table.properties and self.rng.random() < 0.7:
             self.sql("ALTER TABLE {} ALTER COLUMN n TYPE BIGINT")
+            self.feed_start = self.table.version() + 1
+            self.rows_before_feed = self.modelled()
             self.restorable.clear()
             return
         key = self.rng.choice([TRACKING, VECTORS])
@@ -206,9 +211,9 @@ class History:
             assert self.last.number < row.commit_version <= version, f"{row} was written after version {self.last.number}"
 
     def check_feed(self) -> None:
-        query = f"SELECT _commit_version, _change_type, k, n, p FROM table_changes_by_path('{self.table.path}', 0)"
+        query = f"SELECT _commit_version, _change_type, k, n, p FROM table_changes_by_path('{self.table.path}', {self.feed_start})"
         feed = self.andiron.sql(query)
-        total: collections.Counter[tuple[Any, ...]] = collections.Counter()
+        total: collections.Counter[tuple[Any, ...]] = collections.Counter(self.rows_before_feed)
         for change in feed:
             total[change[2:]] += 1 if change[1] in ("insert", "update_postimage") else -1
         expect("the sum of the feed", {row: count for row, count in total.items() if count}, dict.fromkeys(self.modelled(), 1))
@@ -225,7 +230,7 @@ class History:
             self.check_step()
 
         expect("the count", self.andiron.sql(f"SELECT count(*) FROM {self.table}"), [(len(self.numbers),)])
-        if FEED in self.table.properties:
+        if FEED in self.table.properties and self.feed_start <= self.table.version():
             self.check_feed()
         if self.spark:
             expect("Spark's rows", self.read(self.spark), list(self.last.rows.values()))
