@@ -14,7 +14,7 @@ import tempfile
 from pipeline_cases import error_class
 
 ANSWERS = pathlib.Path(__file__).with_suffix(".json")
-GRAPHS = 40
+GRAPHS = 200
 
 SETUP = [
     "CREATE DATABASE IF NOT EXISTS given",

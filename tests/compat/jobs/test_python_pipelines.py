@@ -24,7 +24,7 @@ PACKAGE = pathlib.Path(__file__).resolve().parents[3] / "python"
 OTHER_CLASSES = {"cdc_no_sequence": "PARSE_SYNTAX_ERROR", "cdc_no_stream": "INVALID_FLOW_QUERY_TYPE.BATCH_RELATION_FOR_STREAMING_TABLE"}
 
 
-@every(8)
+@every(40)
 def test_pipelines_have_the_tables_and_errors_of_spark(spark, step):
     for statement in SETUP:
         spark.sql(statement)
