@@ -261,7 +261,9 @@ impl Invariants {
         if [ORDERS, ARCHIVE].contains(&topic) {
             self.tier.check_replica(partition, history, status, image).context("tiered_records")?;
         } else if topic == LEDGER {
-            self.ended_copies.check_replica(&self.tier, (id, partition), before, status).context("ended_copies")?;
+            self.ended_copies
+                .check_replica(&self.tier, history, (id, partition), before, status)
+                .context("ended_copies")?;
         }
         for value in tier_records {
             let counted = self.tier.check_record(&value, &self.histories, image).context("tiered_records")?;

@@ -32,6 +32,7 @@ mod replicate;
 #[cfg(test)]
 mod tests;
 mod tier;
+mod unsynced_roll;
 mod verify;
 
 pub use copy::{LogCopy, LogFiles};
@@ -67,6 +68,8 @@ pub struct Log {
     replayed_damage: Option<i64>,
     /// The transaction indexes may have entries from such a state, or lack some, and the batch has been repaired since.
     has_stale_txn_indexes: bool,
+    /// Whether [`unsynced_roll::FILE`] exists.
+    has_unsynced_roll: bool,
     /// Until [`Log::find_missing_records`] has run.
     signs: missing::Signs,
     gap: Option<missing::Gap>,
@@ -152,13 +155,14 @@ impl Log {
         if self.config.tier.map(|tier| tier.epoch) != config.tier.map(|tier| tier.epoch) {
             self.tiered = 0;
         }
-        if self.config.compact && !config.compact {
-            // A failure has taken the log offline.
+        // A failure of the steps below has taken the log offline.
+        if config.compact {
+            let _ = self.sync_rolls();
+        } else if self.config.compact {
             let _ = self.accept_compacted_gaps();
         }
         self.config = config;
         if self.config.tier.is_none() {
-            // A failure has taken the log offline.
             let _ = self.move_start(self.local_start_offset());
         }
     }

@@ -11,6 +11,7 @@ use andiron_metadata::config::TOPIC_TIER_ENABLE;
 use andiron_metadata::image::{Resource, ResourceKind};
 use anyhow::{Result, ensure};
 
+use super::history::History;
 use super::tiered_records::{Segment, TieredRecords};
 use super::{Fetch, PartitionId};
 use crate::cluster::plan::LEDGER;
@@ -51,6 +52,7 @@ impl EndedCopies {
     pub(super) fn check_replica(
         &mut self,
         tier: &TieredRecords,
+        history: &History,
         (node, partition): (i32, PartitionId),
         before: Option<ReplicaStatus>,
         status: ReplicaStatus,
@@ -62,8 +64,10 @@ impl EndedCopies {
         if before.is_none_or(|before| before.log_start < status.log_start) {
             let ended =
                 segments().filter(|it| self.has_ended(it, i64::MAX)).map(|it| it.offsets.end).max().unwrap_or(0);
+            // Retention may delete a segment that compaction has emptied.
+            let is_obsolete = |offset| history.get(offset).is_some_and(|entry| history.is_obsolete(entry));
             ensure!(
-                status.log_start <= ended,
+                (ended..status.log_start).all(is_obsolete),
                 "the log starts at {}, but the copies that have ended reach {ended}",
                 status.log_start
             );

@@ -183,8 +183,10 @@ impl TieredRecords {
         (log, local): (i64, i64),
         image: &Image,
     ) -> Result<()> {
+        // A broker may learn that the segments of a topic are deleted before it learns that the topic is.
+        let is_deleted = image.topic_by_id(partition.0).is_none();
         let starts = self.starts.entry(partition).or_default();
-        if log > starts.log.max(starts.requested) {
+        if log > starts.log.max(starts.requested) && !is_deleted {
             let kept: usize =
                 (log..history.end()).filter_map(|offset| history.get(offset)).map(|it| it.batch_bytes).sum();
             ensure!(
@@ -200,7 +202,6 @@ impl TieredRecords {
                 offset = segment.offsets.end;
             }
         }
-        let is_deleted = image.topic_by_id(partition.0).is_none();
         ensure!(
             offset >= end || is_deleted,
             "a replica has deleted offset {offset} of {history}, which the tier lacks"

@@ -26,14 +26,7 @@ impl Log {
         let trimmed = active.deactivate();
         self.rolling = true;
         self.unless_full("rolling", trimmed)?;
-        if self.config.compact {
-            // A crash can lose a segment's tail but keep the next segment. Recovery normally detects the offset gap, but gaps
-            // are valid in a compacted log, so sync before rolling.
-            let active = self.active_mut();
-            let synced = active.log().and_then(|log| log.sync_data());
-            active.synced = active.size;
-            self.fail("rolling", synced)?;
-        }
+        self.sync_or_note_roll()?;
         self.producers.map_end_offset = end;
         self.take_snapshot()?;
         let created = Segment::create(self.disk.clone(), &self.dir, end, &self.config, now);
@@ -337,6 +330,7 @@ impl Log {
         }
         self.fail("closing", synced)?;
         self.synced = self.end;
+        self.sync_rolls()?;
         self.offline = true;
         Ok(())
     }

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::missing::{self, Signs};
 use super::repair::STALE_TXN_INDEXES;
-use super::{JournalPosition, Log, PendingSync};
+use super::{JournalPosition, Log, PendingSync, unsynced_roll};
 use crate::config::LogConfig;
 use crate::disk::{Disk, OpenMode, read_small};
 use crate::journal::JournalRecovery;
@@ -55,6 +55,7 @@ struct SegmentFiles {
     orphans: Vec<i64>,
     has_missing_records: bool,
     has_stale_txn_indexes: bool,
+    has_unsynced_roll: bool,
 }
 
 impl SegmentFiles {
@@ -117,6 +118,7 @@ impl Log {
             loaded_snapshot: None,
             replayed_damage: None,
             has_stale_txn_indexes: found.has_stale_txn_indexes,
+            has_unsynced_roll: found.has_unsynced_roll,
             signs,
             gap: None,
             epochs,
@@ -156,6 +158,7 @@ impl Log {
             log.producers.map_end_offset = log.end;
             log.remove_snapshots(|_| true)?;
             log.pending.dir(&log.dir.clone());
+            log.sync_rolls()?;
             return Ok((log, recovered));
         }
         let journal = open.journal.as_deref().filter(|_| !open.clean_shutdown);
@@ -177,6 +180,9 @@ impl Log {
         let unsynced = log.epochs.latest().is_some_and(|(_, start)| recovered.scanned && start >= log.synced);
         if log.epochs != stored_epochs || unsynced || !epochs_whole {
             log.write_epochs()?;
+        }
+        if log.config.compact || open.clean_shutdown {
+            log.sync_rolls()?;
         }
         log.remove_stray_snapshots()?;
         log.reload_producers(open.now, recovered.first_scanned, open.replicated)?;
@@ -264,6 +270,7 @@ fn take_stock(disk: &dyn Disk, dir: &Path) -> io::Result<SegmentFiles> {
         }
         found.has_missing_records |= name == missing::FILE;
         found.has_stale_txn_indexes |= name == STALE_TXN_INDEXES;
+        found.has_unsynced_roll |= name == unsynced_roll::FILE;
         match parse_file_name(name) {
             Some((base, suffix)) if suffix.ends_with(CLEANED) => cleaned.push((base, entry.name)),
             Some((base, suffix)) if suffix.ends_with(SWAP) => swaps.push((base, entry.name)),

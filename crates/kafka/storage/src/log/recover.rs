@@ -79,11 +79,11 @@ impl Log {
         while at < self.segments.len() {
             let next = self.scan_segment(at, true, journal, &mut last_end, recovered)?;
             // A gap in offsets: everything after it was written later and never acknowledged, so truncate here. Gaps in
-            // compacted logs are expected, and no record is missing below the log start offset.
+            // logs that were written as compacted ones are expected, and no record is missing below the log start offset.
             // A follower's first batch may begin below its recovery point, if the log start offset is inside it.
             let unsynced = next >= recovery_point || (open.replicated && at == 0 && self.segments[0].size == 0);
             let hole = self.segments.get(at + 1).is_some_and(|s| s.base > next.max(open.log_start_offset)) && unsynced;
-            if hole && !self.config.compact {
+            if hole && (!self.config.compact || self.has_unsynced_roll) {
                 recovered.dropped_segments.extend(self.segments[at + 1..].iter().map(|s| s.base));
                 self.drop_segments_from(at + 1)?;
             }

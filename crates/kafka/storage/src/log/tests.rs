@@ -82,6 +82,29 @@ fn fill(log: &mut Log, batches: i64) {
     }
 }
 
+#[test]
+fn a_gap_counts_as_a_lost_tail_unless_the_log_was_compacted_before_the_crash() {
+    let compacted = LogConfig { compact: true, ..small() };
+    for (was_compacted, end) in [(false, 10), (true, 30)] {
+        let place = Fixture::new();
+        let (mut log, _) = place.open(small(), true, 0);
+        fill(&mut log, 1);
+        let kept_bytes = log.size();
+        fill(&mut log, 1);
+        log.roll(NOW).unwrap();
+        fill(&mut log, 1);
+        if was_compacted {
+            log.set_config(compacted.clone());
+        }
+        log.segments[0].log().unwrap().set_len(kept_bytes).unwrap();
+        drop(log);
+
+        let (log, _) = place.open(compacted.clone(), false, 0);
+        assert_eq!(log.log_end_offset(), end);
+        assert!(!place.file(unsynced_roll::FILE).exists());
+    }
+}
+
 /// A folder that claims a clean end and was damaged: found by fuzzing.
 #[test]
 fn an_index_entry_past_the_end_is_not_followed() {

@@ -252,6 +252,7 @@ fn an_epoch_does_not_extend_over_a_gap_at_the_end_of_a_segment() {
         while log.segment_count() == 1 {
             fill_epochs(&mut log, [3]);
         }
+        log.set_config(LogConfig { compact: true, ..small() });
         log.segments[0].log().unwrap().set_len(first_batch).unwrap();
         std::fs::write(place.file("leader-epoch-checkpoint"), "").unwrap();
         let (log, _) = place.open(LogConfig { compact: true, ..small() }, clean, 0);
