@@ -137,7 +137,7 @@ impl SparkOptions {
         }
         let is_of_access =
             |word: &&str| ["-Daws.", "-Dhive.", "-Djavax.jdo.option.ConnectionURL"].iter().any(|it| word.contains(it));
-        let kept = Vec::from_iter(options.split_whitespace().filter(is_of_access));
+        let kept = Vec::from_iter(andiron_aws::java_options(options).filter(is_of_access));
         if kept.is_empty() {
             settings.remove(JAVA_OPTIONS);
         } else {

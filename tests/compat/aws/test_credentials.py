@@ -1,5 +1,7 @@
 """Who writes to a bucket that checks signatures, and what becomes of the settings that name another file system."""
 import json
+import pathlib
+import re
 import subprocess
 import uuid
 
@@ -123,7 +125,7 @@ def test_a_named_identity_that_fails_is_not_replaced(account, spark, settings, m
 
 
 def test_a_role_is_assumed_once_although_sts_throttles(account, spark, monkeypatch):
-    failures = [error(400, "Throttling"), None, error(503, "ServiceUnavailable")]
+    failures = [error(400, "Throttling"), error(400, "InvalidIdentityToken"), None, error(503, "ServiceUnavailable")]
     monkeypatch.setattr(account, "answer", lambda request: failures.pop() if failures else account.serve(request))
     write(spark, {**ASSUMED_ROLE, "fs.s3a.assumed.role.policy": '{"Statement": []}'})
     write(spark)
@@ -309,9 +311,17 @@ def test_the_provider_of_emr_on_eks_must_find_the_identity_in_use(account, spark
 def test_a_job_has_the_profile_of_its_java_options_and_stores_no_key(binary, andiron, account, bucket, tmp_path):
     jobs = Jobs(binary, andiron.remote, tmp_path)
     script = "from pyspark.sql import SparkSession\nSparkSession.builder.getOrCreate().range(1).write.json('s3a://lake/t')"
+    (tmp_path / "own keys").write_text(account.user("eve").profile("eve"))
     jobs.submit("own", "job.py", script, f"--conf=spark.hadoop.fs.s3a.endpoint={bucket.endpoint}",
-                "--driver-java-options=-Daws.profile=ann -Ddb.password=unread")
+                f"--driver-java-options=-Daws.sharedCredentialsFile='{tmp_path}/own keys' -Daws.profile=eve -Ddb.password=unread")
     jobs.wait("own", state="done")
-    assert account.principals("s3") == {"ann"}
+    assert account.principals("s3") == {"eve"}
     for name in "secretKey", "secretAccessKey", "sessionToken":
         assert "secret" in jobs.error("submit", "--name", "keys", f"--driver-java-options=-Daws.{name}=hidden", str(tmp_path / "job.py"))
+
+
+def test_the_launcher_and_the_server_know_the_same_properties_of_java():
+    root = pathlib.Path(__file__).resolve().parents[3]
+    table = (root / "crates/kafka/aws/src/environment.rs").read_text().split("const JAVA_PROPERTIES")[1].split("\n];")[0]
+    of_launcher = re.findall(r'"aws\.(\w+)": ', (root / "python/andiron_run/launcher.py").read_text())
+    assert sorted(of_launcher) == re.findall(r'\("(\w+)", ', table) != []

@@ -114,10 +114,11 @@ def test_a_mirror_logs_in_and_its_job_has_its_own_profile(binary, msk, tool, spa
     assert [[row.id for row in spark.read.load(str(tmp_path / name), "delta").collect()] for name in ("own", "job")] == [[7], [7]]
 
 
-def test_a_login_beyond_the_rate_is_repeated(msk, tool):
-    msk.refusals += [b"[1]: Too many connects"] * 2
+def test_a_login_beyond_the_rate_or_at_the_end_of_its_keys_is_repeated_with_new_keys(msk, tool):
+    msk.refusals += [b"[1]: Too many connects", b"[2]: Session too short"]
     done = tool(msk.login(), "kafka-topics", "--list")
     assert done.returncode == 0 and not msk.refusals, done.stderr
+    assert len(msk.account.used(KAFKA)) > 1
 
 
 def test_a_delegation_token_is_refused(msk, spark):

@@ -9,6 +9,7 @@ from aws_account import EXTERNAL_ID, ROLE, Account
 from glue import REGION
 from iceberg_rest import CatalogProxy, ReferenceCatalog, Request, Response, error
 from iceberg_tables import session
+from nodes import wait_for
 from pyspark.errors import PySparkException
 from rest_catalogs import add_rest_catalog, pyiceberg_catalog
 from server import free_port
@@ -71,6 +72,15 @@ def test_requests_are_signed_as_the_identity_that_the_catalog_names(spark: Any, 
             create(AS_ROLE)
         assert not account.used("s3tables")
         assert create({"client.assume-role.external-id": EXTERNAL_ID}) == {"ann>etl"}
+
+        def has_new_keys() -> bool:
+            try:
+                return create({}) == {"ann>etl"}
+            except PySparkException:
+                return False
+
+        del account.known[account.used("s3tables").pop().id]
+        wait_for("keys in the place of the revoked ones", has_new_keys)
         assert create({"rest.access-key-id": key.id, "rest.secret-access-key": key.secret, "rest.session-token": key.token}) == {"bob"}
         with pytest.raises(PySparkException, match="signature does not match") as raised:
             create({"rest.secret-access-key": "wrong"})

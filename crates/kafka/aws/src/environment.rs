@@ -22,7 +22,8 @@ const OLDER_NAMES: [(&str, &str); 4] = [
     (CREDENTIALS_FILE, "AWS_CREDENTIAL_PROFILES_FILE"),
 ];
 
-/// The system properties of the SDKs for Java, after `aws.`.
+/// The system properties of the SDKs for Java, after `aws.`. The launcher of `andiron run` needs them before there is a server,
+/// and has a copy.
 const JAVA_PROPERTIES: [(&str, &str); 15] = [
     ("accessKeyId", KEY_VARIABLES[0]),
     ("configFile", CONFIG_FILE),
@@ -40,6 +41,8 @@ const JAVA_PROPERTIES: [(&str, &str); 15] = [
     ("sharedCredentialsFile", CREDENTIALS_FILE),
     ("webIdentityTokenFile", TOKEN_FILE),
 ];
+
+const QUOTES: [char; 2] = ['"', '\''];
 
 type Variables<'a> = Box<dyn Fn(&str) -> Option<String> + Send + Sync + 'a>;
 
@@ -161,7 +164,7 @@ impl<'a> Environment<'a> {
 pub fn variables_of_java(options: &str) -> BTreeMap<String, String> {
     let [key_id, secret_key, token] = KEY_VARIABLES;
     let mut variables = BTreeMap::new();
-    for option in words(options) {
+    for option in java_options(options).map(|option| option.replace(QUOTES, "")) {
         if let Some((property, value)) = option.strip_prefix("-Daws.").and_then(|rest| rest.split_once('='))
             && let Some((_, name)) = JAVA_PROPERTIES.iter().find(|(known, _)| *known == property)
             && !value.is_empty()
@@ -180,9 +183,8 @@ pub fn variables_of_java(options: &str) -> BTreeMap<String, String> {
     variables
 }
 
-/// Splits at the blanks outside of quotes, and removes the quotes.
-fn words(options: &str) -> impl Iterator<Item = String> {
-    const QUOTES: [char; 2] = ['"', '\''];
+/// Splits the options of a JVM at the blanks outside of quotes.
+pub fn java_options(options: &str) -> impl Iterator<Item = &str> {
     let mut open_quote = None;
     let ends_word = move |c: char| {
         if open_quote == Some(c) {
@@ -192,7 +194,7 @@ fn words(options: &str) -> impl Iterator<Item = String> {
         }
         c.is_whitespace() && open_quote.is_none()
     };
-    options.split(ends_word).map(|word| word.replace(QUOTES, ""))
+    options.split(ends_word)
 }
 
 /// The public endpoint of a service in a region.

@@ -20,7 +20,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::environment::{Environment, default_endpoint, region_of_host, variables_of_java};
+pub use self::environment::{Environment, default_endpoint, java_options, region_of_host, variables_of_java};
 pub use self::provider::Provider;
 pub use self::source::{Role, Source, provider_name};
 

@@ -41,8 +41,12 @@ pub(super) fn completed(file: &Path, read: Result<Sections, Error>, now: SystemT
     known.identities.extend(read.iter().flatten().filter(|(_, section)| has_identity(section)).cloned());
     lost.retain(|(title, _)| known.identities.iter().all(|(present, _)| present != title));
 
-    let since = known.incomplete_since.take().or_else(|| last_change(file)).unwrap_or(now).min(now);
-    if lost.is_empty() || now > since + REWRITE_PERIOD {
+    let since = known.incomplete_since.take();
+    if lost.is_empty() {
+        return read;
+    }
+    let since = since.or_else(|| last_change(file)).unwrap_or(now).min(now);
+    if now > since + REWRITE_PERIOD {
         return read;
     }
     known.incomplete_since = Some(since);

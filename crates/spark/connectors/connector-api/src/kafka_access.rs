@@ -13,7 +13,7 @@ use andiron_client::{
 };
 use andiron_streaming::limits::POLLING_DELAY_MS;
 use andiron_values::SparkError;
-use andiron_values::conf::Conf;
+use andiron_values::conf::{Conf, Settings};
 use andiron_values::limits::KAFKA_CLIENTS_MAX;
 use andiron_values::settings::{KAFKA_ALIASES, TOPIC_TABLE_PREFIX};
 use async_trait::async_trait;
@@ -201,12 +201,11 @@ impl KafkaConnector for Sockets {
 const PROTOCOL: &str = "security.protocol";
 
 /// The properties with which the tables of a session log in.
-fn login_properties(conf: &Conf) -> IndexMap<String, String> {
-    let is_of_login = |name: &str| name == PROTOCOL || name.starts_with("sasl.") || name.starts_with("ssl.");
-    let property = |(key, value): (String, String)| {
-        Some((key.strip_prefix(TOPIC_TABLE_PREFIX)?.strip_prefix("kafka.")?.to_owned(), value))
-    };
-    conf.all().into_iter().filter_map(property).filter(|(name, _)| is_of_login(name)).collect()
+fn login_properties(settings: &Settings) -> impl Iterator<Item = (&str, &String)> {
+    settings
+        .iter()
+        .filter_map(|(key, value)| Some((key.strip_prefix(TOPIC_TABLE_PREFIX)?.strip_prefix("kafka.")?, value)))
+        .filter(|(name, _)| *name == PROTOCOL || name.starts_with("sasl.") || name.starts_with("ssl."))
 }
 
 fn is_for_msk(properties: &IndexMap<String, String>) -> bool {
@@ -231,22 +230,13 @@ fn asks_for_token(key: &str) -> bool {
 
 /// The connector for a session with these settings. In a job, a client that names no protocol logs in as the tables do.
 pub fn for_session(connector: Arc<dyn KafkaConnector>, conf: &Conf) -> Arc<dyn KafkaConnector> {
-    let login = conf.job().map(|_| login_properties(conf)).unwrap_or_default();
-    Arc::new(SessionConnector {
-        connector,
-        aliases: conf.value(KAFKA_ALIASES).unwrap_or_default(),
-        login,
-        conf: conf.clone(),
-        token_setting: conf.all().into_keys().find(|key| asks_for_token(key)),
-    })
+    Arc::new(SessionConnector { connector, aliases: conf.value(KAFKA_ALIASES).unwrap_or_default(), conf: conf.clone() })
 }
 
 struct SessionConnector {
     connector: Arc<dyn KafkaConnector>,
     aliases: String,
-    login: IndexMap<String, String>,
     conf: Conf,
-    token_setting: Option<String>,
 }
 
 impl SessionConnector {
@@ -262,12 +252,13 @@ impl SessionConnector {
         if let Some(servers) = properties.get_mut("bootstrap.servers") {
             *servers = servers.split(',').map(|server| self.address(server)).collect::<Vec<_>>().join(",");
         }
-        if !properties.contains_key(PROTOCOL) {
-            for (name, value) in &self.login {
-                properties.entry(name.clone()).or_insert_with(|| value.clone());
+        let settings = self.conf.all();
+        if self.conf.job().is_some() && !properties.contains_key(PROTOCOL) {
+            for (name, value) in login_properties(&settings) {
+                properties.entry(name.to_owned()).or_insert_with(|| value.clone());
             }
         }
-        if let Some(key) = &self.token_setting
+        if let Some(key) = settings.keys().find(|key| asks_for_token(key))
             && !properties.contains_key("sasl.jaas.config")
         {
             return Err(SparkError::unsupported(format!(

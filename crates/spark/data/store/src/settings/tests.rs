@@ -120,6 +120,8 @@ fn encryption_and_roles_are_honoured_or_refused() {
             ("fs.s3a.encryption.algorithm=SSE-C", "`fs.s3a.encryption.algorithm`"),
             ("fs.s3a.bucket.b.assumed.role.arn=r", "`fs.s3a.bucket.b.assumed.role.arn`"),
             ("fs.s3a.bucket.other.assumed.role.arn=r", "bucket=b "),
+            ("fs.s3a.signing-algorithm=S3SignerType", "bucket=b "),
+            ("fs.s3a.signing-algorithm=Custom", "`fs.s3a.signing-algorithm`"),
             ("fs.s3a.aws.credentials.provider=com.acme.Vault", "the class com.acme.Vault"),
             ("hadoop.security.credential.provider.path=jceks://x", "`hadoop.security.credential.provider.path`"),
         ],
