@@ -77,6 +77,12 @@ pub(crate) fn has_unordered_bound(condition: &Expr) -> bool {
     right.as_literal().is_some_and(|bound| bound.is_null() || bound.data_type().is_nested())
 }
 
+/// Whether DataFusion cannot compare a constant with itself, such as an array of structs. It is both the minimum and the maximum
+/// in the statistics of a projection, and a filter above that fails to make a range of them.
+pub(crate) fn is_unordered_constant(expr: &Expr) -> bool {
+    expr.as_literal().is_some_and(|value| !value.is_null() && value.partial_cmp(value).is_none())
+}
+
 /// Turns `1 < a` into `a > 1`, which DataFusion does everywhere but in joins. Its filter pushdown takes `a = 1 AND 1 = a`
 /// for a contradiction, and `a >= 1 AND 1 < a` for `a >= 1`.
 pub(crate) fn with_constant_last(condition: Expr) -> Expr {

@@ -15,7 +15,7 @@ use datafusion::logical_expr::{Expr, Filter, Join, JoinType, LogicalPlan, Projec
 use super::expressions::visible_columns;
 use super::filters::{Condition, filtered};
 use crate::plans::with_changed_expressions;
-use crate::workarounds::{with_few_window_keys, without_empty_keys};
+use crate::workarounds::{is_unordered_constant, with_few_window_keys, without_empty_keys};
 
 /// The conditions of a filter that DataFusion sees. It analyzes their ranges in cubic time.
 const FREE_CONDITIONS_MAX: usize = 64;
@@ -55,7 +55,8 @@ fn output(expr: Expr, schema: &DFSchema) -> Result<Expr> {
         columns += usize::from(matches!(part, Expr::Column(_)));
         Ok(TreeNodeRecursion::Continue)
     })?;
-    if is_pinned || (effects.is_pure() && columns < 2) { Ok(expr) } else { compile(Kind::Pinned, vec![expr], schema) }
+    let is_movable = effects.is_pure() && columns < 2 && !is_unordered_constant(&expr);
+    if is_pinned || is_movable { Ok(expr) } else { compile(Kind::Pinned, vec![expr], schema) }
 }
 
 /// Separates the conditions that can be evaluated first and in any order from the others, which keep their order.

@@ -274,3 +274,14 @@ async fn a_struct_without_fields_cannot_be_a_grouping_key() {
     // A repartitioning turns the panic into an error.
     assert!(!matches!(tokio::spawn(groups.collect()).await, Ok(Ok(_))));
 }
+
+#[tokio::test]
+async fn a_filter_fails_above_a_constant_array_of_arrays() {
+    let list = |item: ScalarValue| {
+        ScalarValue::List(ScalarValue::new_list_nullable(std::slice::from_ref(&item), &item.data_type()))
+    };
+    let rows = table().await.with_column("c", lit(list(list(1.into())))).unwrap();
+    let numbered = rows.window(vec![row_number().alias("n")]).unwrap();
+    let error = values(numbered.filter(col("n").eq(lit(1_u64))).unwrap()).await.unwrap_err();
+    assert!(error.to_string().contains("lower bound"), "{error}");
+}
