@@ -49,6 +49,12 @@ def test_csv_and_json_keep_values_exact(andiron):
         "a,b": 2**63 - 1, "s": 'é"\n', "e": "", "n": None, "l": [1], "t": "1970-01-01T09:00:00.000+09:00"}
 
 
+def test_a_variant_is_printed_as_its_json(andiron):
+    query = "SELECT parse_json('[1]') AS v, array(parse_json('true')) AS l, timestamp_seconds(0) AS t"
+    text, _ = run(andiron, "--json", "--conf", "spark.sql.session.timeZone=Asia/Tokyo", query)
+    assert json.loads(text) == {"v": [1], "l": [True], "t": "1970-01-01T09:00:00.000+09:00"}
+
+
 def test_csv_has_no_formula_unless_it_is_raw(andiron):
     query = "SELECT '=1+1' AS `@a`, -5 AS b, '+a,b' AS c"
     assert run(andiron, "--format=csv", query)[0].splitlines() == ["'@a,b,c", "'=1+1,-5,\"'+a,b\""]

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
 use andiron_values::print::Printer;
+use andiron_values::{SparkError, types};
 use arrow::array::{Array, ArrayRef, RecordBatch, StructArray};
 use arrow::ipc::reader::StreamReader;
 
@@ -14,7 +14,14 @@ use crate::json::{JsonWriteOptions, JsonWriter};
 pub type TextRow = Vec<Option<String>>;
 
 fn batches(ipc: &[u8]) -> Result<Vec<RecordBatch>, SparkError> {
-    Ok(StreamReader::try_new(ipc, None)?.collect::<Result<_, _>>()?)
+    let reader = StreamReader::try_new(ipc, None)?;
+    let fields = reader.schema().fields().clone();
+    if !fields.iter().any(|field| types::has_variant(field.data_type())) {
+        return Ok(reader.collect::<Result<_, _>>()?);
+    }
+    // Variants are printed only in the engine's form.
+    let schema = types::arrow_schema(&types::struct_from_arrow(&fields)?)?;
+    reader.map(|batch| types::conformed(&batch?, &schema)).collect()
 }
 
 /// Formats the values of an Arrow IPC stream as `show` does.
