@@ -11,7 +11,7 @@ import time
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 sys.path[:0] = [str(ROOT / "examples"), str(ROOT / "tests/peers")]
-sys.path.append(str(ROOT / "tests/compat"))
+sys.path += [str(ROOT / "tests/compat"), str(ROOT / "tests/compat/jobs")]
 from server import with_engine
 
 TICKS = os.sysconf("SC_CLK_TCK")

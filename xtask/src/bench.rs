@@ -78,6 +78,8 @@ enum Benchmark {
     Pipeline,
     /// Eight common kinds of streaming pipeline into Delta: rows per CPU second, beside Apache Spark 3.5
     Workloads,
+    /// AUTO CDC beside MERGE in Apache Spark 3.5; the time from a change to a materialized view; an idle pipeline
+    Declarative,
     /// A forest and a text pipeline of pyspark.ml on a stream, beside Apache Spark 3.5 and 4.3
     Ml,
     /// Latency and CPU of the transactional Kafka sink, beside the plain one
@@ -125,6 +127,7 @@ impl Benchmark {
                 | Self::Sweep
                 | Self::Pipeline
                 | Self::Workloads
+                | Self::Declarative
                 | Self::Ml
                 | Self::Sink
                 | Self::Endurance
