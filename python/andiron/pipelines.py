@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import builtins
 import dataclasses
+import functools
 import inspect
 import json
 import os
@@ -26,6 +27,8 @@ Function = Callable[..., Any]
 
 # What happens to a row, by the end of the decorator's name.
 ACTIONS = {"": "count", "_or_drop": "drop", "_or_fail": "fail"}
+EXPECTATIONS = "pipelines.flow.expectations"
+WITHOUT_EFFECT = ("comment", "private", "temporary")
 REFUSED = ("apply_changes_from_snapshot", "create_auto_cdc_from_snapshot_flow", "foreach_batch_sink", "on_event_hook", "update_flow")
 
 
@@ -38,37 +41,29 @@ class Registry:
         self.register_sql = server.register_sql
         # Each with its relation, or with None for AUTO CDC.
         self.flows: list[tuple[Any, Any]] = []
-        # By the function of a flow, or by the name of a table.
-        self.expectations: dict[Function | str, list[list[str]]] = {}
-        self.tables: dict[str, Function] = {}
+        self.expectations: dict[Function, list[list[str]]] = {}
+
+    def has_flow(self, function: Function) -> bool:
+        return any(getattr(flow, "func", None) is function for flow, _ in self.flows)
 
     def register_output(self, output: Any) -> None:
         self.server.register_output(located(output))
 
     def register_flow(self, flow: Any) -> None:
-        if flow.name == flow.target:
-            self.tables[flow.target.lower()] = flow.func
         # This pickles its functions, before a loop can change their variables.
         self.flows.append((located(flow), flow.func()._plan.plan(self.spark.client)))
 
     def register_auto_cdc_flow(self, flow: Any) -> None:
         self.flows.append((located(flow), None))
 
-    def expect(self, owner: Function | str, conditions: Mapping[str, str], action: str) -> None:
-        for name, condition in conditions.items():
-            if not isinstance(condition, str):
-                raise TypeError(f"the condition of the expectation {name} must be a string of SQL")
-            self.expectations.setdefault(owner, []).append([name, condition, action])
-
     def send_flows(self) -> None:
         unused = set(self.expectations)
         for flow, relation in self.flows:
-            target = flow.target.lower()
-            owners = {target, *wrapped(self.tables.get(target)), *wrapped(getattr(flow, "func", None))}
+            owners = set(wrapped(getattr(flow, "func", None)))
             unused -= owners
             expectations = [each for owner, listed in self.expectations.items() if owner in owners for each in listed]
             if expectations:
-                flow = dataclasses.replace(flow, spark_conf={**flow.spark_conf, "pipelines.flow.expectations": json.dumps(expectations)})
+                flow = dataclasses.replace(flow, spark_conf={**flow.spark_conf, EXPECTATIONS: json.dumps(expectations)})
             if relation is None:
                 self.server.register_auto_cdc_flow(flow)
             else:
@@ -77,9 +72,21 @@ class Registry:
             raise ValueError(f"no flow has the expectations of {unused.pop()}")
 
 
+def encoded(conditions: Mapping[str, str], action: str) -> list[list[str]]:
+    for name, condition in conditions.items():
+        if not isinstance(condition, str):
+            raise TypeError(f"the condition of the expectation {name} must be a string of SQL")
+    return [[name, condition, action] for name, condition in conditions.items()]
+
+
 def wrapped(function: Function | None) -> list[Function]:
     """The function, and those that other decorators have wrapped in it."""
     return [function, *wrapped(getattr(function, "__wrapped__", None))] if function else []
+
+
+def copied(function: Function) -> Function:
+    """A function of its own, since one function can define several datasets with different expectations."""
+    return functools.wraps(function)(lambda *first, **arguments: function(*first, **arguments))
 
 
 def returning(relation: Any) -> Function:
@@ -95,10 +102,10 @@ def located(element: Any) -> Any:
 
 
 def accepted(original: Function, arguments: Mapping[str, Any]) -> dict[str, Any]:
-    """The arguments that PySpark's function has. Others are refused, unless they are unset or a comment."""
+    """The arguments that PySpark's function has. Others are refused, unless they are unset or change no row."""
     known = inspect.signature(original).parameters
     for name, value in arguments.items():
-        if name not in known and name != "comment" and value is not None and value is not False:
+        if name not in known and name not in WITHOUT_EFFECT and value is not None and value is not False:
             raise NotImplementedError(f"the argument {name} of {original.__name__} is not supported")
     return {name: value for name, value in arguments.items() if name in known}
 
@@ -107,6 +114,8 @@ def decorator(original: Function) -> Function:
     """Unlike PySpark's, this decorator leaves the function its name, so that further ones can stand above it."""
 
     def define(query_function: Function | None = None, **arguments: Any) -> Function:
+        if isinstance(query_function, str):
+            raise TypeError(f"{original.__name__} takes a name as name={query_function!r}")
         settings = dict(arguments.get("spark_conf") or {})
         if original is api.table:
             settings["pipelines.flow.decidesKind"] = "true"
@@ -114,6 +123,7 @@ def decorator(original: Function) -> Function:
             settings["pipelines.flow.once"] = "true"
 
         def register(function: Function) -> Function:
+            function = copied(function)
             original(**accepted(original, {**arguments, "spark_conf": settings}))(function)
             return function
 
@@ -125,7 +135,10 @@ def decorator(original: Function) -> Function:
 def expectation_decorators(action: str) -> tuple[Function, Function]:
     def expect_all(expectations: Mapping[str, str]) -> Function:
         def register(function: Function) -> Function:
-            get_active_graph_element_registry().expect(function, expectations, action)
+            registry = get_active_graph_element_registry()
+            if not registry.has_flow(function):
+                function = copied(function)
+            registry.expectations.setdefault(function, []).extend(encoded(expectations, action))
             return function
 
         return register
@@ -137,8 +150,11 @@ def expectation_decorators(action: str) -> tuple[Function, Function]:
 
 
 def create_streaming_table(name: str, **arguments: Any) -> None:
+    expectations = []
     for suffix, action in ACTIONS.items():
-        get_active_graph_element_registry().expect(name.lower(), arguments.pop(f"expect_all{suffix}", None) or {}, action)
+        expectations += encoded(arguments.pop(f"expect_all{suffix}", None) or {}, action)
+    if expectations:
+        arguments["table_properties"] = {**(arguments.get("table_properties") or {}), EXPECTATIONS: json.dumps(expectations)}
     api.create_streaming_table(name, **accepted(api.create_streaming_table, arguments))
 
 

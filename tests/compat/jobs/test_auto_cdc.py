@@ -36,6 +36,18 @@ def batches(choice, histories):
     return [choice.sample(part, len(part)) for part in parts]
 
 
+def exhaustive_batches(choice):
+    """Each history of four events of a key arrives in each of its 75 orders and batchings. A last batch repeats one event of each."""
+    parts = [[] for _ in range(5)]
+    arrivals = [places for places in itertools.product(range(4), repeat=4) if len(set(places)) == max(places) + 1]
+    for number, kinds in enumerate(itertools.product([("d", 1), ("u", 1), ("u", None)], repeat=4)):
+        events = [{"history": number, "id": 0, "lsn": 5 * at, "op": op, "level": level, "seen": at} for at, (op, level) in enumerate(kinds)]
+        for arrival, places in enumerate(arrivals):
+            for event, part in zip([*events, choice.choice(events)], [*places, 4], strict=True):
+                parts[part].append({"arrival": arrival, **event})
+    return [choice.sample(part, len(part)) for part in parts]
+
+
 def model(events, scd_type):
     """The rows, each with its key, its values, and in type 2 its start and its end."""
     rows = []
@@ -54,7 +66,7 @@ def model(events, scd_type):
 
 
 # With one history, the lowest sequence of a batch is often high, so that it skips files of remembered events.
-@pytest.mark.parametrize("count", sample([1, 30, 250], [30]))
+@pytest.mark.parametrize("count", sample([1, 30, 250, "all"], [30]))
 @pytest.mark.parametrize("seed", sample(range(4), [1]))
 def test_every_arrival_of_the_events_gives_the_table_of_the_model(binary, start, tmp_path, seed, count):
     choice = random.Random(f"{seed} {count}")
@@ -79,7 +91,8 @@ def test_every_arrival_of_the_events_gives_the_table_of_the_model(binary, start,
         return any(sum(json.loads(entry.read_text().splitlines()[2])["events"].values()) == len(sent) for entry in entries)
 
     sent = []
-    for number, batch in enumerate(filter(None, batches(choice, [history(choice) for _ in range(count)]))):
+    parts = exhaustive_batches(choice) if count == "all" else batches(choice, [history(choice) for _ in range(count)])
+    for number, batch in enumerate(filter(None, parts)):
         begun = len(list(tmp_path.glob("**/type_2/offsets/[0-9]*")))
         produce(server.bootstrap, "events", batch)
         sent += batch

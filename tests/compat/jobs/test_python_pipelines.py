@@ -8,6 +8,7 @@ import subprocess
 import sys
 
 import pytest
+from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from generated_pipelines import ANSWERS, AUTO_CDC, CASES, SETUP, answer
 from job_commands import Jobs, produce
@@ -20,8 +21,8 @@ dp = pytest.importorskip("pyspark.pipelines")
 pytestmark = pytest.mark.spark
 
 PACKAGE = pathlib.Path(__file__).resolve().parents[3] / "python"
-# Spark refuses these too, with another class or with none.
-OTHER_CLASSES = {"cdc_no_sequence": "PARSE_SYNTAX_ERROR", "cdc_no_stream": "INVALID_FLOW_QUERY_TYPE.BATCH_RELATION_FOR_STREAMING_TABLE"}
+# Spark refuses this too, without a class.
+OTHER_CLASSES = {"cdc_no_stream": "INVALID_FLOW_QUERY_TYPE.BATCH_RELATION_FOR_STREAMING_TABLE"}
 
 
 @every(40)
@@ -170,6 +171,94 @@ def test_auto_cdc_takes_other_keys_only_with_a_full_refresh(spark, run, table):
     assert sorted(spark.table(table).select("name").collect()) == [("a",), ("c",)]
 
 
+def test_a_selection_stores_no_other_table(spark, run):
+    def define():
+        dp.materialized_view(name="dimension")(lambda: spark.range(3))
+        dp.table(name="joined")(lambda: spark.readStream.table("numbers").join(spark.table("dimension"), "id"))
+
+    spark.sql("CREATE TABLE numbers USING delta AS SELECT 1L AS id")
+    with pytest.raises(Exception, match="TABLE_OR_VIEW_NOT_FOUND"):
+        run(define, refresh=["joined"])
+    run(define)
+    assert spark.table("joined").collect() == [(1,)]
+
+
+@pytest.mark.parametrize("table", ["copy", "iceberg.lake.copy"])
+def test_older_checkpoint_is_refused(spark, run, tmp_path, table):
+    def define():
+        dp.table(name=table)(lambda: spark.readStream.table("numbers"))
+
+    spark.sql("CREATE TABLE numbers USING delta AS SELECT 1 AS n")
+    run(define)
+    run(define, full_refresh_all=True, storage=(tmp_path / "other").as_uri())
+    with pytest.raises(Exception, match="is older than the table"):
+        run(define)
+
+
+def test_only_a_whole_aggregate_of_a_stream_replaces_its_table(spark, run):
+    spark.sql("CREATE TABLE numbers USING delta AS SELECT 1L AS n")
+    numbers = spark.readStream.table("numbers")
+    total = numbers.selectExpr("sum(n) AS n")
+    for rows in total.distinct(), total.dropDuplicates(["n"]), total.union(numbers):
+        with pytest.raises(Exception, match="STREAMING_OUTPUT_MODE"):
+            run(lambda rows=rows: dp.table(name="t", spark_conf={"pipelines.flow.decidesKind": "true"})(lambda: rows))
+
+
+def test_an_iceberg_view_survives_a_wrong_definition_and_returns_after_a_drop(spark, run):
+    def define(**options):
+        dp.materialized_view(name="iceberg.survives.v", **options)(lambda: spark.range(2))
+
+    run(define)
+    with pytest.raises(Exception, match="missing"):
+        run(lambda: define(partition_cols=["missing"]), full_refresh_all=True)
+    assert spark.table("iceberg.survives.v").count() == 2
+    spark.sql("DROP TABLE iceberg.survives.v")
+    run(define)
+    assert spark.table("iceberg.survives.v").count() == 2
+
+
+def test_python_functions_of_a_view_are_called_in_each_run(spark, run, tmp_path):
+    from pyspark.sql.functions import udf
+
+    file = tmp_path / "rate"
+    for rate in "12":
+        file.write_text(rate)
+        run(lambda: dp.materialized_view(name="v")(lambda: spark.range(1).select(udf(lambda _: file.read_text())("id").alias("rate"))))
+        assert spark.table("v").collect() == [(rate,)]
+
+
+def test_no_full_refresh_is_skipped_for_an_empty_topic(andiron, spark, run, tmp_path):
+    def define():
+        dp.table(name="t")(lambda: spark.readStream.table(f"kafka.{tmp_path.name}").select("id"))
+
+    produce(andiron.bootstrap, tmp_path.name, [{"id": 1}])
+    run(define)
+    admin = AdminClient({"bootstrap.servers": andiron.bootstrap})
+    for deletion in admin.delete_records([TopicPartition(tmp_path.name, 0, 1)]).values():
+        deletion.result(60)
+    with pytest.raises(Exception, match="neither a record nor"):
+        run(define, full_refresh_all=True)
+
+
+def test_two_sinks_cannot_share_a_folder(spark, run, tmp_path):
+    def define():
+        for name in "ab":
+            dp.create_sink(name, "json", {"path": f"{tmp_path}/out"})
+            dp.append_flow(target=name, name=name)(lambda: spark.readStream.format("rate").load())
+
+    with pytest.raises(Exception, match="the same LOCATION or path"):
+        run(define)
+
+
+@pytest.fixture
+def command(andiron, tmp_path):
+    def command(*words):
+        return subprocess.run([sys.executable, "-m", "andiron.pipelines", *words, "--spec", tmp_path / "spark-pipeline.yml"], cwd=PACKAGE,
+                              env={**os.environ, "SPARK_REMOTE": andiron.remote}, capture_output=True, text=True, timeout=180)
+
+    return command
+
+
 @pytest.fixture
 def project(binary, andiron, tmp_path):
     jobs = Jobs(binary, andiron.remote, tmp_path)
@@ -210,11 +299,50 @@ def project(binary, andiron, tmp_path):
     jobs.remove_all()
 
 
-def test_a_project_for_databricks_keeps_running_as_a_job(project, andiron, tmp_path):
+def test_a_project_for_databricks_keeps_running_as_a_job(project, command, andiron, tmp_path):
     project.ok("submit", "--name", "shop", "spark-pipeline.yml")
     project.wait_for_rows(f"SELECT * FROM {tmp_path.name}.gold", [{"total": 2002}])
     produce(andiron.bootstrap, tmp_path.name, [{"id": 1, "amount": 4}])
     project.wait_for_rows(f"SELECT * FROM {tmp_path.name}.gold", [{"total": 2008}])
+    assert "is still running" in command("run").stderr
+
+
+def test_what_only_databricks_has_in_python(project, command, andiron, spark, tmp_path):
+    def rows(table):
+        return sorted(spark.table(f"{tmp_path.name}.{table}").collect())
+
+    for file in tmp_path.glob("steps/*"):
+        file.unlink()
+    project.write("steps/all.py", """
+        import dlt
+        name = spark.conf.get("topic")
+
+        def load():
+            return dlt.read_stream(f"kafka.{name}").select("amount")
+
+        dlt.table(name="letters")(lambda: dlt.read_stream(f"kafka.`{name}.dropped`").select("amount"))
+        dlt.table(name="raw", temporary=True, schema="amount BIGINT, next BIGINT GENERATED ALWAYS AS (amount + 1)")(load)
+        positive = dlt.expect_or_drop("positive", "amount > 0")(load)
+        dlt.table(name="clean", table_properties={"pipelines.deadlettertopic": f"{name}.dropped"})(positive)
+        dlt.append_flow(name="again", target=f"{name}.clean")(load)
+        dlt.table(name="total")(lambda: dlt.read_stream("raw").selectExpr("count(*) AS n"))
+        dlt.create_sink("out", "delta", {"tableName": f"{name}.copy"})
+        dlt.append_flow(target="out")(load)
+        dlt.create_streaming_table("mixed", expect_all_or_drop={"positive": "amount > 0"})""")
+    project.write("steps/mixed.sql", "CREATE FLOW of_sql AS INSERT INTO mixed BY NAME SELECT amount FROM STREAM raw")
+    for _ in range(2):
+        produce(andiron.bootstrap, tmp_path.name, [{"amount": -2}])
+        done = command("run")
+        assert done.returncode == 0, done.stderr
+    assert rows("mixed") == [(1,)]
+    assert rows("raw") == [(-2, -1), (-2, -1), (-1, 0), (1, 2)]
+    assert (rows("clean"), rows("total"), len(rows("copy")), len(rows("letters"))) == ([(1,), (1,)], [(4,)], 4, 6)
+
+    project.write("steps/all.py", f"spark.sql('DELETE FROM {tmp_path.name}.raw')")
+    assert "UNSUPPORTED_PIPELINE_SPARK_SQL_COMMAND" in command("dry-run").stderr
+    (tmp_path / "steps").rename(tmp_path / "linked")
+    (tmp_path / "steps").symlink_to("linked")
+    assert "the job has no file of steps/" in project.error("submit", "--name", "shop", "spark-pipeline.yml")
 
 
 def test_a_project_gets_its_files_and_secrets_and_holds_the_topic_of_a_flow_that_has_not_started(binary, start, tmp_path):
@@ -242,11 +370,7 @@ def test_a_project_gets_its_files_and_secrets_and_holds_the_topic_of_a_flow_that
 
 
 @pytest.mark.wide
-def test_a_job_continues_what_the_command_has_begun_and_then_owns_the_full_refresh(project, andiron, tmp_path):
-    def command(*words):
-        return subprocess.run([sys.executable, "-m", "andiron.pipelines", *words, "--spec", tmp_path / "spark-pipeline.yml"], cwd=PACKAGE,
-                              env={**os.environ, "SPARK_REMOTE": andiron.remote}, capture_output=True, text=True, timeout=180)
-
+def test_a_job_continues_what_the_command_has_begun_and_then_owns_the_full_refresh(project, command, tmp_path):
     done = command("run")
     assert done.returncode == 0 and "violate the expectation positive: 1" in done.stdout, done.stderr
     file = tmp_path / "steps/silver.py"

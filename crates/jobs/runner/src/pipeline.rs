@@ -12,6 +12,7 @@ mod graph;
 mod history;
 mod live;
 mod reads;
+mod record;
 mod statements;
 mod table;
 mod topic;
@@ -170,8 +171,8 @@ impl Pipeline {
             let query = flow.start(&self.session, &self.started).await.map_err(|error| flow.context.locate(error))?;
             self.started.push((flow.target.clone(), Arc::clone(&query)));
             self.report(format!("Flow {} is RUNNING.", flow.start.query_name)).await;
-            // A join with a table that is still empty would lose its rows for good.
-            if self.graph.is_finite || static_inputs.contains(&flow.target) {
+            // A join with a table that is still empty would lose its rows for good, and a watermark those of a late backfill.
+            if self.graph.is_finite || static_inputs.contains(&flow.target) || flow.runs_once() {
                 self.last = Some(query);
                 break;
             }

@@ -129,6 +129,11 @@ impl Analyser {
         }
 
         session.catalog().planned.write().clear();
+        if graph.is_finite {
+            check_order(session, &steps)?;
+            self.check_full_refreshes(graph, &targets, &unknown)?;
+        }
+        steps.retain(|(dataset, _)| !self.excluded.contains(&dataset.name));
         let mut flows = Vec::new();
         if self.is_dry {
             return Ok(flows);
@@ -139,8 +144,24 @@ impl Analyser {
             flows.extend(store(session, step).await.map_err(|error| context.locate(error))?);
             self.starting_over.remove(name);
         }
-        flows.retain(|flow| !self.excluded.contains(&flow.target));
         Ok(flows)
+    }
+
+    /// Fails if the run would end before the full refresh of a table whose columns are `unknown`.
+    fn check_full_refreshes(
+        &self,
+        graph: &Graph,
+        targets: &[Option<Target<'_>>],
+        unknown: &BTreeSet<&Name>,
+    ) -> Result<(), SparkError> {
+        for (Node { dataset: Dataset { name, context, .. }, .. }, target) in graph.nodes.iter().zip(targets) {
+            let exists = target.as_ref().and_then(|target| target.table.as_ref()).is_some_and(Table::exists);
+            if exists && !self.has_postponed && unknown.contains(name) && self.starting_over.contains(name) {
+                let what = format!("a full refresh of {name} while its topic has neither a record nor a `valueSchema`");
+                return Err(context.locate(SparkError::unsupported(what)));
+            }
+        }
+        Ok(())
     }
 
     /// None for a view.
@@ -208,7 +229,7 @@ impl Analyser {
         {
             // The broker may create the topic with the first record that one of the flows writes.
             Err(error)
-                if error.class() == Some("TABLE_OR_VIEW_NOT_FOUND") && graph.defines(&context.qualify(&read.name)?) =>
+                if error.class() == Some("TABLE_OR_VIEW_NOT_FOUND") && graph.writes(&context.qualify(&read.name)?) =>
             {
                 None
             }
@@ -255,7 +276,7 @@ impl Analyser {
         let change = table.plan(session, needed, replace).await;
         let change = change.map_err(|error| node.dataset.context.locate(error))?;
         for (_, prepared) in &mut flows {
-            table.fit(&mut prepared.start, &prepared.columns, &change);
+            table.fit(&mut prepared.start, &prepared.columns, &change)?;
         }
         let name = tables::cache_key(session, &node.dataset.name.parts())?;
         session.catalog().planned.write().insert(name, table.planned(&change));
@@ -269,7 +290,8 @@ impl Analyser {
         Target { table, history, .. }: &Target<'_>,
         edge: &Edge,
     ) -> Result<(Admitted, Prepared), SparkError> {
-        let (mut prepared, mut record) = Prepared::new(session, &self.job, node, edge).await?;
+        let (mut prepared, mut record) =
+            Prepared::new(session, &self.job, node, edge, history.record_of(&edge.flow)).await?;
         record.topics =
             edge.topics.iter().filter_map(|topic| Some((topic.clone(), self.sampled.get(topic)?.clone()))).collect();
         let admitted = history.admit(session, (&self.job, node, table.as_ref()), &edge.flow, record).await?;
@@ -277,6 +299,23 @@ impl Analyser {
         self.prepared.insert(edge.flow.name.clone(), prepared.columns.clone());
         Ok((admitted, prepared))
     }
+}
+
+/// Fails if a query would be computed before a table that it reads without its name, which alone orders the graph.
+fn check_order(session: &Session, steps: &[(&Dataset, Step<'_>)]) -> Result<(), SparkError> {
+    let mut earlier = Vec::<&Prepared>::new();
+    for (dataset, step) in steps {
+        let Step::Target(Target { table, .. }, _, flows) = step else { continue };
+        if let Some(table) = table
+            && let Some(flow) = earlier.iter().find(|flow| flow.is_computed_from(session, &table.location))
+        {
+            let what = format!("a read of {} by a path, a function or a view from outside the pipeline", dataset.name);
+            let error = SparkError::unsupported(what).with_note("Name the table, or define it and its inputs first.");
+            return Err(flow.context.locate(error));
+        }
+        earlier.extend(flows.iter().map(|(_, prepared)| prepared));
+    }
+    Ok(())
 }
 
 /// Replaces all settings.
@@ -329,10 +368,11 @@ async fn store(session: &Session, step: Step<'_>) -> Result<Vec<Prepared>, Spark
             if let Some((table, change)) = table.as_ref().zip(change) {
                 table.store(session, change).await?;
             }
-            for (admitted, _) in &flows {
-                history.record(admitted).await?;
+            let (admitted, prepared): (Vec<_>, Vec<_>) = flows.into_iter().unzip();
+            for flow in admitted {
+                history.record(session, table.as_ref(), flow).await?;
             }
-            Ok(flows.into_iter().map(|(_, prepared)| prepared).collect())
+            Ok(prepared)
         }
     }
 }

@@ -21,6 +21,20 @@ pub(super) struct Changes {
     pub shape: Shape,
 }
 
+impl Changes {
+    /// A tracked column that the source has lost stays tracked, since rows may differ only in it.
+    pub fn track_lost_columns(&mut self, earlier: &Shape) {
+        let (Some(listed), Some(tracked)) = (&mut self.definition.tracked, &mut self.shape.tracked) else { return };
+        for (name, data_type) in &earlier.columns {
+            if !self.shape.columns.contains_key(name) && earlier.tracked.iter().any(|all| all.contains(name)) {
+                self.shape.columns.insert(name.clone(), data_type.clone());
+                tracked.insert(name.clone());
+                listed.push(name.clone());
+            }
+        }
+    }
+}
+
 /// What the stored rows of a target depend on. It is part of the flow's record, with names in lower case.
 #[derive(PartialEq, Serialize, Deserialize)]
 pub(super) struct Shape {
@@ -34,6 +48,10 @@ pub(super) struct Shape {
 impl Shape {
     pub fn keeps_history(&self) -> bool {
         self.tracked.is_some()
+    }
+
+    pub fn has_other_types(&self, earlier: &Self) -> bool {
+        self.columns.iter().any(|(name, own)| earlier.columns.get(name).is_some_and(|other| other != own))
     }
 
     /// Why a flow cannot go on with the rows of an earlier one: Spark's subclass, and what has changed.

@@ -69,11 +69,10 @@ fn check_storage(storage: &str) -> Result<(), SparkError> {
 fn select(analyser: &mut Analyser, graph: &Graph, context: &Context, run: &PipelineRun) -> Result<(), SparkError> {
     let defined = |written: &NameParts| {
         let name = context.qualify(written)?;
-        if graph.defines(&name) {
-            Ok(name)
-        } else {
-            Err(SparkError::illegal_argument(format!("the pipeline has no table {name}")))
-        }
+        let mut targets = graph.nodes.iter().filter(|node| !node.is_view()).map(|node| &node.dataset.name);
+        let of_sink = Name::temporary(&written.join("."));
+        let found = targets.clone().find(|own| **own == name).or_else(|| targets.find(|own| **own == of_sink));
+        found.cloned().ok_or_else(|| SparkError::illegal_argument(format!("the pipeline has no table {name}")))
     };
     let refreshed = run.refresh.iter().map(defined).collect::<Result<BTreeSet<Name>, SparkError>>()?;
     let reset = run.full_refresh.iter().map(defined).collect::<Result<BTreeSet<Name>, SparkError>>()?;
@@ -84,7 +83,7 @@ fn select(analyser: &mut Analyser, graph: &Graph, context: &Context, run: &Pipel
 
     for node in graph.nodes.iter().filter(|node| !node.is_view()) {
         let name = &node.dataset.name;
-        let may_reset = node.dataset.property(RESET_ALLOWED).and_then(|text| units::flag(text)) != Some(false);
+        let may_reset = node.dataset.property(RESET_ALLOWED).is_none_or(|text| units::flag(text) == Some(true));
         if reset.contains(name) && !may_reset {
             let message = format!("The table {name} has {RESET_ALLOWED} = false, so it cannot get a full refresh.");
             return Err(node.dataset.context.error("TABLE_NOT_RESETTABLE", "42000", message));
@@ -95,6 +94,12 @@ fn select(analyser: &mut Analyser, graph: &Graph, context: &Context, run: &Pipel
             analyser.excluded.insert(name.clone());
         }
     }
+
+    // A view may need tables or columns that this run does not store.
+    let selected = graph.nodes.iter().filter(|node| !node.is_view() && !analyser.excluded.contains(&node.dataset.name));
+    let read = BTreeSet::from_iter(selected.flat_map(|node| &node.edges).flat_map(|edge| &edge.upstream));
+    let views = graph.nodes.iter().filter(|node| has_selection && node.is_view()).map(|node| &node.dataset.name);
+    analyser.excluded.extend(views.filter(|name| !read.contains(name)).cloned());
     Ok(())
 }
 

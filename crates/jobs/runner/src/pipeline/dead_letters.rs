@@ -15,7 +15,7 @@ use super::statements::check_topic_name;
 use super::topic;
 
 /// The table property that names the topic.
-const TOPIC: &str = "pipelines.deadLetterTopic";
+pub(super) const TOPIC: &str = "pipelines.deadLetterTopic";
 
 /// The column with the names of the expectations for which a row is dropped.
 const VIOLATED: &str = "__violated_expectations";
@@ -28,7 +28,12 @@ pub(super) async fn divide(
     edge: &Edge,
     counted: Counted,
 ) -> Result<(Relation, Option<SideOutput>), SparkError> {
-    let Some(topic) = node.dataset.property(TOPIC) else { return Ok((counted.kept(), None)) };
+    let Some(topic) = node.dataset.property(TOPIC) else {
+        if !counted.drops.is_empty() && session.conf().get(TOPIC).is_some() {
+            return Err(SparkError::unsupported(format!("{TOPIC} as a setting; it is a property of a table")));
+        }
+        return Ok((counted.kept(), None));
+    };
     check(topic, node, edge)?;
     if counted.drops.is_empty() {
         return Ok((counted.kept(), None));
@@ -69,7 +74,11 @@ fn letters(dropped: Relation, table: &Name) -> Result<Relation, SparkError> {
         header("message", expression(&format!("array_join({VIOLATED}, ', ')"))?),
         header("table", text(&table.to_string())),
     ];
-    let value = expression(&format!("to_json(struct(* EXCEPT ({VIOLATED})))"))?;
+    // By default JSON has only milliseconds.
+    let time = "yyyy-MM-dd'T'HH:mm:ss.SSSSSS";
+    let formats = ["timestampFormat", &format!("{time}XXX"), "timestampNTZFormat", time].map(text);
+    let row = expression(&format!("struct(* EXCEPT ({VIOLATED}))"))?;
+    let value = Expr::function("to_json", vec![row, Expr::function("map", formats.into())]);
     Ok(projected(dropped, vec![value.alias("value"), Expr::function("array", headers).alias("headers")]))
 }
 

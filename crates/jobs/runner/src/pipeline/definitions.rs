@@ -132,7 +132,7 @@ pub(super) struct Dataset {
 impl Dataset {
     pub fn property(&self, key: &str) -> Option<&String> {
         let Kind::Table { create, .. } = &self.kind else { return None };
-        create.properties.iter().find(|(own, _)| own == key).map(|(_, value)| value)
+        create.properties.iter().find(|(own, _)| own.eq_ignore_ascii_case(key)).map(|(_, value)| value)
     }
 }
 
@@ -146,6 +146,8 @@ pub(super) struct Flow {
     pub query: Relation,
     pub mode: FlowMode,
     pub expectations: Vec<Expectation>,
+    /// Whether an aggregate of a stream without a watermark replaces its table's rows, as on Databricks.
+    pub may_replace: bool,
     pub reads: Reads,
     pub context: Context,
 }
@@ -161,6 +163,7 @@ impl Flow {
             query,
             mode: FlowMode::Plain,
             expectations: Vec::new(),
+            may_replace: false,
             reads,
             context: context.clone(),
         }

@@ -9,10 +9,13 @@ use andiron_values::SparkError;
 use andiron_values::conf::Conf;
 
 use super::definitions::{Context, Dataset, Flow, Kind, Name};
-use super::{live, statements};
+use super::{dead_letters, live, statements};
 
 /// The setting and table property with the trigger of flows.
 const TRIGGER: &str = "pipelines.trigger.interval";
+
+const AUTO_COMPACT: &str = "spark.databricks.delta.autoCompact.enabled";
+const AUTO_COMPACT_PROPERTY: &str = "delta.autoOptimize.autoCompact";
 
 /// A dataset with the flows that write to it. A view has one.
 pub(super) struct Node {
@@ -26,9 +29,9 @@ pub(super) struct Edge {
     pub inputs: Vec<(Name, TableRead)>,
     /// The tables of topics that it reads, also through views, as their names are written.
     pub topics: BTreeSet<String>,
-    /// All that it reads, also through views, and a hash of the definitions of these views.
+    /// All that it reads, also through views, and a hash of the definitions of these views and of its table's columns.
     pub upstream: BTreeSet<Name>,
-    pub views_hash: u64,
+    pub definitions_hash: u64,
     pub trigger: Trigger,
 }
 
@@ -111,8 +114,9 @@ impl Graph {
         streamed.intersection(&used).map(|topic| (*topic).clone()).collect()
     }
 
-    pub fn defines(&self, name: &Name) -> bool {
-        self.nodes.iter().any(|node| node.dataset.name == *name)
+    /// Whether it is a dataset, or a topic of dead letters.
+    pub fn writes(&self, name: &Name) -> bool {
+        self.nodes.iter().any(|node| node.dataset.name == *name || node.sends_letters_to(name))
     }
 }
 
@@ -127,6 +131,11 @@ impl Node {
 
     pub fn has_auto_cdc(&self) -> bool {
         self.edges.iter().any(|edge| edge.flow.auto_cdc().is_some())
+    }
+
+    fn sends_letters_to(&self, name: &Name) -> bool {
+        name.is_topic()
+            && self.dataset.property(dead_letters::TOPIC).is_some_and(|it| it.eq_ignore_ascii_case(&name.table))
     }
 
     fn inputs(&self) -> impl Iterator<Item = &Name> {
@@ -159,6 +168,17 @@ fn check_flows(node: &Node) -> Result<(), SparkError> {
     Err(second.flow.context.error(class, "42000", format!("{name} is {what}, and can have only one flow.")))
 }
 
+/// The folder that a dataset can share with no other. The log of a sink of files has room for one query.
+fn own_folder(kind: &Kind) -> Option<&String> {
+    match kind {
+        Kind::Table { create, .. } => create.location.as_ref(),
+        Kind::Sink { options, .. } => {
+            options.iter().find(|(key, _)| key.eq_ignore_ascii_case("path")).map(|(_, path)| path)
+        }
+        Kind::View(_) | Kind::Topic => None,
+    }
+}
+
 fn check_names(datasets: &[Dataset], flows: &[Flow]) -> Result<(), SparkError> {
     let duplicate = |kind: &str, name: &Name, first: &Context, second: &Context| {
         let message = format!("The name {name} is already defined at {}.", first.place);
@@ -169,11 +189,10 @@ fn check_names(datasets: &[Dataset], flows: &[Flow]) -> Result<(), SparkError> {
         if let Some(first) = datasets[..at].iter().find(|first| first.name == *name) {
             return duplicate("OUTPUT", name, &first.context, context);
         }
-        if let Kind::Table { create, .. } = kind
-            && let Some(location) = &create.location
+        if let Some(location) = own_folder(kind)
             && let Some(first) = locations.insert(location.trim_end_matches('/'), name)
         {
-            let message = format!("The tables {first} and {name} have the same LOCATION.");
+            let message = format!("The datasets {first} and {name} have the same LOCATION or path.");
             return Err(context.error("PIPELINE_DUPLICATE_IDENTIFIERS.OUTPUT", "42710", message));
         }
     }
@@ -191,7 +210,9 @@ fn edge(mut flow: Flow, target: &Dataset, names: &BTreeMap<Name, usize>, conf: &
     let input = |read: TableRead| {
         let view = Name::temporary(&read.name.concat());
         let is_view = read.name.len() == 1 && names.contains_key(&view);
-        Ok((if is_view { view } else { flow.context.qualify(&read.name)? }, read))
+        // A fourth part may name a metadata table of Iceberg.
+        let table = read.name.get(..3).unwrap_or(&read.name);
+        Ok((if is_view { view } else { flow.context.qualify(table)? }, read))
     };
     let inputs: Vec<_> =
         std::mem::take(&mut flow.reads.tables).into_iter().map(input).collect::<Result<_, SparkError>>()?;
@@ -210,16 +231,28 @@ fn edge(mut flow: Flow, target: &Dataset, names: &BTreeMap<Name, usize>, conf: &
             return Err(SparkError::illegal_argument(message));
         }
     };
+    // As in a mirror, since each batch of upserts looks into all files.
+    if flow.auto_cdc().is_some() && conf.get(AUTO_COMPACT).is_none() && target.property(AUTO_COMPACT_PROPERTY).is_none()
+    {
+        flow.context.settings.entry(AUTO_COMPACT.to_owned()).or_insert_with(|| true.to_string());
+    }
     flow.expectations.extend_from_slice(&target.expectations);
     let upstream = inputs.iter().map(|(name, _)| name.clone()).collect();
-    Ok(Edge { topics: topics.collect(), upstream, views_hash: 0, flow, inputs, trigger })
+    Ok(Edge { topics: topics.collect(), upstream, definitions_hash: 0, flow, inputs, trigger })
+}
+
+/// A reader of dead letters comes after their table, unless that table depends on it.
+fn next_node(rest: &[Node], unsorted: &BTreeSet<Name>) -> Option<usize> {
+    let is_ready = |node: &Node| node.inputs().all(|name| !unsorted.contains(name));
+    let awaits_letters = |node: &Node| node.inputs().any(|name| rest.iter().any(|other| other.sends_letters_to(name)));
+    rest.iter().position(|node| is_ready(node) && !awaits_letters(node)).or_else(|| rest.iter().position(is_ready))
 }
 
 /// Keeps the order of the file where the dependencies allow it.
 fn sorted(mut rest: Vec<Node>) -> Result<Vec<Node>, SparkError> {
     let mut unsorted = BTreeSet::from_iter(rest.iter().map(|node| node.dataset.name.clone()));
     let mut sorted = Vec::new();
-    while let Some(at) = rest.iter().position(|node| node.inputs().all(|name| !unsorted.contains(name))) {
+    while let Some(at) = next_node(&rest, &unsorted) {
         unsorted.remove(&rest[at].dataset.name);
         sorted.push(rest.remove(at));
     }
@@ -252,7 +285,8 @@ fn check_inputs(nodes: &mut [Node]) -> Result<(), SparkError> {
                 if let Some(view) = view {
                     edge.topics.extend(view.topics.iter().cloned());
                     edge.upstream.extend(view.upstream.iter().cloned());
-                    (view.views_hash, view.flow.query.semantic_hash(), &view.flow.context.settings).hash(&mut hasher);
+                    (view.definitions_hash, view.flow.query.semantic_hash(), &view.flow.context.settings)
+                        .hash(&mut hasher);
                 }
                 check_read(name, read, view.map(|view| view.flow.reads.has_stream))
                     .map_err(|error| flow.context.locate(error))?;
@@ -261,7 +295,10 @@ fn check_inputs(nodes: &mut [Node]) -> Result<(), SparkError> {
                     return Err(flow.context.error("INVALID_TEMP_OBJ_REFERENCE", "42K0F", message));
                 }
             }
-            edge.views_hash = hasher.finish();
+            if let Kind::Table { create, .. } = &dataset.kind {
+                create.schema.as_ref().map(andiron_plan::types::to_ddl).hash(&mut hasher);
+            }
+            edge.definitions_hash = hasher.finish();
             check_query_type(dataset, flow)?;
             if is_view {
                 views.insert(dataset.name.clone(), edge);

@@ -8,16 +8,13 @@ use andiron_connector_api::connector::Capability;
 use andiron_connector_api::folders::escaped;
 use andiron_delta::Txn;
 use andiron_engine::Session;
-use andiron_plan::spec::{DataType, StructType};
-use andiron_plan::types::{struct_from_text, to_json};
-use andiron_planner::Resolved;
 use andiron_store::{Location, catalog};
 use andiron_values::{Options, SparkError, settings, units};
-use serde_json::{Value, json};
 
 use super::auto_cdc::Shape;
 use super::definitions::{Flow, Kind};
 use super::graph::Node;
+use super::record::FlowRecord;
 use super::table::Table;
 use super::topic;
 use crate::rewind::{is_of_job, is_refreshed};
@@ -32,47 +29,6 @@ const ALLOWS_ROWS: &str = "pipelines.allowExistingRows";
 /// The setting that holds the `storage` of a project during its run, and the folder of checkpoints within that.
 pub(super) const STORAGE: &str = "pipelines.storage";
 const IN_STORAGE: &str = "_checkpoints";
-
-/// Stands in the place of the streams of a materialized view.
-pub(super) const MATERIALIZED: &str = "the inputs of a materialized view";
-
-/// The content of a flow's file.
-#[derive(Default, PartialEq)]
-pub(super) struct FlowRecord {
-    /// Its streams, in the order of their offsets in the checkpoint.
-    pub sources: Vec<String>,
-    /// What samples have shown of the topics that it reads.
-    pub topics: BTreeMap<String, StructType>,
-    pub auto_cdc: Option<Shape>,
-}
-
-impl FlowRecord {
-    fn encode(&self) -> Vec<u8> {
-        let types = |(topic, types): (&String, &StructType)| (topic.clone(), to_json(&DataType::Struct(types.clone())));
-        let topics = BTreeMap::from_iter(self.topics.iter().map(types));
-        json!({"sources": self.sources, "topics": topics, "autoCdc": self.auto_cdc}).to_string().into()
-    }
-
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let json: Value = serde_json::from_slice(bytes).ok()?;
-        let sources = json["sources"].as_array()?.iter().map(|source| source.as_str().map(str::to_owned));
-        let types = |(topic, types): (&String, &Value)| Some((topic.clone(), struct_from_text(types.as_str()?).ok()?));
-        let topics = json["topics"].as_object()?.iter().map(types).collect::<Option<_>>()?;
-        let auto_cdc = serde_json::from_value(json["autoCdc"].clone()).ok()?;
-        Some(Self { sources: sources.collect::<Option<_>>()?, topics, auto_cdc })
-    }
-}
-
-/// Names the streams of a query. Of a path only the last part counts, so that folders can move.
-pub(super) fn sources(rows: &Resolved) -> Vec<String> {
-    let names = rows.streaming_sources().into_iter().map(|source| {
-        let read = &source.read;
-        let paths = source.read.all_paths();
-        let folder = paths.first().and_then(|path| path.trim_end_matches('/').rsplit('/').next());
-        format!("{}.{}", read.format.to_lowercase(), read.options.get("subscribe").or(folder).unwrap_or_default())
-    });
-    names.collect()
-}
 
 fn file_name(name: &str) -> String {
     escaped(name).replace('.', "%2E")
@@ -95,13 +51,51 @@ fn below(root: &Location, job: &str, node: &Node) -> Location {
     root.join(file_name(job)).join(escaped(&node.dataset.name.parts().join(".")))
 }
 
+/// None if there is no such checkpoint.
+async fn query_id(checkpoint: &CheckpointStore) -> Result<Option<String>, SparkError> {
+    if !catalog::is_file(&checkpoint.root().join("metadata")).await? {
+        return Ok(None);
+    }
+    Ok(Some(checkpoint.metadata().await?.id))
+}
+
 /// Whether the table is known to have a batch of the checkpoint's query.
 async fn has_written(session: &Session, table: &Table<'_>, checkpoint: &CheckpointStore) -> Result<bool, SparkError> {
-    if !table.is_delta() || !catalog::is_file(&checkpoint.root().join("metadata")).await? {
-        return Ok(false);
-    }
-    let first = Txn { app_id: checkpoint.metadata().await?.id, version: 0 };
+    let Some(app_id) = query_id(checkpoint).await?.filter(|_| table.is_delta()) else { return Ok(false) };
+    let first = Txn { app_id, version: 0 };
     andiron_delta::has_txn(session.for_connectors(), &table.location, &first).await
+}
+
+/// The present value of [`FlowRecord::pairing`].
+async fn pairing(
+    session: &Session,
+    table: &Table<'_>,
+    checkpoint: &CheckpointStore,
+) -> Result<Option<String>, SparkError> {
+    if table.is_delta() { query_id(checkpoint).await } else { table.id(session).await }
+}
+
+/// Whether the table was dropped or has started over since the checkpoint's batches. `record` is that of its flow.
+async fn is_older(
+    session: &Session,
+    checkpoint: &CheckpointStore,
+    table: &Table<'_>,
+    record: Option<&FlowRecord>,
+) -> Result<bool, SparkError> {
+    Ok(match record {
+        None => !has_written(session, table, checkpoint).await?,
+        Some(FlowRecord { pairing: None, .. }) => !table.is_delta() && !table.exists(),
+        Some(record) => record.pairing != pairing(session, table, checkpoint).await?,
+    })
+}
+
+/// Fails if another session runs a flow, as that of a job or of a killed client may.
+async fn check_inactive(session: &Session, checkpoint: &CheckpointStore) -> Result<(), SparkError> {
+    let Some(id) = query_id(checkpoint).await?.filter(|id| session.queries().get(id).is_none()) else { return Ok(()) };
+    let Some(query) = session.engine().active_query(&id) else { return Ok(()) };
+    let name = query.name().unwrap_or_default();
+    let message = format!("The flow {name} is still running. Stop its job, or use `andiron queries stop {id}`.");
+    Err(SparkError::analysis("CONCURRENT_QUERY", "0A000", message))
 }
 
 /// A sink of files skips each batch whose number its folder has, whichever query has written that.
@@ -142,7 +136,8 @@ pub(super) struct Admitted {
     name: String,
     pub checkpoint: CheckpointStore,
     record: FlowRecord,
-    /// The checkpoint has only the initial offsets of other streams, or a first batch of them that has written nothing.
+    /// The checkpoint has only the initial offsets of other streams, or a first batch of them that has written nothing. Or it
+    /// is that of a materialized view that was dropped.
     is_outdated: bool,
     /// Whether its target must give way to an empty one.
     pub starts_over: bool,
@@ -176,7 +171,11 @@ impl History {
         // After a full refresh, a new sample gives the types of a flow's topics.
         let checkpoints = configured_folder(session, job, node)?.unwrap_or_else(|| folder.clone());
         for (flow, record) in &mut records {
-            if !record.topics.is_empty() && is_refreshed(&CheckpointStore::new(checkpoints.join(flow))).await? {
+            let checkpoint = CheckpointStore::new(checkpoints.join(flow));
+            if session.job().is_none() {
+                check_inactive(session, &checkpoint).await?;
+            }
+            if !record.topics.is_empty() && is_refreshed(&checkpoint).await? {
                 record.topics.clear();
             }
         }
@@ -190,7 +189,9 @@ impl History {
                 if is_of_job(checkpoint).await? {
                     let what =
                         format!("a full refresh of {}, which a job has written, outside that job", node.dataset.name);
-                    return Err(SparkError::unsupported(what).with_note("Use `andiron jobs rewind --full-refresh`."));
+                    return Err(SparkError::unsupported(what).with_note(
+                        "Use `andiron jobs rewind --full-refresh`, or without the job first run it as it is.",
+                    ));
                 }
             }
         }
@@ -218,9 +219,8 @@ impl History {
         for edge in &node.edges {
             let checkpoint = CheckpointStore::new(self.checkpoints.join(file_name(&edge.flow.name.table)));
             if let Some(run) = session.job()
-                && catalog::is_file(&checkpoint.root().join("metadata")).await?
+                && let Some(id) = query_id(&checkpoint).await?
             {
-                let id = checkpoint.metadata().await?.id;
                 run.claim(&checkpoint.root().plain(), &id);
                 recorded += usize::from(self.record_of(&edge.flow).is_some());
             }
@@ -267,11 +267,14 @@ impl History {
         };
         let earlier = earlier.auto_cdc.as_ref();
         if earlier == new {
-            return Ok(false);
+            // A job's full refresh leaves the deletes that only a former flow has stored.
+            let had_other_flow = new.is_some() && table.is_delta() && self.records.len() > 1;
+            return Ok(had_other_flow && is_refreshed(checkpoint).await? && !table.has_rows(session).await?);
         }
         let is_at_start = checkpoint.committed_batches().await?.is_empty() || is_refreshed(checkpoint).await?;
         if is_at_start && !table.has_rows(session).await? {
-            return Ok(table.is_delta() || Shape::drift(earlier, new).is_some());
+            let is_retyped = earlier.zip(new).is_some_and(|(earlier, new)| new.has_other_types(earlier));
+            return Ok(table.is_delta() || is_retyped || Shape::drift(earlier, new).is_some());
         }
         let Some((class, what)) = Shape::drift(earlier, new) else { return Ok(false) };
         let message = format!("The table {} was written with {what}. It needs a full refresh first.", flow.target);
@@ -289,7 +292,8 @@ impl History {
         let earlier = self.record_of(flow);
         let path = checkpoint.root().plain();
         let refused = |message: String| Err(SparkError::analysis("PIPELINE_CHECKPOINT_MISMATCH", "55000", message));
-        let is_changed = earlier.is_some_and(|earlier| earlier.sources != record.sources);
+        let is_changed =
+            earlier.is_some_and(|it| it.sources != record.sources && !(it.runs_once() && record.runs_once()));
 
         if checkpoint.offset_log().await?.is_some() {
             if is_changed
@@ -309,9 +313,12 @@ impl History {
                 ));
             }
             if let Some(table) = table
-                && (earlier.is_none() || !table.is_delta() && !table.exists())
-                && !has_written(session, table, checkpoint).await?
+                && is_older(session, checkpoint, table, earlier).await?
             {
+                // The checkpoint of one in Delta is in its folder, so no other writer has made that table.
+                if node.is_materialized() && (table.is_delta() || !table.has_rows(session).await?) {
+                    return Ok(true);
+                }
                 let target = &flow.target;
                 return refused(format!(
                     "The checkpoint {path} is older than the table {target}. Delete it to fill the table again."
@@ -351,7 +358,7 @@ impl History {
         record: &FlowRecord,
     ) -> Result<Option<String>, SparkError> {
         if self.record_of(flow).is_some() {
-            let exists = catalog::is_file(&checkpoint.root().join("metadata")).await?;
+            let exists = query_id(checkpoint).await?.is_some();
             return Ok((!exists).then(|| format!("its checkpoint {} is gone", checkpoint.root().plain())));
         }
         if matches!(node.dataset.kind, Kind::Topic) && topic::may_have_written(session, job, flow).await? {
@@ -360,8 +367,13 @@ impl History {
         if self.records.is_empty() {
             return Ok(is_table.then(|| "no flow is known to have written them".to_owned()));
         }
-        if node.is_materialized() || self.records.values().all(|earlier| earlier.sources == [MATERIALIZED]) {
-            return Ok(Some("a streaming table and a materialized view cannot become each other".to_owned()));
+        if self.records.values().any(|earlier| earlier.replaces_rows() != record.replaces_rows()) {
+            return Ok(Some(
+                "a table that is appended to and one that is replaced cannot become each other".to_owned(),
+            ));
+        }
+        if record.replaces_rows() {
+            return Ok(None);
         }
         let is_current = |other: &str| node.edges.iter().any(|edge| file_name(&edge.flow.name.table) == other);
         let mut former = self.records.iter().filter(|(other, _)| !is_current(other));
@@ -372,13 +384,21 @@ impl History {
     }
 
     /// Creates the checkpoint before the file, so that a file without its checkpoint means a loss.
-    pub async fn record(&self, flow: &Admitted) -> Result<(), SparkError> {
-        for part in ["offsets", "sources", "state"].map(|name| flow.checkpoint.root().join(name)) {
+    pub async fn record(
+        &self,
+        session: &Session,
+        table: Option<&Table<'_>>,
+        mut flow: Admitted,
+    ) -> Result<(), SparkError> {
+        for part in ["commits", "offsets", "sources", "state"].map(|name| flow.checkpoint.root().join(name)) {
             if flow.is_outdated && catalog::is_directory(&part).await? {
                 catalog::remove_directory(&part).await?;
             }
         }
         flow.checkpoint.metadata().await?;
+        if let Some(table) = table {
+            flow.record.pairing = pairing(session, table, &flow.checkpoint).await?;
+        }
         if self.records.get(&flow.name) == Some(&flow.record) {
             return Ok(());
         }

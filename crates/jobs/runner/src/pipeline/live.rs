@@ -27,6 +27,11 @@ pub(super) fn resolve(datasets: &[Dataset], flows: &mut [Flow]) -> Result<BTreeS
                 return Err(flow.context.locate(SparkError::unsupported(what)));
             }
             read.name.remove(0);
+            let meanings = [Name::temporary(&read.name.concat()), flow.context.qualify(&read.name)?];
+            if datasets.iter().all(|dataset| !meanings.contains(&dataset.name)) {
+                let what = format!("`LIVE.` before {}, which is in another database", read.name.concat());
+                return Err(flow.context.locate(SparkError::unsupported(what)));
+            }
         }
     }
     Ok(names)

@@ -85,7 +85,7 @@ impl Reader {
         self.context.place.clone_from(place);
         match element {
             PipelineElement::Sql { file, text } => self.add_file(file, text),
-            PipelineElement::Table { table, .. } => self.add_table(PipelineTable::clone(table), Reads::default()),
+            PipelineElement::Table { table, .. } => self.add_python_table(PipelineTable::clone(table)),
             PipelineElement::View { name, .. } => {
                 self.views_without_query.insert(name.clone());
                 Ok(())
@@ -114,7 +114,7 @@ impl Reader {
         let reads = Reads::from(reads);
         match statement {
             PipelineStatement::Table(table) => self.add_table(*table, reads),
-            PipelineStatement::Flow(create) => self.add_flow(*create, reads, Vec::new()),
+            PipelineStatement::Flow(create) => self.add_flow(*create, reads).map(drop),
             PipelineStatement::View(create, expectations) => self.add_view(create, reads, &expectations),
             PipelineStatement::Other(Statement::CreateView(create)) => self.add_view(create, reads, &[]),
             PipelineStatement::Other(Statement::Set { key: Some(key), value: Some(value) }) => self.set(key, value),
@@ -188,14 +188,16 @@ impl Reader {
         if let Some(catalog) = &name.catalog {
             return Err(SparkError::unsupported(format!("a view in the catalog {catalog}")));
         }
-        (create.name, create.replace, create.if_not_exists) = (name.parts(), true, false);
+        create.name = name.parts();
+        create.replace = true;
+        create.if_not_exists = false;
         create.view.query = Counted::new(create.view.query.clone(), &name, expectations, None)?.kept();
         self.flows.push(Flow::of(&name, &self.context, create.view.query.clone(), reads));
         self.add_dataset(name, Kind::View(create), Vec::new());
         Ok(())
     }
 
-    fn add_flow(&mut self, create: CreateFlow, reads: Reads, expectations: Vec<Expectation>) -> Result<(), SparkError> {
+    fn add_flow(&mut self, create: CreateFlow, reads: Reads) -> Result<&mut Flow, SparkError> {
         let CreateFlow { name, target: written, options, query, mode } = create;
         if name != written && !matches!(&name[..], [only] if !only.is_empty()) {
             let message = format!("The name of a flow has one part, unlike `{}`.", name.join("."));
@@ -203,7 +205,6 @@ impl Reader {
         }
         let name = self.context.qualify(&name)?;
         let target = self.context.qualify(&written)?;
-        let context = self.context.clone();
         if let Some((key, _)) = options.iter().find(|(key, _)| !target.is_topic() || !key.starts_with("kafka.")) {
             return Err(SparkError::unsupported(format!("the option `{key}` for the target of a flow")));
         }
@@ -214,8 +215,13 @@ impl Reader {
                 self.add_dataset(target.clone(), Kind::Topic, Vec::new());
             }
         }
-        self.flows.push(Flow { name, target, written_target, options, query, mode, expectations, reads, context });
-        Ok(())
+        Ok(self.flows.push_mut(Flow {
+            target,
+            written_target,
+            options,
+            mode,
+            ..Flow::of(&name, &self.context, query, reads)
+        }))
     }
 }
 

@@ -1,6 +1,7 @@
 //! A streaming table or materialized view: which columns its flows give it, and how it is created or brought up to its
 //! statement.
 
+mod declaration;
 mod in_catalog;
 
 use andiron_catalog::{PlannedTable, catalogs, plugins, tables, views};
@@ -14,7 +15,7 @@ use andiron_plan::spec::{
 };
 use andiron_plan::types::{catalog_string, simple_string, to_ddl};
 use andiron_store::{Location, catalog};
-use andiron_tables::auto_cdc::{self, END_AT, METADATA, START_AT};
+use andiron_tables::auto_cdc;
 use andiron_tables::mirror::DELETED_KEYS;
 use andiron_tables::schema_merge::{Leaves, SchemaMerge};
 use andiron_tables::widening::{Growth, grown_fields};
@@ -131,14 +132,7 @@ impl<'a> Table<'a> {
         let mut of_flow = nullable_schema(&of_flow.without_udts());
         of_flow.fields.iter_mut().for_each(|field| field.metadata.retain(|key, _| key == "comment"));
         let Some(mut needed) = needed.or_else(|| self.create.schema.clone()) else { return Ok(of_flow) };
-        // The columns that AUTO CDC adds need no declaration.
-        for added in of_flow.fields.iter().filter(|field| [START_AT, END_AT, METADATA].contains(&field.name.as_str())) {
-            if of_flow.field(METADATA).is_some()
-                && needed.fields.iter().all(|it| !it.name.eq_ignore_ascii_case(&added.name))
-            {
-                needed.fields.push(added.clone());
-            }
-        }
+        declaration::add_columns_of_auto_cdc(&mut needed, &of_flow)?;
         let table = self.create.name.join(".");
         let undeclared =
             |message| SparkError::analysis("USER_SPECIFIED_AND_INFERRED_SCHEMA_NOT_COMPATIBLE", "42000", message);
@@ -175,7 +169,7 @@ impl<'a> Table<'a> {
         let class = planned.as_ref().err().and_then(SparkError::class);
         if replace == Replace::IfEmpty
             && self.is_delta()
-            && matches!(class, Some(OTHER_TYPE | OTHER_LAYOUT))
+            && matches!(class, Some(OTHER_TYPE | OTHER_LAYOUT | declaration::OTHER_DECLARATION))
             && !self.has_rows(session).await?
         {
             return self.plan_from(session, None, needed).await;
@@ -233,11 +227,13 @@ impl<'a> Table<'a> {
             return Err(SparkError::analysis(OTHER_LAYOUT, "42000", message));
         }
         let properties = self.new_properties(&details);
-        if self.is_materialized && names_and_types(existing) != names_and_types(&needed) {
-            return Ok(Change { columns: needed, properties, overwrites_schema: true, ..Change::default() });
+        let overwrites_schema = self.is_materialized && names_and_types(existing) != names_and_types(&needed);
+        self.check_declaration(existing, overwrites_schema)?;
+        if overwrites_schema {
+            return Ok(Change { columns: needed, properties, overwrites_schema, ..Change::default() });
         }
         let advice = "A column of a streaming table keeps its type. Add a CAST, or give the column another name.";
-        andiron_delta::prepare(session.for_connectors(), &needed, &write)
+        andiron_delta::prepare(session.for_connectors(), &without_identities(&needed), &write)
             .await
             .map_err(|error| if error.class() == Some(OTHER_TYPE) { error.with_note(advice) } else { error })?;
         let columns = grown_fields(existing, &nullable_schema(&needed), Growth::Fields);
@@ -265,13 +261,12 @@ impl<'a> Table<'a> {
     }
 
     /// Fits the query of a flow to the table.
-    pub fn fit(&self, start: &mut WriteStreamStart, of_flow: &StructType, change: &Change) {
+    pub fn fit(&self, start: &mut WriteStreamStart, of_flow: &StructType, change: &Change) -> Result<(), SparkError> {
         start.format = self.provider.to_owned();
-        if start.option(auto_cdc::OPTION).is_some() {
-            return;
-        }
         let query = start.input.clone();
-        start.input = if !self.is_delta() || change.overwrites_schema && self.has_columns() {
+        start.input = if start.option(auto_cdc::OPTION).is_some() {
+            self.as_stored(query, of_flow, &change.columns)?
+        } else if !self.is_delta() || change.overwrites_schema && self.has_columns() {
             let schema = DataType::Struct(nullable_schema(&andiron_values::lengths::stored(&change.columns)));
             RelationNode::ToSchema { input: Box::new(query), schema }.into()
         } else {
@@ -281,6 +276,7 @@ impl<'a> Table<'a> {
             start.options.push(("overwriteSchema".to_owned(), "true".to_owned()));
             start.partitioning_columns.clone_from(&self.create.partitioning);
         }
+        Ok(())
     }
 
     /// Gives the rows of a flow the partition columns that they lack, which Delta would not fill with nulls.
@@ -295,7 +291,7 @@ impl<'a> Table<'a> {
             NamedExpr { name: field.name.clone(), expr, metadata: None }
         };
         let columns = Vec::from_iter(change.columns.fields.iter().filter(is_missing).map(null));
-        if columns.is_empty() { query } else { RelationNode::WithColumns { input: Box::new(query), columns }.into() }
+        with_columns(query, columns)
     }
 
     /// Each step is atomic, and the next start does those that are missing.
@@ -338,7 +334,7 @@ impl<'a> Table<'a> {
             let no_rows = Write {
                 input: RelationNode::LocalRelation(LocalRelation {
                     data: None,
-                    schema: Some(andiron_values::lengths::stored(&columns)),
+                    schema: Some(andiron_values::lengths::stored(&without_identities(&columns))),
                 })
                 .into(),
                 source: Some(provider),
@@ -366,6 +362,15 @@ impl<'a> Table<'a> {
 
 pub(super) async fn run(session: &Session, statement: Statement) -> Result<(), SparkError> {
     session.command(&Command::Sql(Box::new(statement))).await.map(drop)
+}
+
+fn with_columns(query: Relation, columns: Vec<NamedExpr>) -> Relation {
+    if columns.is_empty() { query } else { RelationNode::WithColumns { input: Box::new(query), columns }.into() }
+}
+
+/// The columns that a write may have.
+fn without_identities(columns: &StructType) -> StructType {
+    StructType::new(columns.fields.iter().filter(|field| !field.is_identity()).cloned())
 }
 
 fn names_and_types(columns: &StructType) -> String {

@@ -39,7 +39,10 @@ async fn check_allowed(session: &Session, histories: &[History<'_>]) -> Result<(
     for Table { format, found, path, .. } in Tables::find(session, histories).await?.all {
         let Some(format) = found.and(session.connectors().table_format(&format)) else { continue };
         let properties = format.details(&path, session.conf()).await?.properties;
-        if properties.iter().any(|(key, value)| key == RESET_ALLOWED && units::flag(value) == Some(false)) {
+        if properties
+            .iter()
+            .any(|(key, value)| key.eq_ignore_ascii_case(RESET_ALLOWED) && units::flag(value) != Some(true))
+        {
             return Err(obstacle(format!(
                 "the table {path} has {RESET_ALLOWED} = false; name other tables with --table"
             )));

@@ -24,14 +24,20 @@ pub(super) struct StaticTable {
 
 impl StaticTable {
     pub fn all_of(session: &Session, rows: &Resolved) -> Result<BTreeSet<Self>, SparkError> {
-        Ok(static_reads(rows)?.into_iter().filter(|read| !read.is_fixed).map(|read| Self::new(session, read)).collect())
+        let of_once = andiron_engine::query::reads_of_once(rows);
+        Ok(static_reads(rows)?
+            .iter()
+            .chain(&*of_once)
+            .filter(|read| !read.is_fixed)
+            .map(|read| Self::new(session, read))
+            .collect())
     }
 
-    fn new(session: &Session, read: StaticRead) -> Self {
+    fn new(session: &Session, read: &StaticRead) -> Self {
         let has_catalogs = session.connectors().table_format(read.format).is_some_and(|it| it.catalogs().is_some());
-        let path = read.paths.into_iter().find(|path| !path.is_empty()).map(|path| {
+        let path = read.paths.iter().find(|path| !path.is_empty()).map(|path| {
             let is_name = has_catalogs && !path.contains('/');
-            if is_name { path } else { Location::for_node(&path, session.conf()) }
+            if is_name { path.clone() } else { Location::for_node(path, session.conf()) }
         });
         Self { format: read.format.to_owned(), path }
     }

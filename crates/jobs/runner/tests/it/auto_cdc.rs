@@ -136,3 +136,129 @@ async fn the_second_table_is_compacted_and_can_still_go_back() {
     job.run_pipeline(&text).await.unwrap();
     assert_eq!(rows(&job, "t").await, ["1 a 1 3", "1 a 5 NULL", "1 b 3 5"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rows_of_the_target_prevail_over_its_stored_events() {
+    for table in ["t", "iceberg.lake.t"] {
+        let job = job_with("(1, 2, 'a'), (1, 3, 'a'), (1, 6, 'a'), (1, 7, 'b'), (1, 8, 'c')").await;
+        let text = flow(table, TYPE_2).replace("BY lsn", "BY double(lsn)");
+        job.run_pipeline(&text).await.unwrap();
+        job.sql(&format!("UPDATE {table} SET name = 'x' WHERE name = 'a'")).await;
+        job.sql(&format!("DELETE FROM {table} WHERE name = 'b'")).await;
+        insert(&job, "(1, 4, 'late'), (2, 1, 'new')").await;
+        job.run_pipeline(&text).await.unwrap();
+        assert_eq!(
+            rows(&job, table).await,
+            ["1 c 8.0 NULL", "1 late 4.0 6.0", "1 x 2.0 4.0", "1 x 6.0 7.0", "2 new 1.0 NULL"]
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_events_of_a_failed_batch_make_no_row() {
+    let job = job_with("(1, 1, 'a')").await;
+    job.run_pipeline(&flow("t (id INT, name VARCHAR(2))", TYPE_2)).await.unwrap();
+    insert(&job, "(1, 2, 'b'), (1, 3, 'too long')").await;
+    job.run_pipeline(&flow("t (id INT, name VARCHAR(2))", TYPE_2)).await.unwrap_err();
+    let corrected = "t (id INT, name VARCHAR(2), CONSTRAINT short EXPECT (length(name) < 3) ON VIOLATION DROP ROW)";
+    job.run_pipeline(&flow(corrected, TYPE_2)).await.unwrap();
+    assert_eq!(rows(&job, "t").await, ["1 a 1 2", "1 b 2 NULL"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_column_can_grow_and_go_while_earlier_rows_keep_it() {
+    for (table, clauses) in [("t", "TBLPROPERTIES (delta.enableTypeWidening = true)"), ("iceberg.lake.t", "")] {
+        let job = job_with("(1, 2, 'a')").await;
+        let narrow = flow(&format!("{table} {clauses}"), TYPE_2);
+        let wide = |fields: &str| {
+            narrow.replace("STREAM events", &format!("(SELECT *, struct({fields}) AS s FROM STREAM events)"))
+        };
+        job.run_pipeline(&wide("lsn AS n")).await.unwrap();
+        job.sql(&format!("ALTER TABLE {table} ALTER COLUMN s.n TYPE BIGINT")).await;
+        insert(&job, "(1, 4, 'a')").await;
+        job.run_pipeline(&wide("bigint(lsn) AS n, 0 AS m")).await.unwrap();
+        insert(&job, "(1, 1, 'a')").await;
+        job.run_pipeline(&narrow).await.unwrap();
+        assert_eq!(rows(&job, table).await, ["1 a NULL 1 2", "1 a {n: 2, m: NULL} 2 4", "1 a {n: 4, m: 0} 4 NULL"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_is_compared_as_its_table_stores_it() {
+    let job = job_with("(1, 1, 'a')").await;
+    let by_name = |table: &str| flow(table, "").replace("KEYS (id)", "KEYS (name)");
+    let text = by_name("t (id INT, name CHAR(2), number BIGINT GENERATED ALWAYS AS IDENTITY)");
+    job.run_pipeline(&text).await.unwrap();
+    insert(&job, "(2, 2, 'a')").await;
+    job.run_pipeline(&text).await.unwrap();
+    assert_eq!(rows(&job, "t").await, ["2 a  1"]);
+
+    job.sql("CREATE TABLE v (id INT, name VARCHAR(1)) USING delta").await;
+    insert(&job, "(3, 3, 'a  ')").await;
+    job.run_pipeline(&by_name("v")).await.unwrap();
+    assert_eq!(rows(&job, "v").await, ["3 a"]);
+
+    insert(&job, "(3, 3, '')").await;
+    let error = job.run_pipeline(&by_name("u PARTITIONED BY (name)")).await.unwrap_err();
+    assert!(error.to_string().contains("NULL_KEY"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_refresh_forgets_the_deletes_of_a_former_flow() {
+    let former = job_with("(1, 9, NULL)").await;
+    former.run_pipeline(&flow("t", "")).await.unwrap();
+    let job = former.sibling("next");
+    job.sql("CREATE TABLE others USING delta AS SELECT 1 AS id, 1 AS lsn, 'a' AS name").await;
+    let text = flow("t; CREATE", "").replace("AUTO CDC FROM STREAM events", "g AS AUTO CDC INTO t FROM STREAM others");
+    job.run_pipeline(&text).await.unwrap();
+    rewind_all(&[&job], 0, &full_refresh(&[])).await.unwrap();
+    job.run_pipeline(&text).await.unwrap();
+    assert_eq!(rows(&job, "t").await, ["1 a"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_row_that_moves_keeps_what_another_writer_has_given_it() {
+    let job = job_with("(1, 5, 'a')").await;
+    let text = flow("t (id INT, name STRING, note STRING)", TYPE_2);
+    job.run_pipeline(&text).await.unwrap();
+    job.sql("UPDATE t SET note = 'kept'").await;
+    job.sql("INSERT INTO t VALUES (2, 'b', 'loaded', 1, NULL, NULL)").await;
+    insert(&job, "(1, 2, 'a'), (2, 3, 'b'), (2, 4, 'c')").await;
+    job.run_pipeline(&text).await.unwrap();
+    assert_eq!(rows(&job, "t").await, ["1 a kept 2 NULL", "2 b loaded 1 4", "2 c NULL 4 NULL"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_can_have_a_constant_array_of_structs() {
+    let job = job_with("(1, 1, 'a')").await;
+    let text = flow("t", "").replace("STREAM events", "(SELECT *, array(struct(2 AS k)) AS c FROM STREAM events)");
+    job.run_pipeline(&text).await.unwrap();
+    assert_eq!(rows(&job, "t").await, ["1 a [{k: 2}]"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_update_between_the_read_and_the_merge_of_a_batch_stays() {
+    let job = job_with("(1, 1, 'a')").await;
+    job.run_pipeline(&flow("t", TYPE_2)).await.unwrap();
+    insert(&job, "(1, 2, 'b')").await;
+
+    // The batch stores its events between the two, and checks the lease before it commits their file.
+    let folder = job.path("warehouse/t/_deleted_keys");
+    let files = async move || {
+        andiron_store::catalog::names(&andiron_store::Location::Local(folder.clone().into())).await.unwrap().len()
+    };
+    let before = files().await;
+    let (sender, mut checks) = tokio::sync::mpsc::unbounded_channel();
+    *job.coordinator.pauses.lock() = Some(sender);
+    let update = async {
+        while let Some(_paused) = checks.recv().await {
+            if files().await > before {
+                job.coordinator.pauses.lock().take();
+                job.sql("UPDATE t SET name = 'x' WHERE name = 'a'").await;
+            }
+        }
+    };
+    let text = flow("t", TYPE_2);
+    tokio::join!(async { job.run_pipeline(&text).await.unwrap() }, update);
+    assert_eq!(rows(&job, "t").await, ["1 b 2 NULL", "1 x 1 2"]);
+}

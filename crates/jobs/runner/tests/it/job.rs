@@ -19,6 +19,7 @@ use andiron_values::settings::ICEBERG_WAREHOUSE;
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
 
 /// The columns of a topic's table, over a table of key, value, partition and time.
 pub const RECORDS: &str = "k, v, CAST(k AS BINARY) AS raw_key, CAST(v AS BINARY) AS raw_value, p AS `partition`, \
@@ -31,11 +32,18 @@ pub struct Coordinator {
     pub announced: Mutex<Vec<String>>,
     /// The number of checks that the lease still passes, if it is to end.
     pub checks_left: Mutex<Option<u32>>,
+    /// Gets a value for each check of the lease, which waits until that is dropped.
+    pub pauses: Mutex<Option<mpsc::UnboundedSender<oneshot::Sender<()>>>>,
 }
 
 impl JobLease for Coordinator {
     fn check(&self) -> Pending<'_, ()> {
         Box::pin(async {
+            let (paused, resumed) = oneshot::channel();
+            let pauses = self.pauses.lock().clone();
+            if pauses.is_some_and(|pauses| pauses.send(paused).is_ok()) {
+                let _ = resumed.await;
+            }
             if let Some(left) = &mut *self.checks_left.lock() {
                 *left = left.checked_sub(1).ok_or_else(|| SparkError::internal("the lease has ended"))?;
             }

@@ -56,6 +56,10 @@ impl Definition {
         parsed.map_err(|error| SparkError::illegal_argument(format!("the option `{OPTION}` is malformed: {error}")))
     }
 
+    fn tracks(&self, column: &str) -> bool {
+        self.tracked.iter().flatten().any(|name| same_name(name, column))
+    }
+
     fn key_list(&self) -> String {
         Vec::from_iter(self.keys.iter().map(|key| quoted(key))).join(", ")
     }
@@ -122,6 +126,10 @@ impl Events {
         Ok(Some(Self { definition, stored, sequence_type, has_deletes: has_deletes == yes, lowest_position }))
     }
 
+    fn has_column(&self, name: &str) -> bool {
+        self.stored.rows.columns.iter().any(|column| same_name(&column.name, name))
+    }
+
     pub(crate) fn keeps_history(&self) -> bool {
         self.definition.tracked.is_some()
     }
@@ -134,8 +142,16 @@ impl Events {
         rows: Option<Resolved>,
         remembered: Option<Resolved>,
     ) -> Result<Outcome, SparkError> {
-        // MERGE's own cast would turn a null struct into a struct of nulls.
         let mut columns = self.stored.rows.schema()?;
+        // A late event moves the values of a row to another, also those that the source does not have.
+        if self.keeps_history() {
+            let is_plain =
+                |held: &&StructField| !held.is_computed() && !held.metadata.contains_key(StructField::DEFAULT);
+            columns
+                .fields
+                .extend(table.fields.iter().filter(|held| !self.has_column(&held.name)).filter(is_plain).cloned());
+        }
+        // MERGE's own cast would turn a null struct into a struct of nulls.
         for column in &mut columns.fields {
             if let Some(held) = table.fields.iter().find(|held| same_name(&held.name, &column.name)) {
                 column.data_type = andiron_values::lengths::as_strings(&held.data_type);
@@ -242,14 +258,25 @@ struct Conditions {
 }
 
 impl Outcome {
-    /// Columns of the table that the source lacks keep their values.
-    fn new(remembered: Option<Resolved>, mut source: Resolved, conditions: &Conditions) -> Result<Self, SparkError> {
+    /// Columns of the table that the events lack keep their values, unless the source has others.
+    fn new(
+        events: &Events,
+        remembered: Option<Resolved>,
+        mut source: Resolved,
+        conditions: &Conditions,
+    ) -> Result<Self, SparkError> {
         let mut assignments = Vec::new();
+        let mut updates = Vec::new();
         for column in &mut source.columns {
             column.qualifiers = vec!["s".to_owned()];
             let name = column.name.as_str();
             if ![SEQUENCE, IS_DELETE].contains(&name) {
-                assignments.push((Expr::attribute(["t", name]), Expr::attribute(["s", name])));
+                let held = Expr::attribute(["t", name]);
+                let new = Expr::attribute(["s", name]);
+                assignments.push((held.clone(), new.clone()));
+                let value =
+                    if events.has_column(name) { new } else { Expr::function("coalesce", vec![new, held.clone()]) };
+                updates.push((held, value));
             }
         }
         let when = |condition: &str, kind| expression(condition).map(|it| MergeAction { condition: Some(it), kind });
@@ -259,7 +286,7 @@ impl Outcome {
             condition: expression(&conditions.on)?,
             matched: vec![
                 when(&conditions.deletes, MergeActionKind::Delete)?,
-                when(&conditions.updates, MergeActionKind::Update(assignments.clone()))?,
+                when(&conditions.updates, MergeActionKind::Update(updates))?,
             ],
             not_matched: vec![when(&format!("NOT s.{IS_DELETE}"), MergeActionKind::Insert(assignments))?],
             not_matched_by_source: Vec::new(),

@@ -47,6 +47,7 @@ pub use crate::syntax::{Dialect, Leniency};
 pub use interval::{day_time_text, delay_ms, interval_format_error, interval_of_type};
 pub use keywords::keywords;
 pub use names::name_parts;
+pub(crate) use pipeline::table_columns;
 pub use pipeline::{StatementText, pipeline_statement, split};
 
 static NO_PARAMETERS: Parameters = Parameters { named: Vec::new(), positional: Vec::new() };

@@ -118,6 +118,12 @@ impl StructField {
         self.metadata.contains_key(Self::IDENTITY_START)
     }
 
+    /// Whether it is a generated or an identity column.
+    #[must_use]
+    pub fn is_computed(&self) -> bool {
+        self.is_identity() || self.metadata.contains_key(Self::GENERATED)
+    }
+
     pub(crate) fn set_identity(&mut self, start: i64, step: i64, allows_explicit_insert: bool) {
         self.metadata.insert(Self::IDENTITY_START.to_owned(), start.into());
         self.metadata.insert(Self::IDENTITY_STEP.to_owned(), step.into());

@@ -104,6 +104,9 @@ async fn execute(session: &Arc<ConnectSession>, operation: &Operation, plan: pla
                 return pipelines::command(runner, session, operation, command.map_err(SparkError::from)?).await;
             }
             let command = connect::command_with(&message, &**session, dialect(session)).map_err(SparkError::from)?;
+            if operation.defines_pipeline {
+                pipelines::check_in_definition(&command)?;
+            }
             let mut sql = sql_input(message);
             // The client sends a query again at each action, when the settings may be others.
             if let Some(text) = sql.as_mut().and_then(sql_text) {

@@ -19,6 +19,7 @@ mod supported;
 pub use crate::query_manager::{EventStream, ListenerBus, QueryFailure, QueryManager, StreamingQuery};
 #[cfg(feature = "tested")]
 pub use crash::run_until_crash;
-pub use recomputed::{Refresh, recomputed};
+pub use recomputed::{Refresh, reads_of_once, recomputed};
 pub use side_output::SideOutput;
-pub use start::{Started, check_appended, start, start_resolved, start_with_side_output};
+pub use start::{Started, check_rows, start, start_resolved, start_with_side_output};
+pub use supported::is_whole_aggregate;

@@ -1,6 +1,8 @@
 //! The definitions of `pyspark.pipelines`. What only Databricks has comes from `andiron.pipelines`, as settings of a flow.
 
-use andiron_plan::spec::{self, CreateFlow, CreateView, Expectation, FlowMode, OnViolation, View, ViewScope};
+use andiron_plan::spec::{
+    self, CreateFlow, CreateView, Expectation, FlowMode, OnViolation, PipelineTable, View, ViewScope,
+};
 use andiron_plan::sql;
 use andiron_values::SparkError;
 
@@ -9,10 +11,10 @@ use crate::pipeline::definitions::{Kind, Name};
 use crate::pipeline::history::STORAGE;
 use crate::pipeline::reads::Reads;
 
-/// A JSON array with the name, the condition and the action of each.
+/// A JSON array with the name, the condition and the action of each. A table without a query has it as a property.
 const EXPECTATIONS: &str = "pipelines.flow.expectations";
 const ONCE: &str = "pipelines.flow.once";
-/// Makes the table of a flow without a stream a materialized view.
+/// Makes the table of a flow without a stream a materialized view, and lets an aggregate of a stream replace its rows.
 const DECIDES_KIND: &str = "pipelines.flow.decidesKind";
 
 impl Reader {
@@ -36,15 +38,22 @@ impl Reader {
         Ok(())
     }
 
+    pub(super) fn add_python_table(&mut self, mut table: PipelineTable) -> Result<(), SparkError> {
+        for (_, json) in table.create.properties.extract_if(.., |(key, _)| key == EXPECTATIONS) {
+            table.expectations.extend(self.expectations(&json)?);
+        }
+        self.add_table(table, Reads::default())
+    }
+
     pub(super) fn add_python_flow(&mut self, mut flow: CreateFlow, settings: &spec::Options) -> Result<(), SparkError> {
         let reads = Reads::of(&flow.query);
         let mut expectations = Vec::new();
-        let mut is_batch_table = false;
+        let mut decides_kind = false;
         for (key, value) in settings {
             match key.as_str() {
                 EXPECTATIONS => expectations = self.expectations(value)?,
                 ONCE if value == "true" && flow.mode == FlowMode::Plain => flow.mode = FlowMode::Once,
-                DECIDES_KIND => is_batch_table = value == "true" && !reads.has_stream,
+                DECIDES_KIND => decides_kind = value == "true",
                 _ => self.set(key.clone(), value.clone())?,
             }
         }
@@ -58,10 +67,17 @@ impl Reader {
         let target = self.context.qualify(&flow.target)?;
         for dataset in self.datasets.iter_mut().filter(|dataset| dataset.name == target) {
             if let Kind::Table { is_materialized, .. } = &mut dataset.kind {
-                *is_materialized |= is_batch_table;
+                *is_materialized |= decides_kind && !reads.has_stream;
+                // Those of a table's own function hold for all its flows.
+                if flow.name == flow.target {
+                    dataset.expectations.append(&mut expectations);
+                }
             }
         }
-        self.add_flow(flow, reads, expectations)
+        let flow = self.add_flow(flow, reads)?;
+        flow.expectations = expectations;
+        flow.may_replace = decides_kind;
+        Ok(())
     }
 
     fn expectations(&self, json: &str) -> Result<Vec<Expectation>, SparkError> {

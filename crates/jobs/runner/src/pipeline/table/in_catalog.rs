@@ -29,7 +29,13 @@ impl<'a> Table<'a> {
         Ok(Self { create, is_materialized, provider, location, has_entry: existing.is_some(), existing })
     }
 
-    /// The table can gain columns, and nothing else.
+    /// Tells it from the earlier tables of its name.
+    pub async fn id(&self, session: &Session) -> Result<Option<String>, SparkError> {
+        let Some(format) = format_of(session, self.provider)?.rewindable() else { return Ok(None) };
+        Ok(format.find(session.for_connectors(), &self.location).await?.map(|table| table.id))
+    }
+
+    /// The table can gain columns and fields of structs, and nothing else.
     pub(super) async fn plan_in_catalog(
         &self,
         session: &Session,
@@ -52,7 +58,7 @@ impl<'a> Table<'a> {
         let merged =
             SchemaMerge { leaf: &leaf, add: &|all, new| all.fields.push(new.clone()) }.fields(existing, &needed);
         let fits = |all: &StructType| {
-            all.fields.starts_with(&existing.fields)
+            added_fields(existing, all, &[]).is_some()
                 && (!self.is_materialized || all.fields.len() == needed.fields.len())
         };
         let Some(columns) = merged.ok().filter(fits) else {
@@ -69,7 +75,14 @@ impl<'a> Table<'a> {
 
     pub(super) async fn store_in_catalog(&self, session: &Session, change: Change) -> Result<(), SparkError> {
         let name = &self.create.name;
+        let create = |mode| {
+            let provider = Some(self.provider.to_owned());
+            let create = CreateTable { schema: Some(change.columns.clone()), provider, mode, ..self.create.clone() };
+            run(session, Statement::CreateTable(Box::new(create)))
+        };
         if change.replaces {
+            // This fails for a wrong definition while the table is still there. Only the DROP makes it forget its batches.
+            create(SaveMode::Overwrite).await?;
             let name = name.clone();
             let statement =
                 Statement::Drop { kind: DropKind::Table, name, if_exists: true, cascade: false, purge: false };
@@ -78,23 +91,32 @@ impl<'a> Table<'a> {
         let Some(existing) = self.existing.as_ref().filter(|_| !change.replaces) else {
             let name = name[..name.len() - 1].to_vec();
             run(session, Statement::CreateDatabase { name, clauses: Vec::new(), if_not_exists: true }).await?;
-            let create = CreateTable {
-                schema: Some(change.columns),
-                provider: Some(self.provider.to_owned()),
-                mode: SaveMode::Ignore,
-                ..self.create.clone()
-            };
-            return run(session, Statement::CreateTable(Box::new(create))).await;
+            return create(SaveMode::Ignore).await;
         };
 
-        let added = change.columns.fields.into_iter().skip(existing.fields.len());
-        let added = Vec::from_iter(added.map(|field| NewColumn { parent: Vec::new(), field, position: None }));
+        let added = added_fields(existing, &change.columns, &[]).unwrap_or_default();
         if !added.is_empty() {
             let operation = TableOperation::Alter(TableChange::AddColumns(added));
             run(session, Statement::OnTable { table: name.clone(), operation }).await?;
         }
         self.set_properties(session, change.properties).await
     }
+}
+
+/// `grown` begins with the fields of `held`. None if it has grown within an array or a map.
+fn added_fields(held: &StructType, grown: &StructType, parent: &[String]) -> Option<Vec<NewColumn>> {
+    let mut added = Vec::new();
+    for (at, field) in grown.fields.iter().enumerate() {
+        match (held.fields.get(at).map(|held| &held.data_type), &field.data_type) {
+            (None, _) => added.push(NewColumn { parent: parent.to_vec(), field: field.clone(), position: None }),
+            (Some(DataType::Struct(held)), DataType::Struct(grown)) => {
+                added.extend(added_fields(held, grown, &[parent, std::slice::from_ref(&field.name)].concat())?);
+            }
+            (Some(held), grown) if held == grown => {}
+            _ => return None,
+        }
+    }
+    Some(added)
 }
 
 fn format_of(session: &Session, provider: &str) -> Result<&'static dyn TableFormat, SparkError> {

@@ -1,16 +1,22 @@
 //! A Delta table as the table of a mirror.
 
+use std::sync::Arc;
+
 use andiron_connector_api::connector::{Batch, ConnectorSession, MicroBatchSink as _, Pending, WriteInput};
 use andiron_plan::spec::{Expr, MergeActionKind, MergeIntoTable, StructType};
 use andiron_planner::Resolved;
+use andiron_planner::read_set::{RecordedScan, TableVersion};
 use andiron_tables::auto_cdc;
 use andiron_tables::mirror::{self, Maintenance, MirrorOptions, MirrorTable};
 use andiron_values::{Exception, SparkError};
+use arrow::datatypes::Schema;
+use parking_lot::Mutex;
 
 use super::widen::widen;
 use super::{DeltaSink, txn_of};
 use crate::compaction::{AutoCompaction, Deferred, RunningMirror};
 use crate::log::Log;
+use crate::reads::version_of;
 use crate::scan::Scan;
 use crate::write::prepare_at;
 use crate::{DeltaWrite, merge, replace, schema, transaction};
@@ -27,6 +33,8 @@ pub(super) struct DeltaMirror {
     /// The number of conflicts of the current batch.
     reruns: u32,
     compaction: Deferred,
+    /// The version whose rows the current attempt has read.
+    scanned: Mutex<Option<TableVersion>>,
 }
 
 /// The columns of a batch, and those of the table after it was fitted to them.
@@ -70,6 +78,7 @@ impl DeltaMirror {
             assumes_columns: false,
             reruns: 0,
             compaction: Deferred::default(),
+            scanned: Mutex::default(),
         })
     }
 
@@ -152,6 +161,12 @@ impl MirrorTable for DeltaMirror {
             let is_folded = mirror::is_captured(batch.rows) || auto_cdc::are_events(batch.rows);
             let own = is_folded.then(|| batch.session.with_own_reads());
             let session = own.as_deref().unwrap_or(batch.session);
+            // Type 2 writes back the rows that it has read, so it conflicts with each change since.
+            if let Some(table) = self.scanned.get_mut().take().filter(|_| auto_cdc::are_events(batch.rows)) {
+                let reads = session.statement().reads();
+                reads.record_resolved(table.clone());
+                reads.record_scan(RecordedScan { table, schema: Arc::new(Schema::empty()), filters: Vec::new() });
+            }
             let txn = Some(txn_of(batch));
             let merged = merge::merge_rows(session, &target, statement, source, txn, Some(&self.compaction));
             let counts = Box::pin(merged).await?;
@@ -161,8 +176,11 @@ impl MirrorTable for DeltaMirror {
 
     fn rows<'a>(&'a self, session: &'a dyn ConnectorSession) -> Pending<'a, Resolved> {
         Box::pin(async move {
-            let rows = scan(session, &self.sink.log).await?;
-            rows.ok_or_else(|| SparkError::illegal_argument(format!("the table {} is gone", self.sink.path)))
+            let table = self.sink.log.open().await?;
+            let table =
+                table.ok_or_else(|| SparkError::illegal_argument(format!("the table {} is gone", self.sink.path)))?;
+            *self.scanned.lock() = Some(version_of(&table));
+            replace::rows(session, &table, None, Scan::default()).await
         })
     }
 
@@ -175,9 +193,17 @@ impl MirrorTable for DeltaMirror {
             // This is a statement of its own, so it is a blind append although the batch has scanned the keys.
             let session = &*session.with_own_reads();
             let write = DeltaWrite { merge_schema: true, ..super::append(&self.deleted_path) };
-            let compacts = self.sink.options.get(auto_cdc::OPTION).is_some();
-            let append = || write_rows(session, &self.deleted_log, keys, &write, compacts);
-            transaction::rerun_after_conflict(session, append).await
+            let is_of_auto_cdc = self.sink.options.get(auto_cdc::OPTION).is_some();
+            let append = || write_rows(session, &self.deleted_log, keys, &write, is_of_auto_cdc);
+            match transaction::rerun_after_conflict(session, append).await {
+                // The events of AUTO CDC have the types of their table, which may have been widened.
+                Err(error) if is_of_auto_cdc && error.class() == Some("DELTA_FAILED_TO_MERGE_FIELDS") => {
+                    Box::pin(widen(&*session.with_own_reads(), &self.deleted_log, &self.deleted_path, &keys.schema()?))
+                        .await?;
+                    transaction::rerun_after_conflict(session, append).await
+                }
+                outcome => outcome,
+            }
         })
     }
 

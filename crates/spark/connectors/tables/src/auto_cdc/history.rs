@@ -3,6 +3,9 @@
 //!
 //! A batch computes again those rows of a key that have not ended before its first event of that key. If all events of such a row
 //! are earlier, the row itself stands for them. So a batch without late events needs no file of the second table.
+//!
+//! The table prevails over the second table, which may have the events of a failed batch, and knows nothing of an UPDATE or a
+//! RESTORE. That adds only what no row shows: the earlier events of a run, and the deletes between rows.
 
 use andiron_connector_api::connector::{Batch, ConnectorSession};
 use andiron_plan::spec::StructType;
@@ -19,6 +22,8 @@ use crate::merge::store_source;
 
 /// The time of the batch that has brought an event.
 const BATCH_MS: &str = "__spark_autocdc_batch_ms";
+/// The sequence of the last event of a row.
+const LAST_AT: &str = "__spark_autocdc_last_at";
 /// Whether all events of a row precede those of the batch.
 const IS_EARLIER: &str = "__spark_autocdc_is_earlier";
 /// Whether an event begins a run, and whether it ends one. A delete is a run of its own.
@@ -38,7 +43,8 @@ pub(super) async fn outcome(
     let columns = rows.schema()?;
     let names = columns.fields.iter().map(|column| column.name.as_str());
     let own = names.filter(|name| !name.starts_with(PREFIX) && ![START_AT, END_AT].contains(name));
-    let values = Vec::from_iter(own.map(quoted)).join(", ");
+    let own = Vec::from_iter(own);
+    let values = Vec::from_iter(own.iter().map(|name| quoted(name))).join(", ");
 
     let text = format!(
         "SELECT {} AS {POSITION}, {values}, {SEQUENCE}, {IS_DELETE}, {}L AS {BATCH_MS} FROM events",
@@ -47,8 +53,10 @@ pub(super) async fn outcome(
     );
     let new = query(session, &[("events", rows)], &text).await?;
 
+    // A row of another writer has no metadata.
+    let last = format!("coalesce(t.{METADATA}.{RECORD_START_AT}, t.{START_AT})");
     let text = format!(
-        "SELECT t.*, t.{METADATA}.{RECORD_START_AT} < e.{SEQUENCE} AS {IS_EARLIER}
+        "SELECT t.*, {last} AS {LAST_AT}, {last} < e.{SEQUENCE} AS {IS_EARLIER}
          FROM t JOIN (SELECT {keys}, min({SEQUENCE}) AS {SEQUENCE} FROM events GROUP BY {keys}) e
          ON {} AND (t.{END_AT} IS NULL OR t.{END_AT} >= e.{SEQUENCE})",
         definition.same_key("t", "e")
@@ -56,16 +64,19 @@ pub(super) async fn outcome(
     let affected = store_source(session, &query(session, &[("t", table), ("events", rows)], &text).await?).await?;
 
     let mut inputs = vec![("events", &new), ("affected", &affected.rows)];
-    let listed = format!("SELECT {values}, {SEQUENCE}, {IS_DELETE}, {SEQUENCE} AS {START_AT}, {BATCH_MS}");
+    // Of the events with one sequence, that with the highest value in the last column counts.
     let mut all = format!(
-        "{listed} FROM events UNION ALL
-         SELECT {values}, {METADATA}.{RECORD_START_AT}, false, {START_AT}, 0L FROM affected WHERE {IS_EARLIER}"
+        "SELECT {values}, {SEQUENCE}, {IS_DELETE}, {SEQUENCE} AS {START_AT}, {highest}L AS {BATCH_MS} FROM events UNION ALL
+         SELECT {values}, {LAST_AT}, false, if({IS_EARLIER}, {START_AT}, {LAST_AT}), {highest}L - 1 FROM affected UNION ALL
+         SELECT {values}, {START_AT}, false, {START_AT}, 0L FROM affected WHERE NOT {IS_EARLIER} UNION ALL
+         SELECT {values}, {END_AT}, true, {END_AT}, 0L FROM affected WHERE {END_AT} IS NOT NULL",
+        highest = i64::MAX,
     );
     let logged;
     if let Some(log) = log {
         logged = needed_events(session, events, &new, &affected.rows, log).await?;
         inputs.push(("logged", &logged));
-        all += &format!(" UNION ALL {listed} FROM logged");
+        all += &format!(" UNION ALL {}", hidden_events(definition, &own, &values));
     }
     let distinct =
         first_of_each(&format!("({all})"), &format!("{keys}, {SEQUENCE}"), &format!("{IS_DELETE}, {BATCH_MS} DESC"));
@@ -81,7 +92,23 @@ pub(super) async fn outcome(
         deletes: format!("s.{IS_DELETE}"),
         updates: format!("NOT s.{IS_DELETE}"),
     };
-    Outcome::new(Some(new), source, &conditions)
+    Outcome::new(events, Some(new), source, &conditions)
+}
+
+/// The query for the logged events that agree with the affected rows, but that these do not show.
+fn hidden_events(definition: &Definition, columns: &[&str], values: &str) -> String {
+    let of_run = |name: &&str| format!("{}.{}", if definition.tracks(name) { "a" } else { "l" }, quoted(name));
+    let of_run = Vec::from_iter(columns.iter().map(of_run)).join(", ");
+    let has_begun = format!("{} AND l.{SEQUENCE} >= a.{START_AT}", definition.same_key("l", "a"));
+    format!(
+        "SELECT {of_run}, {SEQUENCE}, false, {SEQUENCE}, {BATCH_MS}
+         FROM logged l JOIN affected a ON {has_begun} AND l.{SEQUENCE} < {LAST_AT}
+         WHERE NOT {IS_DELETE} AND a.{START_AT} < {LAST_AT}
+         UNION ALL
+         SELECT {values}, {SEQUENCE}, true, {SEQUENCE}, {BATCH_MS}
+         FROM logged l LEFT ANTI JOIN affected a ON {has_begun} AND (a.{END_AT} IS NULL OR l.{SEQUENCE} < a.{END_AT})
+         WHERE {IS_DELETE}"
+    )
 }
 
 /// The logged events of each key from its first new one on, and those of a run that has begun earlier and goes on until there.
@@ -99,7 +126,8 @@ async fn needed_events(
          GROUP BY {keys}"
     );
     let bounds = query(session, &[("events", new), ("affected", affected)], &text).await?;
-    let text = format!("SELECT {} FROM bounds", position(&format!("min({SEQUENCE})"), &events.sequence_type));
+    let position = position(SEQUENCE, &events.sequence_type);
+    let text = format!("SELECT {position} FROM (SELECT min({SEQUENCE}) AS {SEQUENCE} FROM bounds)");
     let [lowest] = only_row(session, &query(session, &[("bounds", &bounds)], &text).await?).await?;
 
     let log = conformed(session, from_position(log, &lowest)?, &new.schema()?).await?;
@@ -113,7 +141,7 @@ fn runs(definition: &Definition, columns: &StructType, values: &str, events: &st
     let order = format!("PARTITION BY {} ORDER BY {SEQUENCE}", definition.key_list());
     let mut begins = format!("{IS_DELETE} OR coalesce(lag({IS_DELETE}) OVER ({order}), true)");
     let mut tracked = Vec::new();
-    for column in definition.tracked.iter().flatten().filter_map(|name| columns.field(name)) {
+    for column in columns.fields.iter().filter(|column| definition.tracks(&column.name)) {
         let name = quoted(&column.name);
         let type_text = simple_string(&column.data_type);
         let has_equality = !type_text.contains("map<") && !type_text.contains("variant");

@@ -39,5 +39,5 @@ pub(super) async fn outcome(
         deletes: format!("s.{IS_DELETE} AND coalesce(s.{SEQUENCE} > {held}, true)"),
         updates: format!("NOT s.{IS_DELETE} AND coalesce(s.{SEQUENCE} >= {held}, true)"),
     };
-    Outcome::new(remembered, source, &conditions)
+    Outcome::new(events, remembered, source, &conditions)
 }

@@ -7,11 +7,10 @@ use crate::proto::pipeline_command::define_output::{TableDetails, table_details}
 use crate::proto::pipeline_command::{CommandType, DefineFlow, DefineOutput, StartRun, define_flow, define_output};
 use crate::proto::{self, OutputType};
 use crate::spec::{
-    AutoCdc, ColumnSelection, CreateFlow, CreateTable, DataType, DataflowGraph, FlowMode, NameParts, PipelineCommand,
-    PipelineElement, PipelineRun, PipelineTable, Relation, RelationNode, SaveMode,
+    AutoCdc, ColumnSelection, CreateFlow, CreateTable, DataType, DataflowGraph, Expectation, FlowMode, NameParts,
+    PipelineCommand, PipelineElement, PipelineRun, PipelineTable, Relation, RelationNode, SaveMode,
 };
-use crate::sql::{clustering_property, name_parts};
-use crate::types::struct_from_text;
+use crate::sql::{clustering_property, name_parts, table_columns};
 
 impl Lower<'_> {
     pub(super) fn pipeline_command(&mut self, message: &proto::PipelineCommand) -> Result<PipelineCommand, PlanError> {
@@ -128,7 +127,7 @@ fn place(location: Option<&proto::SourceCodeLocation>) -> String {
 fn output(message: &DefineOutput) -> Result<PipelineElement, PlanError> {
     let place = place(message.source_code_location.as_ref());
     let name = name_parts(message.output_name())?;
-    let mut create = match (message.output_type(), &message.details) {
+    let (mut create, expectations) = match (message.output_type(), &message.details) {
         (OutputType::TemporaryView, None) => return Ok(PipelineElement::View { place, name }),
         (OutputType::Sink, Some(define_output::Details::SinkDetails(sink))) => {
             let format = sink.format().to_owned();
@@ -142,29 +141,31 @@ fn output(message: &DefineOutput) -> Result<PipelineElement, PlanError> {
     };
     create.comment.clone_from(&message.comment);
     let is_materialized = message.output_type() == OutputType::MaterializedView;
-    let table = PipelineTable { create, is_materialized, expectations: Vec::new(), mode: FlowMode::Plain };
+    let table = PipelineTable { create, is_materialized, expectations, mode: FlowMode::Plain };
     Ok(PipelineElement::Table { place, table: Box::new(table) })
 }
 
-fn table(name: NameParts, details: &TableDetails) -> Result<CreateTable, PlanError> {
+fn table(name: NameParts, details: &TableDetails) -> Result<(CreateTable, Vec<Expectation>), PlanError> {
     let TableDetails { table_properties, partition_cols, format, schema, clustering_columns } = details;
-    let schema = match schema {
+    let declared = match schema {
         None => None,
-        Some(table_details::Schema::SchemaString(text)) => Some(struct_from_text(text)?),
+        Some(table_details::Schema::SchemaString(text)) => Some(table_columns(text)?),
         Some(table_details::Schema::SchemaDataType(message)) => match data_type_from_proto(message)? {
-            DataType::Struct(columns) => Some(columns),
+            DataType::Struct(columns) => Some((columns, Vec::new())),
             _ => return Err(PlanError::invalid("the schema of a table is no struct")),
         },
     };
     let mut properties = sorted_options(table_properties);
     properties.extend(clustering_property(clustering_columns)?);
-    Ok(CreateTable {
+    let (schema, expectations) = declared.unzip();
+    let create = CreateTable {
         schema,
         properties,
         provider: format.clone(),
         partitioning: partition_cols.clone(),
         ..CreateTable::new(name, SaveMode::ErrorIfExists)
-    })
+    };
+    Ok((create, expectations.unwrap_or_default()))
 }
 
 fn run(message: &StartRun) -> Result<PipelineRun, PlanError> {

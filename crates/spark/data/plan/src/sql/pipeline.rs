@@ -6,9 +6,10 @@ use super::{NO_PARAMETERS, Parser, parse};
 use crate::PlanError;
 use crate::spec::{
     CreateFlow, CreateTable, CreateView, Expectation, FlowMode, NameParts, OnViolation, PipelineStatement,
-    PipelineTable, Statement, TableRead, View, ViewScope,
+    PipelineTable, Statement, StructType, TableRead, View, ViewScope,
 };
 use crate::syntax::{self, Dialect, Kind, Parsed, Token};
+use crate::types::struct_from_text;
 
 /// The first line of an exported notebook, and the line between its cells.
 const NOTEBOOK: &str = "-- Databricks notebook source";
@@ -31,7 +32,9 @@ pub struct StatementText<'a> {
 /// Divides a file at its semicolons, and a notebook also between its cells.
 pub fn split(file: &str) -> Result<Vec<StatementText<'_>>, PlanError> {
     let tokens = syntax::tokens(file, Dialect::default())?;
-    let (mut statements, mut line, mut counted) = (Vec::new(), 1, 0);
+    let mut statements = Vec::new();
+    let mut line = 1;
+    let mut counted = 0;
     let is_notebook = file.starts_with(NOTEBOOK);
     let are_in_one_cell = |one: &Token<'_>, next: &Token<'_>| {
         !is_notebook || !file.get(one.end..next.start).is_some_and(|between| between.contains(NEXT_CELL))
@@ -63,6 +66,18 @@ pub fn pipeline_statement(
     })
 }
 
+/// Parses the `schema` of a table in Python, which may have all that CREATE TABLE allows among its columns.
+pub(crate) fn table_columns(text: &str) -> Result<(StructType, Vec<Expectation>), PlanError> {
+    let rule = |parser: &mut Parser<'_>| {
+        parser.state.expectations = Some(Vec::new());
+        Ok((StructType::new(parser.column_definitions()?), parser.state.expectations.take().unwrap_or_default()))
+    };
+    match struct_from_text(text) {
+        Ok(columns) => Ok((columns, Vec::new())),
+        Err(_) => parse(&format!("({text}\n)"), &NO_PARAMETERS, Dialect::default(), rule),
+    }
+}
+
 impl Parser<'_> {
     fn pipeline_statement(&mut self) -> Parsed<PipelineStatement> {
         if self.eat("CREATE FLOW") {
@@ -80,9 +95,6 @@ impl Parser<'_> {
             }
             let is_materialized = self.eat_any(&MATERIALIZED_VIEWS).is_some();
             if is_materialized || self.eat_any(&STREAMING_TABLES).is_some() {
-                if is_temporary {
-                    self.refuse("a PRIVATE or TEMPORARY table; all tables of a pipeline are in the catalog");
-                }
                 return self.pipeline_table(is_materialized);
             }
         }
@@ -100,6 +112,9 @@ impl Parser<'_> {
 
     fn pipeline_table(&mut self, is_materialized: bool) -> Parsed<PipelineStatement> {
         let (mut create, expectations) = self.dataset()?;
+        if let Some(clause) = self.eat_any(&["SCHEDULE", "TRIGGER ON UPDATE"]) {
+            return Ok(self.refused_rest(&format!("{clause} of a table; set pipelines.trigger.interval")));
+        }
         let mut mode = FlowMode::Plain;
         if !is_materialized && create.query.is_none() && self.eat("FLOW") {
             let query;

@@ -8,7 +8,9 @@ use andiron_plan::proto::pipeline_command_result::{
     CreateDataflowGraphResult, DefineFlowResult, DefineOutputResult, ResultType,
 };
 use andiron_plan::proto::{PipelineCommandResult, PipelineEvent, PipelineEventResult};
-use andiron_plan::spec::{DataflowGraph, PipelineCommand, PipelineElement, PipelineRun};
+use andiron_plan::spec::{
+    Command, DataflowGraph, PipelineCommand, PipelineElement, PipelineRun, Statement, TableOperation,
+};
 use tokio::sync::mpsc;
 
 use super::ExecutionEnd;
@@ -36,6 +38,21 @@ pub(super) async fn command(
         }
     };
     Ok(operation.respond(ResponseType::PipelineCommandResult(PipelineCommandResult { result_type })).await?)
+}
+
+/// The code that defines a pipeline also runs in a dry run, and before any of its queries is resolved, so its SQL may only read.
+pub(super) fn check_in_definition(command: &Command) -> Result<(), SparkError> {
+    let Command::Sql(statement) = command else { return Ok(()) };
+    match **statement {
+        Statement::Query(_)
+        | Statement::Show(_)
+        | Statement::Describe(_)
+        | Statement::OnTable { operation: TableOperation::History { .. } | TableOperation::Detail, .. } => Ok(()),
+        _ => {
+            let message = "The definitions of a pipeline can run only queries, SHOW and DESCRIBE with spark.sql.";
+            Err(SparkError::analysis("UNSUPPORTED_PIPELINE_SPARK_SQL_COMMAND", "0A000", message))
+        }
+    }
 }
 
 fn not_found(id: &str) -> SparkError {

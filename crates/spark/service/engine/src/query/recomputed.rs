@@ -9,22 +9,29 @@ use std::time::{Duration, Instant};
 
 use andiron_analyzer::{ResolverSession, resolve};
 use andiron_catalog::bindings::{StaticRead, static_reads};
+use andiron_catalog::cache::Source;
+use andiron_catalog::views;
 use andiron_connector_api::checkpoint::CheckpointStore;
 use andiron_connector_api::connector::rewind::FoundTable;
 use andiron_connector_api::connector::{
     BoundedRows, ConnectorSession, Endpoint, MicroBatchSource, Pending, SourceRead,
 };
+use andiron_functions::scalar::effects::Effects;
 use andiron_plan::spec::{Relation, StructType};
 use andiron_plan::types::to_ddl;
+use andiron_planner::python::PythonMap;
 use andiron_planner::resolved::{Resolved, StreamingSource, StreamingTable, refuse_streaming};
+use andiron_planner::streaming::extension;
 use andiron_store::Location;
 use andiron_streaming::machine::OffsetText;
 use andiron_tables::merge::{StoredSource, numbered, store_source, with_columns_of};
 use andiron_tables::relations::is_volatile;
+use andiron_traversal::TraversePlan as _;
 use andiron_values::datetime::now_ms;
 use andiron_values::types::nullable_schema;
 use andiron_values::{Options, SparkError};
 use async_trait::async_trait;
+use datafusion::common::tree_node::TreeNodeRecursion;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::watch;
 
@@ -52,6 +59,7 @@ pub(super) struct Recomputed {
     query: Relation,
     columns: StructType,
     refresh: Option<Refresh>,
+    started_ms: i64,
     first_plan: PlanSummary,
     /// What the query reads, each with the name of its format.
     pub inputs: Vec<(Endpoint, String)>,
@@ -67,18 +75,45 @@ struct PlanSummary {
 }
 
 impl PlanSummary {
-    fn new(query: &Relation, rows: &Resolved) -> Result<Self, SparkError> {
+    async fn new(session: &ResolverSession, query: &Relation, started_ms: i64) -> Result<Self, SparkError> {
+        let (rows, key) = resolve::keyed(session, query).await?;
         let columns = to_ddl(&nullable_schema(&rows.schema()?));
         let mut hasher = DefaultHasher::new();
-        (query.semantic_hash(), rows.plan.display_indent().to_string(), columns).hash(&mut hasher);
+        (query.semantic_hash(), columns).hash(&mut hasher);
+        for source in key.sources {
+            match source {
+                Source::Table((database, name)) => {
+                    let view = views::stored(session, &[database, name]).await?;
+                    view.map(|it| (it.view.text, it.view.aliases, it.database, it.settings)).hash(&mut hasher);
+                }
+                Source::Routine(definition) => definition.hash(&mut hasher),
+                Source::View(_) | Source::Path(_) | Source::Remembered(_) => {}
+            }
+        }
+        // This has what the session's own views stand for.
+        rows.plan.display_indent().to_string().hash(&mut hasher);
+        // A function is pickled without the modules that it imports, which may have changed since the last start.
+        if calls_python(&rows)? {
+            started_ms.hash(&mut hasher);
+        }
         let depends_on_time = rows.clone().at_time(0)?.plan != rows.clone().at_time(now_ms())?.plan;
         Ok(Self {
             hash: hasher.finish(),
-            is_volatile: depends_on_time || is_volatile(rows)?,
-            reads: static_reads(rows)?.into(),
+            is_volatile: depends_on_time || is_volatile(&rows)?,
+            reads: static_reads(&rows)?.into(),
             resolved_ms: now_ms(),
         })
     }
+}
+
+fn calls_python(rows: &Resolved) -> Result<bool, SparkError> {
+    let mut found = false;
+    rows.plan.apply_into_subqueries(|node| {
+        found |= extension::<PythonMap>(node).is_some();
+        found |= node.expressions().iter().any(|expr| Effects::of(expr).calls_python);
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(found)
 }
 
 /// The results of a query as a stream. Without `refresh` it has one batch, which its sink appends.
@@ -87,7 +122,8 @@ pub fn recomputed<'a>(session: &'a Session, query: &'a Relation, refresh: Option
         let rows = resolve::stored(session, query).await?;
         refuse_streaming(&rows)?;
         let columns = nullable_schema(&rows.schema()?);
-        let first_plan = PlanSummary::new(query, &rows)?;
+        let started_ms = now_ms();
+        let first_plan = PlanSummary::new(session, query, started_ms).await?;
         let mut inputs = Vec::new();
         for read in &*first_plan.reads {
             let input = (endpoint(session, read).await, read.format.to_owned());
@@ -95,8 +131,15 @@ pub fn recomputed<'a>(session: &'a Session, query: &'a Relation, refresh: Option
                 inputs.push(input);
             }
         }
-        let own =
-            Recomputed { session: session.detached(), query: query.clone(), columns, refresh, first_plan, inputs };
+        let own = Recomputed {
+            session: session.detached(),
+            query: query.clone(),
+            columns,
+            refresh,
+            started_ms,
+            first_plan,
+            inputs,
+        };
         let read = SourceRead {
             format: "recomputed".to_owned(),
             options: Options::default(),
@@ -108,6 +151,12 @@ pub fn recomputed<'a>(session: &'a Session, query: &'a Relation, refresh: Option
         let leaf = StreamingSource { pushed: Some(Arc::new(own)), ..StreamingSource::new(read, numbered(&rows)) };
         with_columns_of(session.for_connectors(), Arc::new(StreamingTable { source: Arc::new(leaf) }), &rows)
     })
+}
+
+/// What a flow that runs once reads, if these are its rows.
+pub fn reads_of_once(rows: &Resolved) -> Arc<[StaticRead]> {
+    let own = rows.streaming_sources().iter().find_map(|leaf| Recomputed::of(leaf));
+    own.filter(|own| own.refresh.is_none()).map(|own| Arc::clone(&own.first_plan.reads)).unwrap_or_default()
 }
 
 /// The newest version of what is read. None if it has no versions, or if only the reader's own options can open it.
@@ -174,7 +223,7 @@ impl RecomputedSource {
         let is_due = refresh.as_ref().is_some_and(|refresh| now - self.plan.resolved_ms >= refresh.period_ms);
         if is_due && !self.expires() {
             let session = session.with_statement(session.statement().begin());
-            self.plan = PlanSummary::new(query, &resolve::stored(&session, query).await?)?;
+            self.plan = PlanSummary::new(&session, query, self.query.started_ms).await?;
             self.versions = vec![(None, None); self.plan.reads.len()];
         }
         Ok(())

@@ -82,10 +82,10 @@ pub fn start_with_side_output<'a>(
     })
 }
 
-/// The checks of [`start`] that need only the rows of a query in append mode.
-pub fn check_appended(session: &Session, rows: Resolved) -> Result<(), SparkError> {
+/// The checks of [`start`] that need only the rows of a query and its output mode.
+pub fn check_rows(session: &Session, rows: Resolved, output_mode: &str) -> Result<(), SparkError> {
     let rows = session.connectors().push_into_sources(rows)?;
-    let mode = supported::check(&rows, "append", session.conf())?;
+    let mode = supported::check(&rows, output_mode, session.conf())?;
     StatefulQuery::new(&rows.plan, mode, session.conf(), session.runner().context(), session.statement().reads())
         .map(drop)
 }

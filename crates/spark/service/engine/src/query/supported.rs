@@ -107,6 +107,16 @@ fn is_aggregation(node: &LogicalPlan) -> bool {
     is_grouping(node) || matches!(node, LogicalPlan::Distinct(Distinct::All(_)))
 }
 
+/// Whether each batch in complete mode has the result of the query over all rows so far. That takes one aggregation above each
+/// stream, and no state above that.
+pub fn is_whole_aggregate(plan: &LogicalPlan) -> bool {
+    if !is_stream(plan) || is_grouping(plan) {
+        return !is_above(plan, is_aggregation);
+    }
+    let has_state = drops_late_rows(plan) || extension::<Deduplicate>(plan).is_some();
+    !has_state && !plan.inputs().is_empty() && plan.inputs().into_iter().all(is_whole_aggregate)
+}
+
 /// Whether a node is one of the stateful operators that must not get the changing rows of an aggregation.
 fn drops_late_rows(node: &LogicalPlan) -> bool {
     match (node, extension::<Deduplicate>(node)) {

@@ -19,6 +19,7 @@ use super::batch_clients::BatchClients;
 use crate::connectors;
 use crate::job::JobRun;
 use crate::memory_queue::MemoryQueue;
+use crate::query_manager::StreamingQuery;
 use crate::session::{PipelineRunner, Session, StartHook};
 
 #[derive(Debug, Clone)]
@@ -190,6 +191,12 @@ impl Engine {
 
     pub fn find_session(&self, user: &str, session_id: &str) -> Option<Arc<Session>> {
         self.sessions.lock().get(&(user.to_owned(), session_id.to_owned())).cloned()
+    }
+
+    /// The active query with this id, in any session.
+    pub fn active_query(&self, id: &str) -> Option<Arc<StreamingQuery>> {
+        let sessions = Vec::from_iter(self.sessions.lock().values().cloned());
+        sessions.iter().find_map(|session| session.queries().get(id))
     }
 
     /// Removes a session. The caller must stop its queries.

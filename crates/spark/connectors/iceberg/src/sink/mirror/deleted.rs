@@ -5,7 +5,7 @@ use std::sync::Arc;
 use andiron_connector_api::connector::{ConnectorSession, WriteInput};
 use andiron_iceberg_metadata::catalog::{Catalog, Identifier, Table};
 use andiron_iceberg_metadata::commit::{Change, Epoch, update};
-use andiron_iceberg_metadata::evolution::{Definition, set_properties};
+use andiron_iceberg_metadata::evolution::{Definition, FORMAT_VERSION, set_properties};
 use andiron_iceberg_metadata::ownership::mark;
 use andiron_planner::Resolved;
 use andiron_tables::mirror::DELETED_KEYS;
@@ -22,6 +22,8 @@ const HAS_MARKED_FOLDER: &str = "andiron.mirror.marks-deleted-keys";
 pub(super) struct DeletedTable {
     catalog: Arc<dyn Catalog>,
     identifier: Identifier,
+    /// Allows the types of the mirror's table.
+    format_version: u8,
     /// The version after the last append, if there was one.
     pub(super) changed: Option<Table>,
 }
@@ -37,7 +39,7 @@ impl DeletedTable {
         let suffix = if table.metadata.flag(HAS_MARKED_FOLDER, false) { mark(&table.metadata) } else { String::new() };
         let path = format!("{}/{DELETED_KEYS}{suffix}", table.metadata.location.trim_end_matches('/'));
         let (catalog, identifier) = andiron_iceberg_metadata::catalogs::at_path(table.io.clone(), &path);
-        Self { catalog, identifier, changed: None }
+        Self { catalog, identifier, format_version: table.metadata.format_version.max(2), changed: None }
     }
 
     /// Leaves a table that has never had rows without deleted keys, and returns its latest version. A REST catalog may have
@@ -62,8 +64,9 @@ impl DeletedTable {
 
     async fn stage(&self, rows: &Resolved) -> Result<Table, SparkError> {
         let fields = types::from_spark(&nullable_schema(&rows.schema()?))?;
-        let definition =
-            Definition { fields, properties: upkeep::table_properties().collect(), ..Definition::default() };
+        let version = (FORMAT_VERSION.to_owned(), self.format_version.to_string());
+        let properties = upkeep::table_properties().chain([version]).collect();
+        let definition = Definition { fields, properties, ..Definition::default() };
         Arc::clone(&self.catalog).stage(&self.identifier, definition.metadata()?).await
     }
 
@@ -76,7 +79,7 @@ impl DeletedTable {
 
     pub(super) async fn append(&mut self, session: &dyn ConnectorSession, rows: &Resolved) -> Result<(), SparkError> {
         let table = match self.load().await? {
-            Some(table) => columns::fit(session, table, &rows.schema()?, Some(Growth::Fields)).await?,
+            Some(table) => columns::fit(session, table, &rows.schema()?, Some(Growth::FieldsAndNumbers)).await?,
             None => self.stage(rows).await?,
         };
         let rows = write::completed(session, &table.metadata, rows)?.unwrap_or_else(|| rows.clone());

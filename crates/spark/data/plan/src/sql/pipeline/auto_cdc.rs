@@ -49,7 +49,11 @@ impl Parser<'_> {
         }
 
         let sequence = match sequence.len() {
-            0 => return Err(self.syntax_error(": missing 'SEQUENCE BY'")),
+            0 => {
+                let message = "Missing required clause(s) SEQUENCE BY for operation AUTO CDC.";
+                self.reject(self.at - 1, "MISSING_CLAUSES_FOR_OPERATION", "42601", message);
+                return Ok((source, FlowMode::Plain));
+            }
             1 => sequence.remove(0),
             _ => Expr::function("struct", sequence),
         };

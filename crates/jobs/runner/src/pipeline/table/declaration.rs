@@ -1,0 +1,104 @@
+//! What the declaration of a table says beyond the names and types of its columns.
+
+use andiron_plan::spec::{DataType, NamedExpr, Relation, StructField, StructType};
+use andiron_plan::sql::expression;
+use andiron_plan::types::catalog_string;
+use andiron_tables::auto_cdc::{END_AT, METADATA, START_AT};
+use andiron_tables::same_name;
+use andiron_values::SparkError;
+use serde_json::Value;
+
+use super::{Table, with_columns};
+
+pub(super) const OTHER_DECLARATION: &str = "PIPELINE_COLUMN_DEFINITION_MISMATCH";
+
+impl Table<'_> {
+    /// Fails if a stored Delta table would not compute or check a column as declared. A refresh that `overwrites_schema` leaves
+    /// only plain columns.
+    pub(super) fn check_declaration(&self, existing: &StructType, overwrites_schema: bool) -> Result<(), SparkError> {
+        for declared in self.create.schema.iter().flat_map(|columns| &columns.fields) {
+            let held = field(existing, &declared.name).filter(|_| !overwrites_schema);
+            let is_computed_alike = computation(declared) == held.map(computation).unwrap_or_default();
+            let fits = if self.is_materialized {
+                is_computed_alike && declared.nullable == held.is_none_or(|held| held.nullable)
+            } else {
+                is_computed_alike || !declared.is_computed()
+            };
+            if !fits {
+                let message = format!(
+                    "The table cannot have the column `{}` as declared while it has rows. It needs a full refresh first.",
+                    declared.name
+                );
+                return Err(SparkError::analysis(OTHER_DECLARATION, "42000", message));
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives events the strings that Delta will store, so that they compare equal to its rows. It fits their final blanks to a
+    /// CHAR or VARCHAR, and has null for an empty partition value.
+    pub(super) fn as_stored(
+        &self,
+        events: Relation,
+        of_flow: &StructType,
+        table: &StructType,
+    ) -> Result<Relation, SparkError> {
+        let mut columns = Vec::new();
+        for StructField { name, .. } in
+            of_flow.fields.iter().filter(|it| self.is_delta() && it.data_type == DataType::String)
+        {
+            let column = format!("`{}`", name.replace('`', "``"));
+            let mut text = match field(table, name).map(|held| &held.data_type) {
+                Some(DataType::Char(length)) => format!("rpad({column}, greatest({length}, length(rtrim({column}))))"),
+                Some(DataType::VarChar(length)) => {
+                    format!("substr({column}, 1, greatest({length}, length(rtrim({column}))))")
+                }
+                _ => column.clone(),
+            };
+            if self.create.partitioning.iter().any(|partition| same_name(partition, name)) {
+                text = format!("nullif({text}, '')");
+            }
+            if text != column {
+                columns.push(NamedExpr { name: name.clone(), expr: expression(&text)?, metadata: None });
+            }
+        }
+        Ok(with_columns(events, columns))
+    }
+}
+
+/// These columns need no declaration. In one that they have, the order of a sequence's fields counts too.
+pub(super) fn add_columns_of_auto_cdc(declared: &mut StructType, of_flow: &StructType) -> Result<(), SparkError> {
+    if of_flow.field(METADATA).is_none() {
+        return Ok(());
+    }
+    for added in [START_AT, END_AT, METADATA].into_iter().filter_map(|name| of_flow.field(name)) {
+        let needed = catalog_string(&added.data_type);
+        match field(declared, &added.name) {
+            None => declared.fields.push(added.clone()),
+            Some(own) if catalog_string(&own.data_type).eq_ignore_ascii_case(&needed) => {}
+            Some(own) => {
+                let message = format!("The column `{}` needs the type {needed}.", own.name);
+                return Err(SparkError::analysis(
+                    "USER_SPECIFIED_AND_INFERRED_SCHEMA_NOT_COMPATIBLE",
+                    "42000",
+                    message,
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn field<'a>(columns: &'a StructType, name: &str) -> Option<&'a StructField> {
+    columns.fields.iter().find(|field| same_name(&field.name, name))
+}
+
+/// What gives a column its values if a query does not. Blanks count only beside a string, which may have them.
+fn computation(column: &StructField) -> [String; 4] {
+    [StructField::GENERATED, StructField::DEFAULT, StructField::IDENTITY_START, StructField::IDENTITY_STEP].map(|key| {
+        match column.metadata.get(key) {
+            Some(Value::String(text)) if !text.contains(['\'', '"']) => text.split_whitespace().collect(),
+            other => other.map(Value::to_string).unwrap_or_default(),
+        }
+    })
+}
