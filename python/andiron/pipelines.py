@@ -28,6 +28,8 @@ Function = Callable[..., Any]
 # What happens to a row, by the end of the decorator's name.
 ACTIONS = {"": "count", "_or_drop": "drop", "_or_fail": "fail"}
 EXPECTATIONS = "pipelines.flow.expectations"
+# Only Apache Spark gives a target this column.
+AUTO_CDC_METADATA = "__spark_autocdc_metadata"
 WITHOUT_EFFECT = ("comment", "private", "temporary")
 REFUSED = ("apply_changes_from_snapshot", "create_auto_cdc_from_snapshot_flow", "foreach_batch_sink", "on_event_hook", "update_flow")
 
@@ -189,8 +191,8 @@ def install() -> None:
     names["append_flow"] = decorator(api.append_flow)
     names["create_streaming_table"] = names["create_streaming_live_table"] = names["create_target_table"] = create_streaming_table
     names["create_auto_cdc_flow"] = names["apply_changes"] = create_auto_cdc_flow
-    names["read"] = lambda name: SparkSession.active().read.table(name)
-    names["read_stream"] = names["readStream"] = lambda name: SparkSession.active().readStream.table(name)
+    names["read"] = lambda name: SparkSession.active().read.table(name).drop(AUTO_CDC_METADATA)
+    names["read_stream"] = names["readStream"] = lambda name: SparkSession.active().readStream.table(name).drop(AUTO_CDC_METADATA)
     vars(pipelines).update(names)
     sys.modules["dlt"] = pipelines
     vars(builtins)["dbutils"] = SimpleNamespace(secrets=SimpleNamespace(get=secret))

@@ -171,6 +171,15 @@ def test_auto_cdc_takes_other_keys_only_with_a_full_refresh(spark, run, table):
     assert sorted(spark.table(table).select("name").collect()) == [("a",), ("c",)]
 
 
+def test_the_input_of_a_protected_table_does_not_start_over(spark, run):
+    def define():
+        dp.table(name="first")(lambda: spark.readStream.format("rate").load())
+        dp.table(name="kept", table_properties={"pipelines.reset.allowed": "no"})(lambda: spark.readStream.table("first"))
+
+    with pytest.raises(Exception, match="INVALID_RESETTABLE_DEPENDENCY"):
+        run(define, full_refresh_all=True)
+
+
 def test_a_selection_stores_no_other_table(spark, run):
     def define():
         dp.materialized_view(name="dimension")(lambda: spark.range(3))
@@ -289,6 +298,8 @@ def project(binary, andiron, tmp_path):
 
         dlt.create_streaming_table("silver", expect_all_or_fail={"known": "id < 10"})
         dlt.apply_changes(target="silver", source="bronze", keys=["id"], sequence_by="offset", ignore_null_updates=False)
+
+        dlt.table(name="pairs")(lambda: dlt.read("silver").join(dlt.read("silver").drop("amount", "offset"), "id"))
 
         @dlt.table
         def priced():

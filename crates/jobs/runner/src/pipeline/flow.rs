@@ -87,7 +87,7 @@ impl Prepared {
             Input::Refreshed(edge.upstream.clone(), edge.definitions_hash)
         } else if flow.mode == FlowMode::Once {
             refuse_streaming(&rows)?;
-            record.sources = record::sources_of_once(&edge.upstream, &key.sources);
+            record.sources = vec![record::source_of_once(&edge.upstream, &key.sources)];
             trigger = Trigger::AvailableNow;
             Input::Once
         } else {

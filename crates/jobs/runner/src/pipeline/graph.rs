@@ -87,8 +87,10 @@ impl Graph {
         Ok(Self { is_finite: is_finite(&nodes)?, nodes, live })
     }
 
-    /// The datasets that a flow reads without STREAM, and all that feed them.
+    /// The datasets that a flow reads without STREAM, the materialized views that it reads, and all that feed them.
     pub fn static_inputs(&self) -> BTreeSet<&Name> {
+        let views =
+            BTreeSet::from_iter(self.nodes.iter().filter(|node| node.is_materialized()).map(|node| &node.dataset.name));
         let mut names = BTreeSet::new();
         for node in self.nodes.iter().rev() {
             let is_static = names.contains(&node.dataset.name);
@@ -96,7 +98,7 @@ impl Graph {
             // A view without a stream counts only if a flow reads it.
             let is_flow = !node.is_view() || node.edges.iter().any(|edge| edge.flow.reads.has_stream);
             for (name, read) in inputs {
-                if is_static || is_flow && !read.is_streaming {
+                if is_static || is_flow && (!read.is_streaming || views.contains(name)) {
                     names.insert(name);
                 }
             }
@@ -172,6 +174,7 @@ fn check_flows(node: &Node) -> Result<(), SparkError> {
 fn own_folder(kind: &Kind) -> Option<&String> {
     match kind {
         Kind::Table { create, .. } => create.location.as_ref(),
+        Kind::Sink { format, .. } if format.eq_ignore_ascii_case(andiron_delta::NAME) => None,
         Kind::Sink { options, .. } => {
             options.iter().find(|(key, _)| key.eq_ignore_ascii_case("path")).map(|(_, path)| path)
         }

@@ -75,7 +75,16 @@ async fn pairing(
     if table.is_delta() { query_id(checkpoint).await } else { table.id(session).await }
 }
 
-/// Whether the table was dropped or has started over since the checkpoint's batches. `record` is that of its flow.
+/// Whether nothing was written since a job's full refresh.
+async fn has_started_over(
+    session: &Session,
+    checkpoint: &CheckpointStore,
+    table: &Table<'_>,
+) -> Result<bool, SparkError> {
+    Ok(is_refreshed(checkpoint).await? && !table.has_rows(session).await?)
+}
+
+/// Whether the table was dropped or filled again since the checkpoint's batches. `record` is that of its flow.
 async fn is_older(
     session: &Session,
     checkpoint: &CheckpointStore,
@@ -85,7 +94,10 @@ async fn is_older(
     Ok(match record {
         None => !has_written(session, table, checkpoint).await?,
         Some(FlowRecord { pairing: None, .. }) => !table.is_delta() && !table.exists(),
-        Some(record) => record.pairing != pairing(session, table, checkpoint).await?,
+        Some(record) => {
+            record.pairing != pairing(session, table, checkpoint).await?
+                && !has_started_over(session, checkpoint, table).await?
+        }
     })
 }
 
@@ -240,6 +252,13 @@ impl History {
         let checkpoint = CheckpointStore::new(self.checkpoints.join(&name));
         let mut admitted = Admitted { name, checkpoint, record, is_outdated: false, starts_over: self.starts_over };
         check_file_sink(session, node, &admitted).await?;
+        // A flow that has run once does not read what its changed query names.
+        if let Some(earlier) = self.record_of(flow).filter(|it| it.runs_once() && admitted.record.runs_once())
+            && !admitted.checkpoint.committed_batches().await?.is_empty()
+            && !is_refreshed(&admitted.checkpoint).await?
+        {
+            admitted.record.sources.clone_from(&earlier.sources);
+        }
         if !self.starts_over {
             admitted.is_outdated = self.check_offsets(session, (job, node, table), flow, &admitted).await?;
             if let Some(table) = table.filter(|table| table.exists()) {
@@ -267,9 +286,7 @@ impl History {
         };
         let earlier = earlier.auto_cdc.as_ref();
         if earlier == new {
-            // A job's full refresh leaves the deletes that only a former flow has stored.
-            let had_other_flow = new.is_some() && table.is_delta() && self.records.len() > 1;
-            return Ok(had_other_flow && is_refreshed(checkpoint).await? && !table.has_rows(session).await?);
+            return Ok(false);
         }
         let is_at_start = checkpoint.committed_batches().await?.is_empty() || is_refreshed(checkpoint).await?;
         if is_at_start && !table.has_rows(session).await? {
@@ -398,6 +415,11 @@ impl History {
         flow.checkpoint.metadata().await?;
         if let Some(table) = table {
             flow.record.pairing = pairing(session, table, &flow.checkpoint).await?;
+            // A job's full refresh leaves the deletes that only a former flow has stored.
+            let had_other_flow = flow.record.auto_cdc.is_some() && table.is_delta() && self.records.len() > 1;
+            if had_other_flow && has_started_over(session, &flow.checkpoint, table).await? {
+                table.forget_events(session).await?;
+            }
         }
         if self.records.get(&flow.name) == Some(&flow.record) {
             return Ok(());

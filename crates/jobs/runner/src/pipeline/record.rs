@@ -15,7 +15,7 @@ use super::definitions::Name;
 pub(super) const MATERIALIZED: &str = "the inputs of a materialized view";
 /// Follows the streams of a flow whose batches replace its table's rows.
 pub(super) const AGGREGATED: &str = "aggregated as a whole";
-/// Begins each source of a flow that runs once.
+/// Begins the source of a flow that runs once.
 const ONCE: &str = "ONCE(";
 
 /// The content of a flow's file.
@@ -69,16 +69,15 @@ pub(super) fn sources(rows: &Resolved) -> Vec<String> {
     names.collect()
 }
 
-/// Names the tables and paths that a flow without a stream reads.
-pub(super) fn sources_of_once(names: &BTreeSet<Name>, others: &[Source]) -> Vec<String> {
+/// Names the tables that a flow without a stream reads, or else its paths.
+pub(super) fn source_of_once(names: &BTreeSet<Name>, others: &[Source]) -> String {
     let mut all = Vec::from_iter(names.iter().filter(|name| name.database.is_some()).map(Name::to_string));
-    for source in others {
-        if let Source::Path(path) = source {
-            all.push(path.clone());
+    if all.is_empty() {
+        for source in others {
+            if let Source::Path(path) = source {
+                all.push(path.clone());
+            }
         }
     }
-    if all.is_empty() {
-        all.push(String::new());
-    }
-    all.iter().map(|name| format!("{ONCE}{name})")).collect()
+    format!("{ONCE}{})", all.join(", "))
 }

@@ -300,9 +300,8 @@ impl<'a> Table<'a> {
             return self.store_in_catalog(session, change).await;
         }
         let Change { columns, properties, replaces, starts_over, .. } = change;
-        let events = Location::parse_catalog(&self.location, session.conf())?.join(DELETED_KEYS);
-        if starts_over && catalog::is_directory(&events).await? {
-            catalog::remove_directory(&events).await?;
+        if starts_over {
+            self.forget_events(session).await?;
         }
         let name = &self.create.name;
         let provider = andiron_delta::NAME.to_owned();
@@ -349,6 +348,15 @@ impl<'a> Table<'a> {
             session.command(&Command::Write(no_rows)).await?;
         }
         self.set_properties(session, properties).await
+    }
+
+    /// Removes the second table of AUTO CDC from a Delta table.
+    pub async fn forget_events(&self, session: &Session) -> Result<(), SparkError> {
+        let events = Location::parse_catalog(&self.location, session.conf())?.join(DELETED_KEYS);
+        if catalog::is_directory(&events).await? {
+            catalog::remove_directory(&events).await?;
+        }
+        Ok(())
     }
 
     async fn set_properties(&self, session: &Session, properties: Vec<(String, String)>) -> Result<(), SparkError> {

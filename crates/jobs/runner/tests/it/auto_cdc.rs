@@ -211,9 +211,11 @@ async fn a_full_refresh_forgets_the_deletes_of_a_former_flow() {
     job.sql("CREATE TABLE others USING delta AS SELECT 1 AS id, 1 AS lsn, 'a' AS name").await;
     let text = flow("t; CREATE", "").replace("AUTO CDC FROM STREAM events", "g AS AUTO CDC INTO t FROM STREAM others");
     job.run_pipeline(&text).await.unwrap();
+    job.sql("ALTER TABLE t SET TBLPROPERTIES (team = 'shop')").await;
     rewind_all(&[&job], 0, &full_refresh(&[])).await.unwrap();
     job.run_pipeline(&text).await.unwrap();
     assert_eq!(rows(&job, "t").await, ["1 a"]);
+    assert_eq!(job.sql("SHOW TBLPROPERTIES t (team)").await, ["team shop"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -141,6 +141,7 @@ async fn a_flow_that_has_run_once_runs_neither_under_another_name_nor_without_it
     let text = "CREATE TEMPORARY VIEW same AS SELECT * FROM numbers; CREATE STREAMING TABLE t;
                 CREATE FLOW first AS INSERT INTO ONCE t BY NAME SELECT n FROM numbers";
     job.run_pipeline(text).await.unwrap();
+    job.run_pipeline(&text.replace("n FROM numbers", "7 AS n")).await.unwrap();
     let through_view = text.replace("n FROM numbers", "n FROM same");
     let error = job.run_pipeline(&through_view.replace("first", "second")).await.unwrap_err();
     assert_eq!(error.class(), Some("PIPELINE_CHECKPOINT_MISMATCH"));

@@ -4,7 +4,7 @@ use andiron_engine::conf::Conf;
 use andiron_job_runner::{pipeline, rewind};
 use andiron_jobs::job::RewindMode;
 
-use crate::job::{Job, command, full_refresh};
+use crate::job::{Job, command, full_refresh, rewind_all};
 
 async fn job_with_orders() -> Job {
     let job = Job::new();
@@ -220,4 +220,17 @@ fn what_only_databricks_does_is_refused_by_name() {
         let error = pipeline::check("shop.sql", text, &Conf::default()).unwrap_err();
         assert!(error.message().contains("not supported") && error.message().contains(name), "{error}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_iceberg_table_that_was_created_again_needs_a_full_refresh() {
+    let job = job_with_orders().await;
+    let text = "CREATE STREAMING TABLE iceberg.lake.t AS SELECT id FROM STREAM orders";
+    job.run_pipeline(text).await.unwrap();
+    job.sql("DROP TABLE iceberg.lake.t").await;
+    job.sql("CREATE TABLE iceberg.lake.t (id INT)").await;
+    assert_eq!(job.run_pipeline(text).await.unwrap_err().class(), Some("PIPELINE_CHECKPOINT_MISMATCH"));
+    rewind_all(&[&job], 0, &full_refresh(&[])).await.unwrap();
+    job.run_pipeline(text).await.unwrap();
+    assert_eq!(job.sql("SELECT * FROM iceberg.lake.t").await, ["1", "2"]);
 }

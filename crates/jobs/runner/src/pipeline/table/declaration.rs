@@ -93,11 +93,13 @@ fn field<'a>(columns: &'a StructType, name: &str) -> Option<&'a StructField> {
     columns.fields.iter().find(|field| same_name(&field.name, name))
 }
 
-/// What gives a column its values if a query does not. Blanks count only beside a string, which may have them.
+/// What gives a column its values if a query does not. Blanks and case count only if it has a string.
 fn computation(column: &StructField) -> [String; 4] {
     [StructField::GENERATED, StructField::DEFAULT, StructField::IDENTITY_START, StructField::IDENTITY_STEP].map(|key| {
         match column.metadata.get(key) {
-            Some(Value::String(text)) if !text.contains(['\'', '"']) => text.split_whitespace().collect(),
+            Some(Value::String(text)) if !text.contains(['\'', '"']) => {
+                text.to_lowercase().split_whitespace().collect()
+            }
             other => other.map(Value::to_string).unwrap_or_default(),
         }
     })
