@@ -151,7 +151,7 @@ const MUTANTS: [Mutant; 31] = [
     Mutant {
         name: "a hole in the log is passed over",
         file: "crates/kafka/storage/src/log/recover.rs",
-        original: "if hole && !self.config.compact {",
+        original: "if hole && (!self.config.compact || self.has_unsynced_roll) {",
         mutated: "if hole && self.config.compact {",
         found_by: LOG,
     },
@@ -199,9 +199,9 @@ const MUTANTS: [Mutant; 31] = [
     },
     Mutant {
         name: "a segment of a compacted log is rolled over before it is durable",
-        file: "crates/kafka/storage/src/log/maintain.rs",
-        original: "let synced = active.log().and_then(|log| log.sync_data());\n            active.synced",
-        mutated: "let synced = active.log().map(|_| ());\n            active.synced",
+        file: "crates/kafka/storage/src/log/unsynced_roll.rs",
+        original: "return self.sync_records(active);",
+        mutated: "return Ok(());",
         found_by: CLEANER,
     },
     Mutant {
