@@ -9,6 +9,7 @@ import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
 from letters import Topic
+from monitoring import await_line
 from pyspark.errors import PySparkException
 
 pytestmark = pytest.mark.spark
@@ -18,7 +19,9 @@ def copy(spark, topic, folder, format="text", **options):
     options.setdefault("subscribe", topic.name)
     options |= {"kafka.bootstrap.servers": topic.server.bootstrap, "fetchOffset.retryIntervalMs": 10}
     rows = spark.readStream.load(format="kafka", startingOffsets="earliest", **options).selectExpr("string(value) AS value")
-    rows.writeStream.trigger(availableNow=True).start(str(folder / "out"), format, checkpointLocation=str(folder / "checkpoint")).awaitTermination()
+    query = rows.writeStream.trigger(availableNow=True).start(str(folder / "out"), format, checkpointLocation=str(folder / "checkpoint"))
+    query.awaitTermination()
+    await_line(topic.server, f"streaming query stopped.*{query.runId}")
 
 
 def warnings(server, folder):
@@ -131,7 +134,7 @@ def test_a_wrong_port_is_in_the_log_and_in_the_errors_of_streams_and_writes(topi
     ]:
         with pytest.raises(PySparkException, match=f"Check that a Kafka broker listens at {closed_address} "):
             action()
-    assert f"{closed_address}) could not be established" in andiron.said()
+    await_line(andiron, rf"{closed_address}\) could not be established")
     # No rows need no broker.
     spark.sql("SELECT 'a' AS value LIMIT 0").write.save(format="kafka", topic="t", **{"kafka.bootstrap.servers": closed_address})
 

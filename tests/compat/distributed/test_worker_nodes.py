@@ -12,6 +12,7 @@ import subprocess
 import pyspark
 import pytest
 from certificates import STORE_PASSWORD, Authority
+from monitoring import await_line
 from namespaces import HOST, run_or_skip
 from nodes import wait_for
 from pyspark.sql import SparkSession
@@ -267,7 +268,7 @@ def test_a_worker_that_reaches_no_other_is_dropped_instead_of_them(binary, tmp_p
         isolated.properties = {key: str(value).replace("localhost", "127.0.0.1") for key, value in isolated.properties.items()}
         shuffle_between_workers(cluster.start().session())
         assert (cluster.retries(), cluster.fallbacks()) == (2, 0)
-        assert re.search(f"{isolated.address}.*it cannot reach other workers", cluster.driver.said())
+        await_line(cluster.driver, f"{isolated.address}.*it cannot reach other workers")
 
 
 def test_queries_run_over_tls_and_no_log_has_a_credential(start_workers, authority, minio, monkeypatch):

@@ -20,6 +20,7 @@ from iceberg_rest import ReferenceCatalog
 from job_commands import Jobs
 from letters import Topic
 from mirror_commands import avro, mirroring, optional, unchecked
+from monitoring import await_line
 from monitoring import LISTENERS, new_url
 from nodes import wait_for
 from samples import sample
@@ -203,7 +204,8 @@ def test_a_failure_of_upkeep_fails_no_batch(andiron, new_lake):
     topic, lake = Topic(andiron), new_lake({"andiron.mirror.max-snapshots-to-keep": "few"})
     topic.send(numbers([1]))
     lake.mirror(topic)
-    assert lake.rows("n") == [(1,)] and "andiron.mirror.max-snapshots-to-keep: few" in andiron.said()
+    assert lake.rows("n") == [(1,)]
+    await_line(andiron, "andiron.mirror.max-snapshots-to-keep: few")
 
 
 def test_a_job_mirrors_into_the_default_catalog_and_is_rewound(start, binary, tmp_path):

@@ -13,6 +13,7 @@ import pyarrow.parquet as pq
 import pyspark
 import pytest
 from fetch import fetched
+from monitoring import await_line
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 from spark_settings import ROOT, TABLES
@@ -72,10 +73,11 @@ def test_the_builder_and_the_server_take_them_too_and_warn_of_the_others(andiron
     server = start(overrides=[f"{SQL}catalog.shop.password=hunter2", *(f"{key}={value}" for key, value, _ in VALUES)])
     started = SparkSession.builder.remote(server.remote).create()
 
-    log = (server.folder / "andiron.log").read_text()
-    for session, told in (built, "\n".join(str(warning.message) for warning in caught)), (started, log):
+    for session in built, started:
         assert {key: value for key, value, _ in VALUES if session.conf.get(key, None) == value} == taken
-        assert all(re.search(f"{error}.*{key}", told) for key, _, error in VALUES if error), told
+    for pattern in (f"{error}.*{key}" for key, _, error in VALUES if error):
+        assert any(re.search(pattern, str(warning.message)) for warning in caught), pattern
+        await_line(server, pattern)
     assert started.conf.get(f"{SQL}catalog.shop.password", None) is None
 
     for session, value in (built, "false"), (started, "TRUE"):

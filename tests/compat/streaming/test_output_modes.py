@@ -249,7 +249,6 @@ def test_state_that_is_never_evicted_gets_one_warning(spark, andiron, shape, mod
     query = shape(spark.readStream.format("rate").load().withWatermark("timestamp", "1 second")).writeStream.outputMode(mode).format("noop").start()
     query.stop()
 
-    # The log keeps its order, and may lag.
     await_line(andiron, f"streaming query stopped.*{query.runId}")
     warnings = [line for line in andiron.said()[before:].splitlines() if "never evicted" in line]
     assert [reason in line for line in warnings] == ([True] if reason else [])

@@ -64,6 +64,7 @@ def on_all_addresses(url):
 
 
 def await_line(server, pattern):
+    """The server copies the lines of its engine process in their order, and a line may come after the response that it precedes."""
     deadline = time.monotonic() + 60
     while not re.search(pattern, server.said()):
         assert time.monotonic() < deadline, f"no line matches {pattern}:\n{server.said()}"
