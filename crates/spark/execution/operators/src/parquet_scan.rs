@@ -28,7 +28,6 @@ use datafusion_datasource::file_stream::{FileOpener, FileStreamBuilder};
 use datafusion_datasource::source::DataSourceExec;
 use datafusion_datasource_parquet::source::ParquetSource;
 use datafusion_execution::{SendableRecordBatchStream, TaskContext};
-use datafusion_physical_expr::expressions::lit;
 use datafusion_physical_expr::utils::collect_columns;
 use datafusion_physical_expr::{DynamicFilterTracking, PhysicalExpr};
 use datafusion_physical_plan::coop::{cooperative, make_cooperative};
@@ -79,12 +78,9 @@ fn may_change(filter: &Expression) -> bool {
     matches!(DynamicFilterTracking::classify(filter), DynamicFilterTracking::Watching(_))
 }
 
-/// Whether DataFusion reads less: only the first rows, or first the row groups that a sort with a limit needs.
+/// Whether DataFusion reads only the first rows.
 fn ends_early(scan: &FileScanConfig, source: &ParquetSource) -> bool {
-    let Some(filter) = source.filter() else { return scan.limit.is_some() };
-    // Only the description reveals the order.
-    let description = fmt::from_fn(|f| source.with_predicate(lit(true)).fmt_extra(DisplayFormatType::Default, f));
-    may_change(&filter) && description.to_string().contains("sort_order_for_reorder")
+    source.filter().is_none() && scan.limit.is_some()
 }
 
 /// Our reader tests conditions in any order. The filter of a join can have an expression that fails for other rows.

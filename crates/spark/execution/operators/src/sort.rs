@@ -46,7 +46,8 @@ impl LargeSortExec {
         let Some(sort) = plan.downcast_ref::<SortExec>() else {
             return Ok(Transformed::no(plan));
         };
-        let (order, input) = (sort.expr().clone(), Arc::clone(sort.input()));
+        let order = sort.expr().clone();
+        let input = Arc::clone(sort.input());
         let limit = sort.fetch().map(|count| FirstRows::new(&plan, count)).transpose()?;
         Ok(Transformed::yes(Arc::new(Self { sort: plan, order, input, limit })))
     }

@@ -66,7 +66,6 @@ pub(crate) fn planned(state: SessionStateBuilder, rules: Rules) -> SessionStateB
         necessary(rule("AddSorts", sorts::add_sorts)),
         optional(Arc::new(CombinePartialFinalAggregate::new())),
         optional(rule("ProjectionPushdown", barriers::push_down_projections)),
-        optional(rule("ReorderScans", sorts::reorder_scans)),
         necessary(Arc::new(EnsureCooperative::new())),
         necessary(rule("KeepOrder", order::keep_order)),
         optional(rule("LimitGroups", |plan, _| plan.transform_up(GroupLimit::below_filter).data())),

@@ -20,6 +20,7 @@ use datafusion_expr::utils::split_binary_owned;
 use datafusion_expr::{BinaryExpr, Expr, Operator, Volatility, binary_expr, lit};
 
 use super::compiled::evaluate_once;
+pub use junctions::balanced;
 use junctions::junction;
 
 /// A column is compared with up to so many constants one by one, which is faster than a look-up.
@@ -160,7 +161,8 @@ fn without_cast(
     context: &SimplifyContext,
 ) -> Result<(Expr, Vec<ScalarValue>)> {
     let Expr::Cast(cast) = value else { return Ok((value, constants)) };
-    let (from, to) = (context.get_data_type(&cast.expr)?, cast.field.data_type());
+    let from = context.get_data_type(&cast.expr)?;
+    let to = cast.field.data_type();
     let narrowed = |constant: &ScalarValue| {
         let narrow = constant.cast_to(&from).ok()?;
         (narrow.cast_to(to).ok()? == *constant).then_some(narrow)

@@ -34,7 +34,8 @@ fn first_row_of_each_key(distinct: DistinctOn) -> Result<LogicalPlan> {
     let key_name = |index: usize| format!("__distinct_key_{index}");
     let key_indices: HashMap<&Expr, usize> = on_expr.iter().zip(0..).collect();
 
-    let (mut calls, mut outputs) = (Vec::new(), Vec::new());
+    let mut calls = Vec::new();
+    let mut outputs = Vec::new();
     for (value, (table, field)) in select_expr.into_iter().zip(schema.iter()) {
         let name = key_indices.get(&value).map(|index| key_name(*index)).unwrap_or_else(|| {
             let name = format!("__distinct_first_{}", calls.len());

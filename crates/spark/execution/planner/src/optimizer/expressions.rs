@@ -21,9 +21,8 @@ pub(super) fn simplify(node: LogicalPlan, config: &dyn OptimizerConfig) -> Resul
 /// Replaces `now()`, which has no kernel, with the time of the query.
 pub(super) fn bind_time(node: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
     rewritten(node, config, |expr, context| {
-        let bound = |part: Expr| match is_now(&part) {
-            true => simplified(part, context).map(Transformed::yes),
-            false => Ok(Transformed::no(part)),
+        let bound = |part: Expr| {
+            if is_now(&part) { simplified(part, context).map(Transformed::yes) } else { Ok(Transformed::no(part)) }
         };
         expr.transform_up(bound).data()
     })

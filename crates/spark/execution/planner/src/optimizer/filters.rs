@@ -197,8 +197,10 @@ fn through_join(above: Vec<Condition>, mut join: Join, config: &dyn OptimizerCon
     let join_conditions = join.filter.take().map_or_else(Vec::new, Condition::split);
     let mut sides = Sides::of(&join, join_conditions.iter().chain(&above))?;
 
-    let (mut pure_in_join, mut pure_above) = (Vec::new(), Vec::new());
-    let (mut in_join, mut staying) = (Vec::new(), Vec::new());
+    let mut pure_in_join = Vec::new();
+    let mut pure_above = Vec::new();
+    let mut in_join = Vec::new();
+    let mut staying = Vec::new();
     for condition in join_conditions {
         let has_moved = sides.offer(&condition, join.join_type.on_lr_is_preserved(), &in_join)?;
         if condition.is_free(&in_join) {
@@ -328,7 +330,8 @@ fn through_projection(conditions: Vec<Condition>, mut projection: Projection) ->
         return Ok(with_filter(LogicalPlan::Projection(projection), conditions));
     }
 
-    let (mut moved, mut staying) = (Vec::new(), Vec::new());
+    let mut moved = Vec::new();
+    let mut staying = Vec::new();
     for condition in conditions {
         let is_next = staying.is_empty() && effects.is_deterministic();
         match inlined(&condition.expr, &projection)?.map(Condition::new) {
@@ -356,7 +359,9 @@ fn inlined(condition: &Expr, projection: &Projection) -> Result<Option<Expr>> {
         }))
     };
 
-    let (mut before, mut after, mut is_repeatable) = (0, 0, true);
+    let mut before = 0;
+    let mut after = 0;
+    let mut is_repeatable = true;
     condition.apply(|part| {
         let definition = definition(part)?;
         before += 1;
@@ -379,7 +384,8 @@ fn inlined(condition: &Expr, projection: &Projection) -> Result<Option<Expr>> {
 /// Splits a projection into one that adds the columns of a condition to the input, and one above it that computes the
 /// others, if any of these gains from a filter in between.
 fn split(projection: &Projection, condition: &Expr) -> Result<Option<(Projection, Projection)>> {
-    let (input, outputs) = (projection.input.schema(), projection.schema.columns());
+    let input = projection.input.schema();
+    let outputs = projection.schema.columns();
     let mut needed = vec![false; outputs.len()];
     for column in condition.column_refs() {
         needed[projection.schema.index_of_column(column)?] = true;

@@ -61,7 +61,8 @@ fn output(expr: Expr, schema: &DFSchema) -> Result<Expr> {
 
 /// Separates the conditions that can be evaluated first and in any order from the others, which keep their order.
 fn separated(predicate: Expr, schema: &DFSchema) -> Result<(Vec<Expr>, Vec<Expr>)> {
-    let (mut free, mut ordered) = (Vec::new(), Vec::new());
+    let mut free = Vec::new();
+    let mut ordered = Vec::new();
     for condition in Condition::split(predicate) {
         if free.len() < FREE_CONDITIONS_MAX && condition.is_free(&ordered) {
             free.push(lazy(condition.expr, schema)?);

@@ -42,9 +42,8 @@ fn renamed_union(mut plan: &LogicalPlan) -> Option<&Union> {
 
 fn with_names(branch: &Arc<LogicalPlan>, names: &DFSchema) -> Result<Arc<LogicalPlan>> {
     let pairs = branch.schema().columns().into_iter().zip(names.columns());
-    let renamed = pairs.map(|(own, wanted)| match own == wanted {
-        true => Expr::Column(own),
-        false => Expr::Column(own).alias_qualified(wanted.relation, wanted.name),
+    let renamed = pairs.map(|(own, wanted)| {
+        if own == wanted { Expr::Column(own) } else { Expr::Column(own).alias_qualified(wanted.relation, wanted.name) }
     });
     Ok(Arc::new(LogicalPlan::Projection(Projection::try_new(renamed.collect(), Arc::clone(branch))?)))
 }

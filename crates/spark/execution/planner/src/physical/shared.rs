@@ -30,7 +30,9 @@ type Plan = Arc<dyn ExecutionPlan>;
 
 /// Marks the aggregations that occur more than once.
 pub(super) fn marked(plan: LogicalPlan, rules: Rules) -> Result<LogicalPlan> {
-    let (mut seen, mut repeated, mut has_marks) = (Vec::new(), Vec::new(), false);
+    let mut seen = Vec::new();
+    let mut repeated = Vec::new();
+    let mut has_marks = false;
     let end = plan.apply_into_subqueries(|node| match node {
         // Each iteration has other rows.
         LogicalPlan::RecursiveQuery(_) => Ok(TreeNodeRecursion::Stop),

@@ -29,9 +29,7 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::union::UnionExec;
-use datafusion::physical_plan::{
-    ExecutionPlan, ExecutionPlanProperties as _, SortOrderPushdownResult, replace_children_if_necessary,
-};
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties as _, replace_children_if_necessary};
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -147,19 +145,4 @@ fn sorted(input: Plan, order: LexOrdering, fetch: Option<usize>, cores: usize) -
         }
         _ => each_sorted(input),
     }
-}
-
-/// Lets the parquet scan below a sort with a limit read its best row groups first, so that the sort's dynamic filter can
-/// skip the others.
-pub(super) fn reorder_scans(plan: Plan, _config: &ConfigOptions) -> Result<Plan> {
-    let reordered = plan.transform_up(|node| {
-        let sort = node.downcast_ref::<SortExec>().filter(|sort| sort.fetch().is_some());
-        match sort.map(|sort| sort.input().try_pushdown_sort(sort.expr())).transpose()? {
-            Some(SortOrderPushdownResult::Inexact { inner }) => {
-                replace_children_if_necessary(node, vec![inner]).map(Transformed::yes)
-            }
-            _ => Ok(Transformed::no(node)),
-        }
-    });
-    reordered.data()
 }

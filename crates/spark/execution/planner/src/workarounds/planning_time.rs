@@ -1,6 +1,7 @@
 //! Gives DataFusion wide plans in a form that it does not need cubic time for.
 
 use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::simplify::balanced;
 use andiron_traversal::{Traverse as _, TraversePlan as _};
 use arrow::datatypes::DataType;
 use datafusion::common::Result;
@@ -9,7 +10,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNod
 use datafusion::functions::core::expr_fn::r#struct;
 use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::utils::{split_binary, split_binary_owned};
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, binary_expr};
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
 use datafusion::optimizer::AnalyzerRule;
 
 use super::kernel_call;
@@ -54,15 +55,7 @@ fn long_chain(expr: &Expr) -> Option<Operator> {
 fn with_balanced_chains(expr: Expr) -> Result<Transformed<Expr>> {
     let Some(op) = long_chain(&expr) else { return expr.map_children(with_balanced_chains) };
     let parts = split_binary_owned(expr, op).into_iter().map(|part| with_balanced_chains(part).data());
-    Ok(Transformed::yes(balanced(parts.collect::<Result<_>>()?, op)))
-}
-
-fn balanced(mut parts: Vec<Expr>, op: Operator) -> Expr {
-    if parts.len() == 1 {
-        return parts.swap_remove(0);
-    }
-    let second_half = parts.split_off(parts.len() / 2);
-    binary_expr(balanced(parts, op), op, balanced(second_half, op))
+    Ok(Transformed::yes(balanced(op, parts.collect::<Result<_>>()?, 1)))
 }
 
 /// Combines the many keys of a window function into binary values with the same order. DataFusion's operator compares its

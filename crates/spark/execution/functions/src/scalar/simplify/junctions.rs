@@ -48,11 +48,15 @@ fn without_repetitions(parts: Vec<Expr>) -> Vec<Expr> {
     parts.into_iter().zip(needed).filter_map(|(part, is_needed)| is_needed.then_some(part)).collect()
 }
 
-/// A tree of little depth that evaluates the conditions in their order.
-fn chain(op: Operator, mut parts: Vec<Expr>) -> Expr {
-    if parts.len() > CHAIN_LENGTH_MAX {
+fn chain(op: Operator, parts: Vec<Expr>) -> Expr {
+    balanced(op, parts, CHAIN_LENGTH_MAX)
+}
+
+/// A tree of AND or OR that evaluates the conditions in their order. Up to `length_max` of them form a plain chain.
+pub fn balanced(op: Operator, mut parts: Vec<Expr>, length_max: usize) -> Expr {
+    if parts.len() > length_max {
         let second_half = parts.split_off(parts.len() / 2);
-        return binary_expr(chain(op, parts), op, chain(op, second_half));
+        return binary_expr(balanced(op, parts, length_max), op, balanced(op, second_half, length_max));
     }
     parts.into_iter().reduce(|all, next| binary_expr(all, op, next)).unwrap_or_else(|| lit(op == Operator::And))
 }
