@@ -30,6 +30,8 @@ ACTIONS = {"": "count", "_or_drop": "drop", "_or_fail": "fail"}
 EXPECTATIONS = "pipelines.flow.expectations"
 # Only Apache Spark gives a target this column.
 AUTO_CDC_METADATA = "__spark_autocdc_metadata"
+PRIVATE = "pipelines.private"
+# Of a view or a flow. Those of a table are stored.
 WITHOUT_EFFECT = ("comment", "private", "temporary")
 REFUSED = ("apply_changes_from_snapshot", "create_auto_cdc_from_snapshot_flow", "foreach_batch_sink", "on_event_hook", "update_flow")
 
@@ -103,9 +105,15 @@ def located(element: Any) -> Any:
     return dataclasses.replace(element, source_code_location=SourceCodeLocation(os.path.relpath(frame.filename), frame.lineno))
 
 
+def with_property(arguments: Mapping[str, Any], key: str, value: str) -> dict[str, Any]:
+    return {**arguments, "table_properties": {**(arguments.get("table_properties") or {}), key: value}}
+
+
 def accepted(original: Function, arguments: Mapping[str, Any]) -> dict[str, Any]:
     """The arguments that PySpark's function has. Others are refused, unless they are unset or change no row."""
     known = inspect.signature(original).parameters
+    if "table_properties" in known and (arguments.get("private") or arguments.get("temporary")):
+        arguments = with_property(arguments, PRIVATE, "true")
     for name, value in arguments.items():
         if name not in known and name not in WITHOUT_EFFECT and value is not None and value is not False:
             raise NotImplementedError(f"the argument {name} of {original.__name__} is not supported")
@@ -156,7 +164,7 @@ def create_streaming_table(name: str, **arguments: Any) -> None:
     for suffix, action in ACTIONS.items():
         expectations += encoded(arguments.pop(f"expect_all{suffix}", None) or {}, action)
     if expectations:
-        arguments["table_properties"] = {**(arguments.get("table_properties") or {}), EXPECTATIONS: json.dumps(expectations)}
+        arguments = with_property(arguments, EXPECTATIONS, json.dumps(expectations))
     api.create_streaming_table(name, **accepted(api.create_streaming_table, arguments))
 
 

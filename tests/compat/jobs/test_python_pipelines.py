@@ -259,6 +259,37 @@ def test_two_sinks_cannot_share_a_folder(spark, run, tmp_path):
         run(define)
 
 
+def test_delta_sinks_share_a_table_and_can_be_selected(spark, run, tmp_path):
+    def define():
+        for name in "ab":
+            dp.create_sink(name, "delta", {"path": f"{tmp_path}/out"})
+            dp.append_flow(target=name, name=name)(lambda name=name: spark.readStream.table("numbers").selectExpr(f"'{name}' AS sink"))
+
+    spark.sql("CREATE TABLE numbers USING delta AS SELECT 1 AS n")
+    for selection, expected in (["b"], [("b",)]), (None, [("a",), ("b",)]):
+        run(define, refresh=selection)
+        assert sorted(spark.read.load(f"{tmp_path}/out", "delta").collect()) == expected
+
+
+@pytest.mark.parametrize("first, second", [("PRIVATE", ""), ("", "TEMPORARY")])
+def test_private_table_has_one_pipeline(spark, run, tmp_path, first, second):
+    from pyspark.pipelines.graph_element_registry import get_active_graph_element_registry
+
+    def run_as(name, start, **options):
+        text = f"{start} MATERIALIZED VIEW v AS SELECT '{name}' AS owner"
+        run(lambda: get_active_graph_element_registry().register_sql(text, tmp_path / "v.sql"), storage=(tmp_path / name).as_uri(), **options)
+        assert spark.table("v").first().owner == name
+
+    run_as("one", f"CREATE {first}")
+    for starts_over in False, True:
+        with pytest.raises(Exception, match="a private table in two pipelines.*/one"):
+            run_as("two", f"CREATE {second}", full_refresh_all=starts_over)
+    assert spark.table("v").first().owner == "one"
+    run_as("two", f"SET pipelines.allowExistingRows = true; CREATE {second}")
+    run_as("two", "CREATE")
+    run_as("one", "CREATE")
+
+
 @pytest.fixture
 def command(andiron, tmp_path):
     def command(*words):
@@ -346,6 +377,7 @@ def test_what_only_databricks_has_in_python(project, command, andiron, spark, tm
         done = command("run")
         assert done.returncode == 0, done.stderr
     assert rows("mixed") == [(1,)]
+    assert spark.sql(f"SHOW TBLPROPERTIES {tmp_path.name}.raw (pipelines.private)").first().value == "true"
     assert rows("raw") == [(-2, -1), (-2, -1), (-1, 0), (1, 2)]
     assert (rows("clean"), rows("total"), len(rows("copy")), len(rows("letters"))) == ([(1,), (1,)], [(4,)], 4, 6)
 

@@ -38,7 +38,7 @@ use self::folder::Folder;
 use self::history::History;
 pub use self::jobs::{NamedJob, OtherJob, plan};
 use self::recorder::Recorder;
-pub(crate) use self::refresh::RESET_ALLOWED;
+pub(crate) use self::refresh::{RESET_ALLOWED, forbids_refresh};
 use andiron_engine::{NewQuery, Recording, Session, StartHook};
 
 const ID_CHARS_MAX: usize = 64;

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 
 use super::analysis::{Analyser, set_settings};
 use super::definitions::{Context, Name};
-use super::graph::{Edge, Graph, Node};
+use super::graph::{Edge, Graph};
 use super::{Pipeline, history};
 use crate::limits::FAILED_FLOW_CHECK;
 use crate::rewind::RESET_ALLOWED;
@@ -83,7 +83,7 @@ fn select(analyser: &mut Analyser, graph: &Graph, context: &Context, run: &Pipel
 
     for node in graph.nodes.iter().filter(|node| !node.is_view()) {
         let name = &node.dataset.name;
-        let may_reset = is_resettable(node);
+        let may_reset = node.is_resettable();
         if reset.contains(name) && !may_reset {
             let message = format!("The table {name} has {RESET_ALLOWED} = false, so it cannot get a full refresh.");
             return Err(node.dataset.context.error("TABLE_NOT_RESETTABLE", "42000", message));
@@ -103,13 +103,9 @@ fn select(analyser: &mut Analyser, graph: &Graph, context: &Context, run: &Pipel
     check_protected_readers(graph, &analyser.starting_over)
 }
 
-fn is_resettable(node: &Node) -> bool {
-    node.dataset.property(RESET_ALLOWED).is_none_or(|text| units::flag(text) == Some(true))
-}
-
 /// A table that cannot start over could not follow an input that does.
 fn check_protected_readers(graph: &Graph, starting_over: &BTreeSet<Name>) -> Result<(), SparkError> {
-    let protected = graph.nodes.iter().filter(|node| !is_resettable(node) && !node.is_materialized());
+    let protected = graph.nodes.iter().filter(|node| !node.is_resettable() && !node.is_materialized());
     for Edge { flow, upstream, .. } in protected.flat_map(|node| &node.edges) {
         if let Some(input) = upstream.intersection(starting_over).next() {
             let message = format!(

@@ -4,18 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use andiron_plan::spec::{DataflowGraph, FlowMode, PipelineElement, TableRead, Trigger};
-use andiron_values::SparkError;
+use andiron_plan::spec::{DataflowGraph, FlowMode, PipelineElement, PipelineTable, TableRead, Trigger};
 use andiron_values::conf::Conf;
+use andiron_values::settings::DELTA_AUTO_COMPACT;
+use andiron_values::{SparkError, units};
 
 use super::definitions::{Context, Dataset, Flow, Kind, Name};
 use super::{dead_letters, live, statements};
+use crate::rewind::forbids_refresh;
 
 /// The setting and table property with the trigger of flows.
 const TRIGGER: &str = "pipelines.trigger.interval";
-
-const AUTO_COMPACT: &str = "spark.databricks.delta.autoCompact.enabled";
-const AUTO_COMPACT_PROPERTY: &str = "delta.autoOptimize.autoCompact";
 
 /// A dataset with the flows that write to it. A view has one.
 pub(super) struct Node {
@@ -131,6 +130,14 @@ impl Node {
         matches!(self.dataset.kind, Kind::Table { is_materialized: true, .. })
     }
 
+    pub fn is_private(&self) -> bool {
+        self.dataset.property(PipelineTable::PRIVATE).and_then(|text| units::flag(text)) == Some(true)
+    }
+
+    pub fn is_resettable(&self) -> bool {
+        !matches!(&self.dataset.kind, Kind::Table { create, .. } if forbids_refresh(&create.properties))
+    }
+
     pub fn has_auto_cdc(&self) -> bool {
         self.edges.iter().any(|edge| edge.flow.auto_cdc().is_some())
     }
@@ -235,9 +242,10 @@ fn edge(mut flow: Flow, target: &Dataset, names: &BTreeMap<Name, usize>, conf: &
         }
     };
     // As in a mirror, since each batch of upserts looks into all files.
-    if flow.auto_cdc().is_some() && conf.get(AUTO_COMPACT).is_none() && target.property(AUTO_COMPACT_PROPERTY).is_none()
-    {
-        flow.context.settings.entry(AUTO_COMPACT.to_owned()).or_insert_with(|| true.to_string());
+    let is_chosen = conf.value(DELTA_AUTO_COMPACT).is_some()
+        || andiron_delta::AUTO_COMPACT_PROPERTIES.iter().any(|key| target.property(key).is_some());
+    if flow.auto_cdc().is_some() && !is_chosen {
+        flow.context.settings.entry(DELTA_AUTO_COMPACT.key.to_owned()).or_insert_with(|| true.to_string());
     }
     flow.expectations.extend_from_slice(&target.expectations);
     let upstream = inputs.iter().map(|(name, _)| name.clone()).collect();

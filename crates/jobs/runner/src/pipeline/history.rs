@@ -110,6 +110,27 @@ async fn check_inactive(session: &Session, checkpoint: &CheckpointStore) -> Resu
     Err(SparkError::analysis("CONCURRENT_QUERY", "0A000", message))
 }
 
+fn allows_rows(session: &Session) -> bool {
+    session.conf().get(ALLOWS_ROWS).and_then(|text| units::flag(&text)) == Some(true)
+}
+
+/// The value of [`FlowRecord::pipeline`], which stays when a project becomes a job.
+fn pipeline_name(session: &Session, job: &str) -> String {
+    session.conf().get(STORAGE).as_deref().unwrap_or(job).trim_end_matches('/').to_owned()
+}
+
+/// On Databricks, a private table and another pipeline's table of that name are two tables. Here they would be one.
+fn check_private(session: &Session, job: &str, node: &Node, earlier: &FlowRecord) -> Result<(), SparkError> {
+    let Some(other) = &earlier.pipeline else { return Ok(()) };
+    let is_private = earlier.is_private || node.is_private();
+    if !is_private || *other == pipeline_name(session, job) || allows_rows(session) {
+        return Ok(());
+    }
+    let what = format!("a private table in two pipelines; {} belongs to {other}", node.dataset.name);
+    let advice = format!("Use another name or database. To take the table over, SET {ALLOWS_ROWS} = true.");
+    Err(SparkError::unsupported(what).with_note(&advice))
+}
+
 /// A sink of files skips each batch whose number its folder has, whichever query has written that.
 async fn check_file_sink(session: &Session, node: &Node, flow: &Admitted) -> Result<(), SparkError> {
     let Kind::Sink { format, options } = &node.dataset.kind else { return Ok(()) };
@@ -183,6 +204,7 @@ impl History {
         // After a full refresh, a new sample gives the types of a flow's topics.
         let checkpoints = configured_folder(session, job, node)?.unwrap_or_else(|| folder.clone());
         for (flow, record) in &mut records {
+            check_private(session, job, node, record)?;
             let checkpoint = CheckpointStore::new(checkpoints.join(flow));
             if session.job().is_none() {
                 check_inactive(session, &checkpoint).await?;
@@ -250,6 +272,8 @@ impl History {
     ) -> Result<Admitted, SparkError> {
         let name = file_name(&flow.name.table);
         let checkpoint = CheckpointStore::new(self.checkpoints.join(&name));
+        let record =
+            FlowRecord { pipeline: Some(pipeline_name(session, job)), is_private: node.is_private(), ..record };
         let mut admitted = Admitted { name, checkpoint, record, is_outdated: false, starts_over: self.starts_over };
         check_file_sink(session, node, &admitted).await?;
         // A flow that has run once does not read what its changed query names.
@@ -348,7 +372,7 @@ impl History {
                 "The checkpoint {path} has lost its offsets. Restore it, or drop the table to start over."
             ));
         } else if let Some(reason) = self.doubt(session, (job, node, table.is_some()), flow, checkpoint, record).await?
-            && session.conf().get(ALLOWS_ROWS).and_then(|text| units::flag(&text)) != Some(true)
+            && !allows_rows(session)
             && match table {
                 Some(table) => table.has_rows(session).await?,
                 None => true,

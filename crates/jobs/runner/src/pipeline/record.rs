@@ -28,6 +28,9 @@ pub(super) struct FlowRecord {
     pub auto_cdc: Option<Shape>,
     /// Ties the checkpoint to its table. A record in a Delta table has the id of the query, and one beside the checkpoint that of the table.
     pub pairing: Option<String>,
+    /// The storage of its project, or else the name of its job.
+    pub pipeline: Option<String>,
+    pub is_private: bool,
 }
 
 impl FlowRecord {
@@ -42,9 +45,15 @@ impl FlowRecord {
     pub fn encode(&self) -> Vec<u8> {
         let types = |(topic, types): (&String, &StructType)| (topic.clone(), to_json(&DataType::Struct(types.clone())));
         let topics = BTreeMap::from_iter(self.topics.iter().map(types));
-        json!({"sources": self.sources, "topics": topics, "autoCdc": self.auto_cdc, "pairing": self.pairing})
-            .to_string()
-            .into()
+        let json = json!({
+            "sources": self.sources,
+            "topics": topics,
+            "autoCdc": self.auto_cdc,
+            "pairing": self.pairing,
+            "pipeline": self.pipeline,
+            "private": self.is_private,
+        });
+        json.to_string().into()
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Self> {
@@ -52,9 +61,14 @@ impl FlowRecord {
         let sources = json["sources"].as_array()?.iter().map(|source| source.as_str().map(str::to_owned));
         let types = |(topic, types): (&String, &Value)| Some((topic.clone(), struct_from_text(types.as_str()?).ok()?));
         let topics = json["topics"].as_object()?.iter().map(types).collect::<Option<_>>()?;
-        let auto_cdc = serde_json::from_value(json["autoCdc"].clone()).ok()?;
-        let pairing = json["pairing"].as_str().map(str::to_owned);
-        Some(Self { sources: sources.collect::<Option<_>>()?, topics, auto_cdc, pairing })
+        Some(Self {
+            sources: sources.collect::<Option<_>>()?,
+            topics,
+            auto_cdc: serde_json::from_value(json["autoCdc"].clone()).ok()?,
+            pairing: json["pairing"].as_str().map(str::to_owned),
+            pipeline: json["pipeline"].as_str().map(str::to_owned),
+            is_private: json["private"] == true,
+        })
     }
 }
 

@@ -13,6 +13,10 @@ use super::tables::{Table, Tables};
 /// The table property that protects the rows of a table whose input is gone.
 pub(crate) const RESET_ALLOWED: &str = "pipelines.reset.allowed";
 
+pub(crate) fn forbids_refresh(properties: &[(String, String)]) -> bool {
+    properties.iter().any(|(key, value)| key.eq_ignore_ascii_case(RESET_ALLOWED) && units::flag(value) != Some(true))
+}
+
 pub(super) async fn histories<'a>(
     session: &Session,
     queries: &'a [Query],
@@ -39,10 +43,7 @@ async fn check_allowed(session: &Session, histories: &[History<'_>]) -> Result<(
     for Table { format, found, path, .. } in Tables::find(session, histories).await?.all {
         let Some(format) = found.and(session.connectors().table_format(&format)) else { continue };
         let properties = format.details(&path, session.conf()).await?.properties;
-        if properties
-            .iter()
-            .any(|(key, value)| key.eq_ignore_ascii_case(RESET_ALLOWED) && units::flag(value) != Some(true))
-        {
+        if forbids_refresh(&properties) {
             return Err(obstacle(format!(
                 "the table {path} has {RESET_ALLOWED} = false; name other tables with --table"
             )));

@@ -264,3 +264,34 @@ async fn an_update_between_the_read_and_the_merge_of_a_batch_stays() {
     tokio::join!(async { job.run_pipeline(&text).await.unwrap() }, update);
     assert_eq!(rows(&job, "t").await, ["1 b 2 NULL", "1 x 1 2"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_target_is_compacted_unless_a_setting_or_a_property_says_otherwise() {
+    let job = job_with("(1, 1, 'a')").await;
+    let text = [
+        "SET spark.databricks.delta.autoCompact.minNumFiles = 2;",
+        &flow("plain", ""),
+        &flow("by_property TBLPROPERTIES (delta.autoOptimize.autoCompact = false)", ""),
+        "SET spark.databricks.delta.autoCompact.enabled = false;",
+        &flow("by_setting", ""),
+    ];
+    job.run_pipeline(&text.concat()).await.unwrap();
+    insert(&job, "(2, 1, 'b')").await;
+    job.run_pipeline(&text.concat()).await.unwrap();
+    for (table, expected) in [("plain", 1), ("by_property", 2), ("by_setting", 2)] {
+        let files = job.sql(&format!("SELECT DISTINCT input_file_name() FROM {table}")).await;
+        assert_eq!(files.len(), expected, "{table}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_second_table_takes_the_types_of_icebergs_format_3() {
+    let job = job_with("(1, 1, 'a')").await;
+    let text = flow("iceberg.lake.t TBLPROPERTIES ('format-version' = '3')", TYPE_2)
+        .replace("STREAM events", "(SELECT *, parse_json(string(lsn)) AS v FROM STREAM events)")
+        .replace("TYPE 2", "TYPE 2 TRACK HISTORY ON (name)");
+    job.run_pipeline(&text).await.unwrap();
+    insert(&job, "(1, 2, 'b')").await;
+    job.run_pipeline(&text).await.unwrap();
+    assert_eq!(job.sql("SELECT name, to_json(v), __END_AT FROM iceberg.lake.t").await, ["a 1 2", "b 2 NULL"]);
+}

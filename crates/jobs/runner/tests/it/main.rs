@@ -5,6 +5,7 @@ mod auto_cdc;
 mod job;
 mod materialized_views;
 mod memory;
+mod pipeline_histories;
 mod pipelines;
 mod rewind_graphs;
 mod rewind_iceberg;

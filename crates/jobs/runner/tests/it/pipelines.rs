@@ -234,3 +234,24 @@ async fn an_iceberg_table_that_was_created_again_needs_a_full_refresh() {
     job.run_pipeline(text).await.unwrap();
     assert_eq!(job.sql("SELECT * FROM iceberg.lake.t").await, ["1", "2"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_view_reads_the_metadata_table_of_an_iceberg_table() {
+    let job = Job::new();
+    job.sql("CREATE TABLE iceberg.lake.t AS SELECT 1 AS n").await;
+    for expected in ["1", "2"] {
+        let text = "CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM iceberg.lake.t.snapshots";
+        job.run_pipeline(text).await.unwrap();
+        assert_eq!(job.sql("SELECT * FROM v").await, [expected]);
+        job.sql("INSERT INTO iceberg.lake.t VALUES 2").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_topic_of_dropped_rows_is_no_setting() {
+    let text = "SET pipelines.deadLetterTopic = dropped;
+                CREATE STREAMING TABLE t (CONSTRAINT first EXPECT (id = 1) ON VIOLATION DROP ROW)
+                AS SELECT * FROM STREAM orders";
+    let error = job_with_orders().await.run_pipeline(text).await.unwrap_err();
+    assert!(error.message().contains("it is a property of a table"), "{error}");
+}

@@ -77,6 +77,7 @@ pub use self::assign::Assignment;
 pub use self::commit::Txn;
 use self::history::TimeTravel;
 use self::log::Log;
+pub use self::options::AUTO_COMPACT_PROPERTIES;
 pub use self::write::{Prepared, prepare};
 
 /// The connector's name.

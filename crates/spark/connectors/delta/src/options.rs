@@ -142,8 +142,11 @@ fn is_enabled(state: &TableState, properties: &[&str]) -> bool {
     properties.iter().filter_map(|key| stored.get(key)).any(is_on)
 }
 
+/// Either turns automatic compaction on.
+pub const AUTO_COMPACT_PROPERTIES: [&str; 2] = ["delta.autoOptimize", "delta.autoOptimize.autoCompact"];
+
 pub(super) fn compacts_automatically(session: &dyn ConnectorSession, state: &TableState) -> bool {
-    let of_table = || is_enabled(state, &["delta.autoOptimize", "delta.autoOptimize.autoCompact"]);
+    let of_table = || is_enabled(state, &AUTO_COMPACT_PROPERTIES);
     session.conf().value(settings::DELTA_AUTO_COMPACT).unwrap_or_else(of_table)
 }
 

@@ -13,6 +13,7 @@ use andiron_plan::spec::{
     StructField, StructType,
 };
 use andiron_plan::sql::{self, Parameters, expression};
+use andiron_plan::types::quoted;
 use andiron_planner::Resolved;
 use andiron_values::types::nullable_schema;
 use andiron_values::{Options, SparkError};
@@ -21,7 +22,6 @@ use datafusion::logical_expr::{self, LogicalPlanBuilder, lit};
 use futures::TryStreamExt as _;
 use serde::{Deserialize, Serialize};
 
-use crate::changes::quoted;
 use crate::merge::{StoredSource, store_source};
 use crate::same_name;
 

@@ -102,10 +102,6 @@ async fn by_keys(
     join(session, [rows, keys], kind, &format!("{lookup} = _op")).await
 }
 
-pub(crate) fn quoted(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
-}
-
 fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\\', r"\\").replace('\'', r"\'"))
 }

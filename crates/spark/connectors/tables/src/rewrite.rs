@@ -6,6 +6,7 @@ use andiron_connector_api::connector::{ConnectorSession, WriteInput};
 use andiron_operators::memory::pool_bytes;
 use andiron_plan::spec::{Expr, NameParts, NamedExpr, RelationNode, SortOrder, StructField, StructType};
 use andiron_plan::sql;
+use andiron_plan::types::quoted_parts;
 use andiron_planner::Resolved;
 use andiron_values::{SparkError, types};
 use arrow::compute::cast;
@@ -61,14 +62,11 @@ pub async fn in_z_order(
     columns: &[NameParts],
     count: u64,
 ) -> Result<Resolved, SparkError> {
-    let quoted = |name: &NameParts| {
-        name.iter().map(|part| format!("`{}`", part.replace('`', "``"))).collect::<Vec<_>>().join(".")
-    };
     let bits = (62 / columns.len()).min(COLUMN_BITS_MAX);
-    let rank = |(index, name)| {
+    let rank = |(index, name): (usize, &NameParts)| {
         format!(
             "(rank() OVER (ORDER BY {}) - 1L) * {} DIV {} AS __andiron_rank_{index}",
-            quoted(name),
+            quoted_parts(name),
             1 << bits,
             count.max(1)
         )
@@ -77,7 +75,7 @@ pub async fn in_z_order(
         format!("shiftleft(shiftright(__andiron_rank_{}, {}) & 1L, {bit})", bit % columns.len(), bit / columns.len())
     };
     let (ranks, key) = match columns {
-        [name] => (Vec::new(), quoted(name)),
+        [name] => (Vec::new(), quoted_parts(name)),
         _ => (
             columns.iter().enumerate().map(rank).collect(),
             (0..bits * columns.len()).map(bit).collect::<Vec<_>>().join(" + "),

@@ -8,7 +8,7 @@ mod udt;
 
 pub use ddl::{from_ddl, from_ddl_in, schema_from_ddl};
 pub use json::{from_json, schema_from_json, schema_from_text, schema_from_text_in, struct_from_text, to_json};
-pub use text::{catalog_string, quote_if_needed, simple_string, sql_string, to_ddl, tree_string};
+pub use text::{catalog_string, quote_if_needed, quoted, quoted_parts, simple_string, sql_string, to_ddl, tree_string};
 
 pub type Metadata = serde_json::Map<String, serde_json::Value>;
 

@@ -10,7 +10,7 @@ use andiron_client::{Admin, Isolation, MetadataError, TopicPartition};
 use andiron_jobs::definition::{Format, Mirror};
 use andiron_plan::spec::{DataType, Transform};
 use andiron_plan::sql;
-use andiron_plan::types::sql_string;
+use andiron_plan::types::{quoted, sql_string};
 use anyhow::{Context as _, bail};
 
 use self::table::Table;
@@ -267,10 +267,6 @@ fn spark_interval(time: &str) -> String {
         _ => return time.to_owned(),
     };
     format!("{} {word}", &time[..time.len() - unit.len()])
-}
-
-fn quoted(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
 }
 
 fn ddl(columns: &[Column]) -> String {

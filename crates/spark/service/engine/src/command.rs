@@ -36,6 +36,7 @@ use andiron_plan::spec::{
     TableOperation, ViewChange, Write, WriteTarget, WriteV2, WriteV2Mode, clustering, delta_path,
 };
 use andiron_plan::sql::clustering_property;
+use andiron_plan::types::quoted_parts;
 use andiron_planner::resolved::{Resolved, refuse_streaming};
 use andiron_values::conf::machine_time_zone;
 use andiron_values::options::location::{PARTITION_OVERWRITE_MODE, PATH};
@@ -284,8 +285,7 @@ pub(crate) async fn rows_of(session: &ResolverSession, statement: &Statement) ->
         }
         _ => return Ok(RelationNode::OneRow.into()),
     };
-    let parts: Vec<String> = name.iter().map(|part| format!("`{}`", part.replace('`', "``"))).collect();
-    catalog_command::rows("value string", [vec![catalog_command::text(parts.join("."))]])
+    catalog_command::rows("value string", [vec![catalog_command::text(quoted_parts(&name))]])
 }
 
 fn done<T>(_: T) -> CommandOutcome {

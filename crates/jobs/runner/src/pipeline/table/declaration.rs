@@ -2,7 +2,7 @@
 
 use andiron_plan::spec::{DataType, NamedExpr, Relation, StructField, StructType};
 use andiron_plan::sql::expression;
-use andiron_plan::types::catalog_string;
+use andiron_plan::types::{catalog_string, quoted};
 use andiron_tables::auto_cdc::{END_AT, METADATA, START_AT};
 use andiron_tables::same_name;
 use andiron_values::SparkError;
@@ -36,7 +36,8 @@ impl Table<'_> {
     }
 
     /// Gives events the strings that Delta will store, so that they compare equal to its rows. It fits their final blanks to a
-    /// CHAR or VARCHAR, and has null for an empty partition value.
+    /// CHAR or VARCHAR, and has null for an empty partition value. A string that is too long stays as it is, since a delete or an
+    /// outdated event is never written.
     pub(super) fn as_stored(
         &self,
         events: Relation,
@@ -47,7 +48,7 @@ impl Table<'_> {
         for StructField { name, .. } in
             of_flow.fields.iter().filter(|it| self.is_delta() && it.data_type == DataType::String)
         {
-            let column = format!("`{}`", name.replace('`', "``"));
+            let column = quoted(name);
             let mut text = match field(table, name).map(|held| &held.data_type) {
                 Some(DataType::Char(length)) => format!("rpad({column}, greatest({length}, length(rtrim({column}))))"),
                 Some(DataType::VarChar(length)) => {

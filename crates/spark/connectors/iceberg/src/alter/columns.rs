@@ -5,7 +5,7 @@ use andiron_functions::scalar::cast_rules::is_up_cast;
 use andiron_iceberg_metadata::evolution::SchemaUpdate;
 use andiron_iceberg_metadata::schema::{Field, Type};
 use andiron_plan::spec::{ColumnChange, ColumnPosition, DataType, NameParts, NewColumn, StructField};
-use andiron_plan::types::{sql_string, tree_string};
+use andiron_plan::types::{quoted_parts, sql_string, tree_string};
 use andiron_values::error::quote_name;
 use andiron_values::types::is_same_name;
 use andiron_values::{Exception, SparkError};
@@ -17,10 +17,6 @@ pub(super) struct Columns<'a> {
     /// The table in messages.
     pub table: &'a str,
     pub is_case_sensitive: bool,
-}
-
-fn quoted(name: &[String]) -> String {
-    Vec::from_iter(name.iter().map(|part| format!("`{}`", part.replace('`', "``")))).join(".")
 }
 
 fn with_last(parent: &[String], last: &str) -> NameParts {
@@ -41,7 +37,7 @@ impl Columns<'_> {
                 Some(Type::Struct(members)) => members,
                 Some(other) => {
                     found = Some(other.children().iter().find(|child| child.name == *part).ok_or_else(|| {
-                        let (field, path) = (quoted(name), quoted(&name[..depth]));
+                        let (field, path) = (quoted_parts(name), quoted_parts(&name[..depth]));
                         let message = format!("Field name {field} is invalid: {path} is not a struct.");
                         let error = SparkError::analysis("INVALID_FIELD_NAME", "42000", message);
                         error.with("fieldName", field).with("path", path)
@@ -54,7 +50,7 @@ impl Columns<'_> {
                 [] => return Ok(None),
                 [field] => found = Some(field),
                 ref several => {
-                    let (name, count) = (quoted(&name[..=depth]), several.len());
+                    let (name, count) = (quoted_parts(&name[..=depth]), several.len());
                     let message = format!("Column or field {name} is ambiguous and has {count} matches.");
                     return Err(SparkError::analysis("AMBIGUOUS_COLUMN_OR_FIELD", "42702", message).with("name", name));
                 }
@@ -77,8 +73,8 @@ impl Columns<'_> {
             return Ok(());
         }
         let columns = sql_string(&DataType::Struct(types::to_spark(self.update.schema())?));
-        let message = format!("Cannot {verb} column, because {} already exists in \"{columns}\".", quoted(name));
-        Err(SparkError::analysis("FIELDS_ALREADY_EXISTS", "42710", message).with("fieldNames", quoted(name)))
+        let message = format!("Cannot {verb} column, because {} already exists in \"{columns}\".", quoted_parts(name));
+        Err(SparkError::analysis("FIELDS_ALREADY_EXISTS", "42710", message).with("fieldNames", quoted_parts(name)))
     }
 
     pub(super) fn add(&mut self, added: &[NewColumn]) -> Result<(), SparkError> {
@@ -177,7 +173,7 @@ impl Columns<'_> {
 
     /// Spark allows only upcasts to types without parts.
     fn check_type(&self, name: &[String], old: &DataType, new: &DataType) -> Result<(), SparkError> {
-        let (table, field, to_arrow) = (quote_name(self.table), quoted(name), andiron_values::types::to_arrow);
+        let (table, field, to_arrow) = (quote_name(self.table), quoted_parts(name), andiron_values::types::to_arrow);
         let (kind, remedy) = match new {
             DataType::Struct(_) => ("STRUCT", "Update a struct by updating its fields".to_owned()),
             DataType::Array { .. } => ("ARRAY", format!("Update the element by updating {field}.element")),

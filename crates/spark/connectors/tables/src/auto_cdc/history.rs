@@ -9,7 +9,7 @@
 
 use andiron_connector_api::connector::{Batch, ConnectorSession};
 use andiron_plan::spec::StructType;
-use andiron_plan::types::simple_string;
+use andiron_plan::types::{quoted, simple_string};
 use andiron_planner::Resolved;
 use andiron_values::SparkError;
 
@@ -17,7 +17,6 @@ use super::{
     Conditions, Definition, END_AT, Events, IS_DELETE, METADATA, Outcome, POSITION, PREFIX, RECORD_START_AT, SEQUENCE,
     START_AT, conformed, first_of_each, from_position, only_row, position, query,
 };
-use crate::changes::quoted;
 use crate::merge::store_source;
 
 /// The time of the batch that has brought an event.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use andiron_connector_api::connector::ConnectorSession;
 use andiron_plan::spec::RelationNode;
+use andiron_plan::types::quoted;
 use andiron_planner::Resolved;
 use andiron_values::{Exception, SparkError};
 use arrow::array::AsArray as _;
@@ -15,7 +16,7 @@ use super::fold::{Change, Fold, Op};
 use super::horizon::{Horizon, any_of, ended_by, may_be_of};
 use super::keyless::Keyless;
 use super::run::{Flag, KEY_COLUMNS, KEY_FORM, ORIGIN, differ};
-use super::{KEY, literal, quoted, selected};
+use super::{KEY, literal, selected};
 use crate::same_name;
 
 /// The time of the snapshot follows.

@@ -2,6 +2,7 @@
 
 use andiron_plan::spec::{Expr, NamedExpr, Relation, RelationNode, StructType};
 use andiron_plan::sql::expression;
+use andiron_plan::types::quoted;
 use andiron_values::SparkError;
 
 use super::checks::{CHANGED_KEY, NEW_SNAPSHOT, SHARED_KEY, TRUNCATED_CHUNK};
@@ -9,7 +10,7 @@ use super::duplicates::fingerprint;
 use super::horizon::{own_mark, replaced_by, truncated_by};
 use super::keyless::{FILE, TRANSACTION_OR_KEY};
 use super::run::{FIRST_OFFSET, Flag, ID, KEY_FORM, ORIGIN};
-use super::{OP, UNAVAILABLE, captured_columns, filtered, literal, may_be_unavailable, projected, quoted};
+use super::{OP, UNAVAILABLE, captured_columns, filtered, literal, may_be_unavailable, projected};
 
 /// The window of a key's records so far, in which a replayed dead letter follows its first copy.
 fn in_offset_order() -> String {

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use andiron_connector_api::connector::ConnectorSession;
 use andiron_plan::spec::{DataType, JoinKind};
+use andiron_plan::types::quoted;
 use andiron_planner::Resolved;
 use andiron_values::{Exception, SparkError};
 use base64::Engine as _;
@@ -15,7 +16,7 @@ use super::checks::{Checks, TRUNCATED_CHUNK};
 use super::fold::{Fold, Source};
 use super::horizon::{any_of, ended_by, may_be_of};
 use super::run::KEY_COLUMNS;
-use super::{KEY, by_keys, quoted};
+use super::{KEY, by_keys};
 use crate::same_name;
 
 const DAY_MS: i64 = 86_400_000;

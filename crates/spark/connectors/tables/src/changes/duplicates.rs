@@ -7,10 +7,11 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use andiron_plan::spec::StructType;
+use andiron_plan::types::quoted;
 
 use super::fold::{Change, Fold, Op, Place, Row, Source, at_most, less};
 use super::run::{Flag, differ};
-use super::{JSON_TIME_FORMATS, captured_columns, quoted};
+use super::{JSON_TIME_FORMATS, captured_columns};
 
 /// Stands before the fingerprint of a deleted row in the stored text.
 const DELETED: char = 'd';

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 
 use andiron_plan::spec::{DataType, StructType};
+use andiron_plan::types::quoted;
 use andiron_values::SparkError;
 
 use super::checks::Checks;
 use super::divergence::Divergence;
 use super::fold::{Change, IsNull, Row};
-use super::quoted;
 use super::rows::{Output, Rows};
 use super::run::Flag;
 

@@ -1,10 +1,10 @@
 //! The changes of type, other than to a wider number, for which a table of changes rewrites a column. They lose nothing.
 
 use andiron_plan::spec::{DataType, StructType};
-use andiron_plan::types::sql_string;
+use andiron_plan::types::{quoted, sql_string};
 use andiron_values::SparkError;
 
-use super::{has_source, quoted};
+use super::has_source;
 use crate::same_name;
 use crate::schema_merge::{Leaves, SchemaMerge};
 use crate::widening::{Growth, grown};

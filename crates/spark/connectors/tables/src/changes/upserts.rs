@@ -10,6 +10,7 @@ use andiron_plan::spec::{
     ChangedTable, DataType, Expr, JoinKind, MergeAction, MergeActionKind, MergeIntoTable, RelationNode, StructType,
 };
 use andiron_plan::sql::expression;
+use andiron_plan::types::quoted;
 use andiron_planner::Resolved;
 use andiron_values::SparkError;
 use arrow::array::AsArray as _;
@@ -26,7 +27,7 @@ use super::horizon::{Horizon, ended_by};
 use super::keyless::{Keyless, TRANSACTION_OR_KEY, lookups, transaction_and_file};
 use super::rows::{Output, Rows};
 use super::run::{FIRST_OFFSET, Flag};
-use super::{JSON_TIME_FORMATS, KEY, OP, SOURCE, by_keys, join, literal, may_be_unavailable, quoted, selected};
+use super::{JSON_TIME_FORMATS, KEY, OP, SOURCE, by_keys, join, literal, may_be_unavailable, selected};
 
 /// A deleted key is not kept itself.
 const KEY_HASH: &str = "unhex(sha2(_key, 256))";

@@ -22,6 +22,11 @@ pub struct PipelineTable {
     pub mode: FlowMode,
 }
 
+impl PipelineTable {
+    /// The property of a table that no other pipeline may define.
+    pub const PRIVATE: &str = "pipelines.private";
+}
+
 /// `CONSTRAINT name EXPECT (condition)`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Expectation {

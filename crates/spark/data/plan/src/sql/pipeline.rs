@@ -95,7 +95,7 @@ impl Parser<'_> {
             }
             let is_materialized = self.eat_any(&MATERIALIZED_VIEWS).is_some();
             if is_materialized || self.eat_any(&STREAMING_TABLES).is_some() {
-                return self.pipeline_table(is_materialized);
+                return self.pipeline_table(is_materialized, is_temporary);
             }
         }
         self.at = start;
@@ -110,8 +110,11 @@ impl Parser<'_> {
         Ok((create, self.state.expectations.take().unwrap_or_default()))
     }
 
-    fn pipeline_table(&mut self, is_materialized: bool) -> Parsed<PipelineStatement> {
+    fn pipeline_table(&mut self, is_materialized: bool, is_private: bool) -> Parsed<PipelineStatement> {
         let (mut create, expectations) = self.dataset()?;
+        if is_private {
+            create.properties.push((PipelineTable::PRIVATE.to_owned(), true.to_string()));
+        }
         if let Some(clause) = self.eat_any(&["SCHEDULE", "TRIGGER ON UPDATE"]) {
             return Ok(self.refused_rest(&format!("{clause} of a table; set pipelines.trigger.interval")));
         }

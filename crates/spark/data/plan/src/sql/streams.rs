@@ -4,6 +4,7 @@ use super::Parser;
 use crate::PlanError;
 use crate::spec::{Expr, Literal, Relation, RelationNode, TableRead};
 use crate::syntax::Parsed;
+use crate::types::quoted_parts;
 
 impl Parser<'_> {
     /// Whether the next word is STREAM, and not the name of a table.
@@ -66,7 +67,7 @@ impl Parser<'_> {
             }
         };
         self.grow(2)?;
-        let event_time = Vec::from_iter(name.iter().map(|part| format!("`{}`", part.replace('`', "``")))).join(".");
+        let event_time = quoted_parts(&name);
         Ok(RelationNode::WithWatermark { input: Box::new(input), event_time, delay_threshold }.into())
     }
 

@@ -174,7 +174,17 @@ pub fn quote_if_needed(name: &str) -> String {
     let plain = !name.is_empty()
         && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
         && !name.chars().all(|c| c.is_ascii_digit());
-    if plain { name.to_owned() } else { format!("`{}`", name.replace('`', "``")) }
+    if plain { name.to_owned() } else { quoted(name) }
+}
+
+/// A name in backticks.
+pub fn quoted(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
+}
+
+/// A dotted name with each part in backticks.
+pub fn quoted_parts(name: &[String]) -> String {
+    Vec::from_iter(name.iter().map(|part| quoted(part))).join(".")
 }
 
 #[cfg(test)]

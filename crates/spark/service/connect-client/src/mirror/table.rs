@@ -2,10 +2,9 @@
 
 use andiron_jobs::definition::{Format, Mirror};
 use andiron_plan::sql::name_parts;
-use andiron_plan::types::quote_if_needed;
+use andiron_plan::types::{quote_if_needed, quoted};
 use anyhow::{Context as _, bail};
 
-use super::quoted;
 use crate::{Column, QueriesError, SparkSession, proto};
 
 /// The name of a topic's table in the catalog that each session has, and that the server offers over REST.

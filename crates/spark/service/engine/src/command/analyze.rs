@@ -12,7 +12,7 @@ use andiron_plan::spec::{
     Aggregate, Analysis, DataType, Expr, GroupKind, NameParts, PartitionValues, RelationNode, StructField,
 };
 use andiron_plan::sql;
-use andiron_plan::types::catalog_string;
+use andiron_plan::types::{catalog_string, quoted};
 use andiron_store::Location;
 use andiron_values::datetime::Zone;
 use andiron_values::error::quote_name;
@@ -211,7 +211,7 @@ async fn analyzed_columns(
 /// The aggregates of [`ColumnStatistics`], in its order; none for a type without statistics.
 fn column_aggregates(field: &StructField) -> Option<[String; 6]> {
     use DataType as T;
-    let column = format!("`{}`", field.name.replace('`', "``"));
+    let column = quoted(&field.name);
     let (width, has_order) = match field.data_type {
         T::Boolean | T::Byte => (1, true),
         T::Short => (2, true),

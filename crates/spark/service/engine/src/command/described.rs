@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use andiron_analyzer::ResolverSession;
-use andiron_catalog::ddl::in_backticks;
 use andiron_catalog::partitions::{self, Partition};
 use andiron_catalog::tables::{CATALOG, Statistics, TableEntry};
 use andiron_catalog::{Definition, plugins, views};
 use andiron_connector_api::folders::NULL_PARTITION;
 use andiron_java::regex::Pattern;
 use andiron_plan::spec::{NameParts, Options, SchemaMode, StructType};
+use andiron_plan::types::quoted;
 use andiron_store::Location;
 use andiron_values::options::{REDACTED, redacted};
 use andiron_values::{Exception, SparkError, lengths, settings};
@@ -179,7 +179,7 @@ impl Described {
             }
             None => {
                 let kind = if self.is_temporary() { "TEMPORARY VIEW" } else { "VIEW" };
-                let name = in_backticks(self.name_parts()[2].unwrap_or_default());
+                let name = quoted(self.name_parts()[2].unwrap_or_default());
                 let message = format!("The operation DESC PARTITION is not allowed on the {kind}: {name}.");
                 Err(SparkError::analysis("FORBIDDEN_OPERATION", "42809", message))
             }
@@ -272,7 +272,7 @@ pub(super) fn as_text(session: &ResolverSession, facts: Facts) -> Vec<(&'static 
         Value::Array(names) if label == VIEW_COLUMNS && session.conf().version().major < 4 => {
             list(names.iter().map(plain).collect())
         }
-        Value::Array(names) => list(names.iter().map(|name| in_backticks(&plain(name))).collect()),
+        Value::Array(names) => list(names.iter().map(|name| quoted(&plain(name))).collect()),
         Value::Object(pairs) => list(pairs.iter().map(|(key, value)| format!("{key}={}", plain(value))).collect()),
         Value::String(time)
             if label == CREATED

@@ -75,8 +75,13 @@ struct PlanSummary {
 }
 
 impl PlanSummary {
-    async fn new(session: &ResolverSession, query: &Relation, started_ms: i64) -> Result<Self, SparkError> {
+    async fn resolve(
+        session: &ResolverSession,
+        query: &Relation,
+        started_ms: i64,
+    ) -> Result<(Resolved, Self), SparkError> {
         let (rows, key) = resolve::keyed(session, query).await?;
+        refuse_streaming(&rows)?;
         let columns = to_ddl(&nullable_schema(&rows.schema()?));
         let mut hasher = DefaultHasher::new();
         (query.semantic_hash(), columns).hash(&mut hasher);
@@ -97,12 +102,13 @@ impl PlanSummary {
             started_ms.hash(&mut hasher);
         }
         let depends_on_time = rows.clone().at_time(0)?.plan != rows.clone().at_time(now_ms())?.plan;
-        Ok(Self {
+        let summary = Self {
             hash: hasher.finish(),
             is_volatile: depends_on_time || is_volatile(&rows)?,
             reads: static_reads(&rows)?.into(),
             resolved_ms: now_ms(),
-        })
+        };
+        Ok((rows, summary))
     }
 }
 
@@ -119,11 +125,9 @@ fn calls_python(rows: &Resolved) -> Result<bool, SparkError> {
 /// The results of a query as a stream. Without `refresh` it has one batch, which its sink appends.
 pub fn recomputed<'a>(session: &'a Session, query: &'a Relation, refresh: Option<Refresh>) -> Pending<'a, Resolved> {
     Box::pin(async move {
-        let rows = resolve::stored(session, query).await?;
-        refuse_streaming(&rows)?;
-        let columns = nullable_schema(&rows.schema()?);
         let started_ms = now_ms();
-        let first_plan = PlanSummary::new(session, query, started_ms).await?;
+        let (rows, first_plan) = PlanSummary::resolve(session, query, started_ms).await?;
+        let columns = nullable_schema(&rows.schema()?);
         let mut inputs = Vec::new();
         for read in &*first_plan.reads {
             let input = (endpoint(session, read).await, read.format.to_owned());
@@ -223,7 +227,7 @@ impl RecomputedSource {
         let is_due = refresh.as_ref().is_some_and(|refresh| now - self.plan.resolved_ms >= refresh.period_ms);
         if is_due && !self.expires() {
             let session = session.with_statement(session.statement().begin());
-            self.plan = PlanSummary::new(&session, query, self.query.started_ms).await?;
+            (_, self.plan) = PlanSummary::resolve(&session, query, self.query.started_ms).await?;
             self.versions = vec![(None, None); self.plan.reads.len()];
         }
         Ok(())

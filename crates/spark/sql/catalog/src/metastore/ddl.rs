@@ -7,10 +7,6 @@ use andiron_plan::types::{quote_if_needed, to_ddl};
 
 use super::tables::TableEntry;
 
-pub fn in_backticks(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
-}
-
 fn string(text: &str) -> String {
     format!("'{}'", text.replace('\\', "\\\\").replace('\'', "\\'"))
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::{DataType, View};
-use andiron_plan::types::{schema_from_json, to_json};
+use andiron_plan::types::{quoted, schema_from_json, to_json};
 use andiron_store::{Location, catalog};
 use andiron_values::conf::Settings;
 use andiron_values::error::quote_name;
@@ -58,7 +58,7 @@ pub fn add_temporary(
 
 /// A view as it is read from its stored text, which has no parameters.
 pub fn as_stored(session: &CatalogSession, name: &[String], view: &View) -> Result<View, SparkError> {
-    Ok(andiron_plan::sql::stored_view(&ddl::create_view(name, view, ddl::in_backticks), session.conf().dialect())?)
+    Ok(andiron_plan::sql::stored_view(&ddl::create_view(name, view, quoted), session.conf().dialect())?)
 }
 
 pub fn full_name(session: &CatalogSession, name: &[String]) -> Result<Vec<String>, SparkError> {
@@ -164,7 +164,7 @@ pub fn not_a_table(name: &[String], operation: &str) -> SparkError {
 /// Writes a permanent view to the warehouse.
 pub async fn store(session: &CatalogSession, name: &[String], definition: Definition) -> Result<(), SparkError> {
     let Definition { view, database, settings, columns, created_ms, .. } = definition;
-    let statement = ddl::create_view(name, &view, ddl::in_backticks);
+    let statement = ddl::create_view(name, &view, quoted);
     let columns = columns.map(|columns| to_json(&DataType::Struct(columns)));
     tables::store(&file(session, name).await?, &StoredView { database, statement, columns, settings, created_ms }).await
 }
