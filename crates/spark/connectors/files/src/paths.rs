@@ -38,8 +38,14 @@ impl<T: Read + Seek + Send> Content for T {}
 
 impl FoundFile {
     /// A file that is known without a listing.
-    pub fn new(location: Location, size: u64) -> Self {
+    pub(super) fn new(location: Location, size: u64) -> Self {
         Self { location, size, modified: UNIX_EPOCH, e_tag: None, folders: Vec::new(), first_chunk: None }
+    }
+
+    /// A file in the log of a table. `modified_ms` tells it from an earlier file of that name and size, whose footer may be cached.
+    pub fn logged(location: Location, size: u64, modified_ms: i64) -> Self {
+        let modified = chrono::DateTime::from_timestamp_millis(modified_ms.max(0)).map_or(UNIX_EPOCH, SystemTime::from);
+        Self { modified, ..Self::new(location, size) }
     }
 
     fn listed(root: &Remote, StoredFile { key, size, modified, e_tag }: StoredFile) -> Self {

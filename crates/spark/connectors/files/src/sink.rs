@@ -4,7 +4,6 @@
 mod log;
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
 
 use andiron_store::{Location, Remote, Store, local};
 use andiron_values::conf::Conf;
@@ -134,8 +133,7 @@ pub(super) async fn committed_objects(folder: &Remote, conf: &Conf) -> Result<Ve
             }
             None => Location::parse_streaming(&path, conf)?,
         };
-        let modified = UNIX_EPOCH + Duration::from_millis(u64::try_from(file.modification_time).unwrap_or(0));
-        Ok(FoundFile { modified, ..FoundFile::new(location, file.size) })
+        Ok(FoundFile::logged(location, file.size, file.modification_time))
     };
 
     let files: Vec<SinkFile> = decode(&compact_log::read(&Store::new(folder.clone().into()), METADATA_FOLDER).await?)?;

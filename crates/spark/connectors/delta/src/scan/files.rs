@@ -118,7 +118,7 @@ impl Reader {
             }
         }
 
-        let found = FoundFile::new(location, size);
+        let found = FoundFile::logged(location, size, file.modification_time);
         let Some(count) = count.filter(|_| has_vector) else { return Ok(Some((found, None))) };
         let deleted = match &file.deletion_vector {
             Some(deleted) => vectors.read(deleted).await?,

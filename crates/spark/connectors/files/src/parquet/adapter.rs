@@ -22,7 +22,7 @@ use datafusion::common::{Result as DataFusionResult, ScalarValue};
 use datafusion::functions::core::get_field;
 use datafusion::functions::core::getfield::GetFieldFunc;
 use datafusion::logical_expr::ColumnarValue;
-use datafusion::physical_expr::expressions::{CastExpr, Column, Literal, lit};
+use datafusion::physical_expr::expressions::{CastExpr, Column, IsNullExpr, Literal, lit};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_adapter::{PhysicalExprAdapter, PhysicalExprAdapterFactory};
 
@@ -118,7 +118,9 @@ impl FileAdapter {
         let mut stored = self.file.field(index);
         let column: Arc<dyn PhysicalExpr> = Arc::new(Column::new(stored.name(), index));
 
-        let (mut arguments, mut default, mut below) = (vec![Arc::clone(&column)], None, 0);
+        let mut arguments = vec![Arc::clone(&column)];
+        let mut default = None;
+        let mut below = 0;
         for (depth, name) in path.iter().enumerate().skip(1) {
             let fields = match stored.data_type() {
                 DataType::Struct(fields) => fields,
@@ -135,7 +137,8 @@ impl FileAdapter {
                     SparkError::unsupported(format!("the default of {} beside only arrays and maps", path.join(".")))
                 };
                 let leaf = leaf_path(fields).ok_or_else(unread)?;
-                (default, below) = (Some(Conversion::Constant(value)), leaf.len());
+                default = Some(Conversion::Constant(value));
+                below = leaf.len();
                 arguments.extend(leaf.into_iter().map(lit));
                 break;
             };
@@ -150,18 +153,27 @@ impl FileAdapter {
             conversion => conversion,
         };
 
+        let is_list = matches!(target, DataType::List(_));
         let source = match conversion {
             _ if arguments.len() > 1 => {
                 Arc::new(ScalarFunctionExpr::try_new(get_field(), arguments, &self.file, Arc::default())?)
             }
             // Workaround: DataFusion would move the cast to the literal, and truncate that to the file's unit.
             Conversion::Cast(DataType::Timestamp(..)) if has_fraction => column,
+            _ if is_list => column,
             // With these two, row groups can still be skipped by their statistics.
             Conversion::Unchanged => return Ok(column),
             Conversion::Cast(to) => return Ok(Arc::new(CastExpr::new(column, to, None))),
             _ => column,
         };
-        Ok(Arc::new(Converted { source, below, conversion: Arc::new(conversion), data_type: target.clone() }))
+        let null_test = is_list.then(|| Arc::new(IsNullExpr::new(Arc::clone(&source))) as _);
+        Ok(Arc::new(Converted {
+            source,
+            null_test,
+            below,
+            conversion: Arc::new(conversion),
+            data_type: target.clone(),
+        }))
     }
 }
 
@@ -177,6 +189,9 @@ fn leaf_path(fields: &Fields) -> Option<Vec<&str>> {
 #[derive(Debug, Clone, Eq)]
 struct Converted {
     source: Arc<dyn PhysicalExpr>,
+    /// Workaround: a scan accepts a condition on a list if it has IS NULL anywhere, and drops it for a file in which that test
+    /// has become a constant. So each list brings a test of its own, which is never evaluated.
+    null_test: Option<Arc<dyn PhysicalExpr>>,
     /// How many levels the source is below the field that is converted.
     below: usize,
     conversion: Arc<Conversion>,
@@ -229,7 +244,7 @@ impl PhysicalExpr for Converted {
     }
 
     fn children(&self) -> Vec<&Arc<dyn PhysicalExpr>> {
-        vec![&self.source]
+        self.null_test.iter().chain([&self.source]).collect()
     }
 
     fn with_new_children(
@@ -237,7 +252,7 @@ impl PhysicalExpr for Converted {
         mut children: Vec<Arc<dyn PhysicalExpr>>,
     ) -> DataFusionResult<Arc<dyn PhysicalExpr>> {
         let source = children.pop().unwrap_or_else(|| Arc::clone(&self.source));
-        Ok(Arc::new(Self { source, ..Self::clone(&self) }))
+        Ok(Arc::new(Self { source, null_test: children.pop(), ..Self::clone(&self) }))
     }
 
     fn fmt_sql(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -243,11 +243,13 @@ impl ListedFiles for Reader {
     fn open<'a>(&'a self, files: Vec<&'a FileRows>) -> Pending<'a, Vec<Option<OpenedFile>>> {
         Box::pin(async move {
             let mut opened = Vec::new();
-            for FileRows { entry: Entry { file, .. }, deleted, .. } in files {
+            for FileRows { entry: Entry { file, snapshot_id, .. }, deleted, .. } in files {
                 check_readable(file)?;
                 let location = self.table.io.location_for_tasks(&file.path).await?;
                 let kept = (!deleted.is_empty()).then(|| without(deleted.iter(), file.record_count));
-                opened.push(Some((FoundFile::new(location, file.size), kept)));
+                // A manifest has no times, so bits of the snapshot's random id tell files apart.
+                let modified_ms = snapshot_id.rem_euclid(1 << 40);
+                opened.push(Some((FoundFile::logged(location, file.size, modified_ms), kept)));
             }
             Ok(opened)
         })

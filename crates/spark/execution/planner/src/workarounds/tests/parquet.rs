@@ -50,6 +50,19 @@ fn the_scan_cannot_evaluate_a_filter_with_an_entire_struct() {
     assert!(!can_expr_be_pushed_down_with_schemas(&filter, &schema));
 }
 
+/// Workaround: `adapter::Converted::null_test`.
+#[test]
+fn the_scan_accepts_a_filter_with_a_list_that_it_cannot_evaluate_once_it_is_simplified() {
+    let schema = Schema::new(vec![Field::new_list("l", Field::new_list_field(DataType::Int64, true), true)]);
+    let list = Arc::new(Column::new("l", 0));
+    let of_list = Arc::new(BinaryExpr::new(Arc::clone(&list) as _, Operator::Eq, list));
+    let filter = Arc::new(BinaryExpr::new(of_list, Operator::Or, is_null(lit(1)).unwrap())) as _;
+    assert!(can_expr_be_pushed_down_with_schemas(&filter, &schema));
+
+    let simplified = PhysicalExprSimplifier::new(&schema).simplify(filter).unwrap();
+    assert!(!can_expr_be_pushed_down_with_schemas(&simplified, &schema));
+}
+
 /// Workaround: the module `binary_text`.
 #[tokio::test]
 async fn a_binary_column_is_read_as_text_without_validation() {
