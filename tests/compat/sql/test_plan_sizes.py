@@ -138,3 +138,13 @@ def test_a_sort_with_a_limit_spills(start, limit, repeats):
     first = names.orderBy("place").limit(limit)
     assert first.agg(F.count("name"), F.max("place")).collect() == [(limit, limit - 1)]
     spark.stop()
+
+
+@pytest.mark.parametrize("template", ["SELECT max(id) FROM range(3) WHERE id <= ({})", "SELECT 1 WHERE EXISTS ({})"], ids=["scalar", "EXISTS"])
+def test_subqueries_within_each_other_have_a_limit(spark, template):
+    def rows(count):
+        return spark.sql(repeated(count, "SELECT 1L", lambda inner, _: template.format(inner))).collect()
+
+    assert rows(8) == [(1,)]
+    with pytest.raises(Exception, match="PLAN_TOO_LARGE.*24 subqueries"):
+        rows(40)

@@ -384,6 +384,11 @@ impl SparkError {
         .with("proposal", proposal)
     }
 
+    /// The error for a query that exceeds a limit.
+    pub fn too_large(subject: &str, limit: usize, unit: &str) -> Self {
+        Self::analysis("PLAN_TOO_LARGE", "54000", format!("{subject} has more than {limit} {unit}."))
+    }
+
     pub fn field_not_found(field: &str, fields: &[String]) -> Self {
         let quoted = fields.iter().map(|k| format!("`{k}`")).collect::<Vec<_>>().join(", ");
         Self::analysis("FIELD_NOT_FOUND", "42704", format!("No such struct field `{field}` in {quoted}."))

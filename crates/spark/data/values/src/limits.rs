@@ -28,6 +28,9 @@ pub const PLAN_DEPTH_MAX: usize = 2_000;
 /// Operators of a plan after its views, CTEs and subqueries are expanded.
 pub const PLAN_NODES_MAX: usize = 20_000;
 
+/// Subqueries of expressions within each other. DataFusion's check of a plan takes twice the time for each level.
+pub const SUBQUERY_DEPTH_MAX: usize = 24;
+
 /// The stack of each thread that plans or runs queries. An operator polls its input, and DataFusion plans, prints and drops
 /// plans by recursion, so it must hold the deepest plan. Only the part that is used takes memory.
 pub const QUERY_STACK_BYTES: usize = 512 << 20;

@@ -63,6 +63,7 @@ pub fn context(partitions: usize, memory: &QueryMemory, rules: Rules) -> Session
             Arc::new(ResolveGroupingFunction::new()),
             Arc::new(TypeCoercion::new()),
             Arc::new(cached::UseCachedRows),
+            Arc::new(workarounds::LimitSubqueryDepth),
         ])
         .with_optimizer_rules(optimizer::rules(rules));
     SessionContext::new_with_state(physical::planned(state, rules).build())

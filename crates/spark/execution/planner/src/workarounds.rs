@@ -29,7 +29,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Join, LogicalPlan, Projection};
 pub(crate) use aggregate_statistics::aggregates_from_statistics;
 pub(crate) use empty_structs::without_empty_keys;
 pub(crate) use field_filters::push_filters_into_scans;
-pub(crate) use planning_time::{BalanceConditions, with_few_window_keys};
+pub(crate) use planning_time::{BalanceConditions, LimitSubqueryDepth, with_few_window_keys};
 pub(crate) use properties::hide_properties;
 
 pub(crate) fn configure(options: &mut ConfigOptions) {

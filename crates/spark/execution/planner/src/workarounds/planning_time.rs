@@ -1,8 +1,10 @@
-//! Gives DataFusion wide plans in a form that it does not need cubic time for.
+//! Gives DataFusion wide plans in a form that it does not need cubic time for, and refuses those that it would not finish.
 
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::simplify::balanced;
 use andiron_traversal::{Traverse as _, TraversePlan as _};
+use andiron_values::SparkError;
+use andiron_values::limits::SUBQUERY_DEPTH_MAX;
 use arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
@@ -56,6 +58,29 @@ fn with_balanced_chains(expr: Expr) -> Result<Transformed<Expr>> {
     let Some(op) = long_chain(&expr) else { return expr.map_children(with_balanced_chains) };
     let parts = split_binary_owned(expr, op).into_iter().map(|part| with_balanced_chains(part).data());
     Ok(Transformed::yes(balanced(op, parts.collect::<Result<_>>()?, 1)))
+}
+
+/// Must run after caches have replaced their plans.
+#[derive(Debug)]
+pub(crate) struct LimitSubqueryDepth;
+
+impl AnalyzerRule for LimitSubqueryDepth {
+    fn analyze(&self, plan: LogicalPlan, _config: &ConfigOptions) -> Result<LogicalPlan> {
+        check_subquery_depth(&plan, 0)?;
+        Ok(plan)
+    }
+
+    fn name(&self) -> &str {
+        "LimitSubqueryDepth"
+    }
+}
+
+fn check_subquery_depth(plan: &LogicalPlan, depth: usize) -> Result<TreeNodeRecursion> {
+    if depth > SUBQUERY_DEPTH_MAX {
+        let unit = "subqueries within each other. Use a join, checkpoint() or a table for an inner one";
+        return Err(SparkError::too_large("The plan", SUBQUERY_DEPTH_MAX, unit).into_datafusion());
+    }
+    plan.apply(|node| node.apply_subqueries(|subquery| check_subquery_depth(subquery, depth + 1)))
 }
 
 /// Combines the many keys of a window function into binary values with the same order. DataFusion's operator compares its

@@ -99,7 +99,7 @@ impl Resolver<'_> {
             let replaced = replace_aliases(element, &expanded, &is_column);
             let is_changed = replaced != *element;
             if is_changed && node_count(&replaced) > EXPANDED_ALIAS_NODES_MAX {
-                return Err(size::too_large(
+                return Err(SparkError::too_large(
                     "An expression with its lateral aliases",
                     EXPANDED_ALIAS_NODES_MAX,
                     "nodes",

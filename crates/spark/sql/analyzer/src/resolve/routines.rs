@@ -17,7 +17,7 @@ use super::generator_calls::is_generator;
 use super::named::ViewContext;
 use super::scope::Typed;
 use super::walk::parts;
-use super::{Names, Resolver, size};
+use super::{Names, Resolver};
 use crate::rewrites::decorrelate::arguments::{self};
 use crate::routines::body::{self, Body, Output};
 use crate::routines::limits::EXPANDED_FUNCTION_NODES_MAX;
@@ -101,7 +101,7 @@ impl Resolver<'_> {
             self.subqueries(&parameters, &[&value], None, names, depth).boxed().await?;
             let Typed { expr, data_type } = self.scope(&parameters).expr(&value)?;
             if self.routines.has_functions() && body::size(&expr)? > EXPANDED_FUNCTION_NODES_MAX {
-                return Err(size::too_large(
+                return Err(SparkError::too_large(
                     "A function with those that it calls",
                     EXPANDED_FUNCTION_NODES_MAX,
                     "nodes",

@@ -9,11 +9,6 @@ use datafusion::logical_expr::Expr;
 
 use super::items::Item;
 
-/// The error for a query that exceeds a limit.
-pub(super) fn too_large(subject: &str, limit: usize, unit: &str) -> SparkError {
-    SparkError::analysis("PLAN_TOO_LARGE", "54000", format!("{subject} has more than {limit} {unit}."))
-}
-
 /// Counts the operators of the plan that is being resolved. A view or CTE counts once for each reference to it.
 #[derive(Debug, Default)]
 pub(super) struct PlanSize(AtomicUsize);
@@ -30,20 +25,24 @@ impl PlanSize {
         }
         let unit = "operators once its views and subqueries are expanded. Use checkpoint() or a table for a result that \
             is used several times";
-        Err(too_large("The plan", PLAN_NODES_MAX, unit))
+        Err(SparkError::too_large("The plan", PLAN_NODES_MAX, unit))
     }
 }
 
 pub(super) fn check_columns(items: &[Item]) -> Result<(), SparkError> {
     if items.len() > COLUMNS_MAX {
-        return Err(too_large("The select list", COLUMNS_MAX, "columns"));
+        return Err(SparkError::too_large("The select list", COLUMNS_MAX, "columns"));
     }
     for item in items.iter().filter(|item| !matches!(item.value.expr, Expr::Column(_))) {
         if item.name.len() > COLUMN_NAME_BYTES_MAX {
-            return Err(too_large("The name of a column", COLUMN_NAME_BYTES_MAX, "bytes. Give the column an alias"));
+            return Err(SparkError::too_large(
+                "The name of a column",
+                COLUMN_NAME_BYTES_MAX,
+                "bytes. Give the column an alias",
+            ));
         }
         if type_nodes(&item.value.data_type) > TYPE_NODES_MAX {
-            return Err(too_large("The type of a column", TYPE_NODES_MAX, "nested fields"));
+            return Err(SparkError::too_large("The type of a column", TYPE_NODES_MAX, "nested fields"));
         }
     }
     Ok(())
