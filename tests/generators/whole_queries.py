@@ -83,6 +83,15 @@ def holds_rows(case: Case) -> bool:
     return case.is_stream() or any(isinstance(operator, Window) for operator in case.root.walk())
 
 
+def documented_limit(case: Case, fault: Fault) -> str | None:
+    """The name under which the summary counts a failure that the manual announces."""
+    if case.place == "spilling" and fault.kind == OUT_OF_MEMORY and holds_rows(case):
+        return "out of memory"
+    if case.is_stream() and fault.is_refusal() and "a common table expression with random values" in fault.text:
+        return "refused"
+    return None
+
+
 @dataclass
 class Run:
     """`counts` and `seconds` are by place and action. Without a `place` or `action`, each seed has its own."""
@@ -145,8 +154,8 @@ class Run:
         if not fault:
             return None
         found = Difference(seed, case, expected, fault)
-        if case.place == "spilling" and fault.kind == OUT_OF_MEMORY and holds_rows(case):
-            self.counts["out of memory"] += 1
+        if limit := documented_limit(case, fault):
+            self.counts[limit] += 1
             emit({**found.report(), "explained": True})
             return None
         self.counts["differences"] += 1

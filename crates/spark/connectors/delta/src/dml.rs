@@ -8,6 +8,7 @@ use andiron_plan::spec::{Expr, Literal};
 use andiron_planner::Resolved;
 use andiron_tables::relations::{extended, filtered, has_subquery, is_volatile, projected};
 use andiron_tables::rewrite::in_one_task;
+use andiron_tables::stored_condition::StoredCondition;
 use andiron_values::settings::{self, Setting};
 use andiron_values::{Options, SparkError};
 use futures::TryStreamExt;
@@ -201,7 +202,11 @@ pub(super) async fn delete(
 
     let rewritten = match condition {
         Some(condition) if deletes_by_vectors(&dml, condition).await? => mark_deleted(&dml, condition).await?,
-        _ => rewrite_remaining(&dml, condition).await?,
+        Some(condition) => {
+            let stored = StoredCondition::new(session, condition).await?;
+            rewrite_remaining(&dml, Some(&stored.expr())).await?
+        }
+        None => rewrite_remaining(&dml, None).await?,
     };
     let deleted = rewritten.written.counts.deleted;
     // Unlike UPDATE and MERGE, Delta's DELETE records no `txnVersion` if it changes nothing.

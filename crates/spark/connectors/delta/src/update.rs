@@ -4,6 +4,7 @@ use andiron_connector_api::connector::{ConnectorSession, RowCounts, TargetTable,
 use andiron_plan::spec::Expr;
 use andiron_tables::assignments::{Action, update_items, updated};
 use andiron_tables::relations::{always, filtered};
+use andiron_tables::stored_condition::StoredCondition;
 use andiron_values::{SparkError, settings};
 
 use super::clause::{Clause, Clauses};
@@ -36,6 +37,8 @@ pub(super) async fn update(
     let Some(mut dml) = DmlTransaction::begin(session, target_table, table, plan, None).await? else { return Ok(None) };
     Properties::of(&dml.plan.after).check_removable()?;
     dml.record_read(condition, ReadFiles::Removed);
+    let stored = StoredCondition::new(session, &chosen).await?;
+    let chosen = stored.expr();
     let files = replace::files_with(session, &dml.table, Some(target_table), &chosen).await?;
     let mut rewritten = Rewritten::default();
 

@@ -14,6 +14,7 @@ use andiron_iceberg_metadata::snapshot::Operation;
 use andiron_plan::spec::Expr;
 use andiron_tables::assignments::{Action, update_items, updated};
 use andiron_tables::relations::{always, fails, filtered, is_volatile};
+use andiron_tables::stored_condition::StoredCondition;
 use andiron_values::SparkError;
 
 use self::dialect::V2Dialect;
@@ -49,6 +50,8 @@ async fn delete_rows(rewrite: Rewrite<'_>, condition: &Expr) -> Result<Table, Sp
         return commit(&rewrite.table, &change).await;
     }
 
+    let stored = StoredCondition::new(rewrite.session, condition).await?;
+    let condition = &stored.expr();
     let changed = rewrite.files_with(others, condition).await?;
     let mut added = Vec::new();
     if !changed.is_empty() {
@@ -85,6 +88,8 @@ async fn update_rows(
     dialect.prepare(session, &mut assignments, &[&columns])?;
     let items = update_items(session, &dialect, &columns, &assignments).await?;
     let (filter, _) = predicate(&rewrite, condition).await?;
+    let stored = StoredCondition::new(session, condition).await?;
+    let condition = &stored.expr();
 
     let new = async |rows| {
         let rows = updated(session, rows, &rewrite.target.alias, condition, &items).await?;

@@ -14,6 +14,7 @@ pub mod results;
 pub mod rewrite;
 pub mod schema_merge;
 mod spilled;
+pub mod stored_condition;
 pub mod target;
 pub mod widening;
 

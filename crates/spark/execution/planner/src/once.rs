@@ -1,13 +1,14 @@
-//! A relation with random values that a plan reads several times is evaluated once: a common table expression, or the
-//! outer query of a subquery.
+//! A relation that a plan reads several times is evaluated once, if its rows could differ: a common table expression with
+//! random values, or a part of a query that the rewrite of a subquery has copied.
 
 use std::fmt;
+use std::ops::Range;
 
 use andiron_traversal::{Traverse as _, TraversePlan as _};
 use andiron_values::SparkError;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchemaRef, Result};
-use datafusion::logical_expr::{Expr, LogicalPlan, UserDefinedLogicalNodeCore};
+use datafusion::logical_expr::{Distinct, Expr, ExprSchemable as _, LogicalPlan, UserDefinedLogicalNodeCore};
 
 use crate::streaming::{extension, is_stream, only_input, plan_of};
 use crate::summary::Summaries;
@@ -54,33 +55,101 @@ pub fn is_deterministic(plan: &LogicalPlan) -> Result<bool> {
     Ok(Summaries::default().of(plan)?.is_deterministic)
 }
 
-/// The mark on a relation while a plan is built from it.
-#[derive(Debug)]
+/// Whether a plan has the same rows each time it runs.
+pub fn is_repeatable(plan: &LogicalPlan) -> Result<bool> {
+    let end = plan.apply_into_subqueries(|node| {
+        Ok(if depends_on_order(node) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    })?;
+    Ok(end != TreeNodeRecursion::Stop && is_deterministic(plan)?)
+}
+
+/// Whether the order in which an operator gets its rows may decide between ties, or how floats are rounded.
+fn depends_on_order(node: &LogicalPlan) -> bool {
+    match node {
+        LogicalPlan::Limit(_) | LogicalPlan::Window(_) | LogicalPlan::Distinct(Distinct::On(_)) => true,
+        LogicalPlan::Aggregate(groups) => !groups.aggr_expr.iter().all(|call| is_exact(call, groups.input.schema())),
+        _ => false,
+    }
+}
+
+fn is_exact(call: &Expr, input: &DFSchemaRef) -> bool {
+    match call {
+        Expr::Alias(alias) => is_exact(&alias.expr, input),
+        Expr::AggregateFunction(function) => match function.func.name() {
+            "count" | "min" | "max" | "grouping" => true,
+            "sum" => call.get_type(input).is_ok_and(|result| !result.is_floating()),
+            _ => false,
+        },
+        _ => false,
+    }
+}
+
+/// The marks on a relation while a plan is built from it, by their numbers.
+#[derive(Debug, Default)]
 #[must_use]
-pub struct Once(Option<u64>);
+pub struct Once(Range<u64>);
 
 impl Once {
     /// Marks a relation if it has random values. One that refers to an outer query has other rows for each outer row.
     pub fn mark(plan: &mut LogicalPlan) -> Result<Self, SparkError> {
-        if is_deterministic(plan)? || !plan.all_out_ref_exprs().is_empty() {
-            return Ok(Self(None));
+        let mut marks = Self::default();
+        if !is_deterministic(plan)? && plan.all_out_ref_exprs().is_empty() {
+            *plan = marks.add(std::mem::take(plan));
         }
-        // It is no counter of one plan, because a plan may read the views of several others.
-        let number = uuid::Uuid::new_v4().as_u64_pair().1;
-        *plan = plan_of(Shared { input: std::mem::take(plan), number });
-        Ok(Self(Some(number)))
+        Ok(marks)
     }
 
-    /// Removes the mark if the plan reads the relation only once.
+    /// For a relation that its query reads only once. Without random values, this marks its topmost operators that depend
+    /// on the order of rows, so that conditions still reach the joins above them.
+    pub fn mark_before_copies(plan: &mut LogicalPlan) -> Result<Self, SparkError> {
+        let mut marks = Self::mark(plan)?;
+        let varies = |plan: &LogicalPlan| plan.exists(|node| Ok(depends_on_order(node)));
+        if !marks.0.is_empty() || !varies(plan)? || is_stream(plan) || !plan.all_out_ref_exprs().is_empty() {
+            return Ok(marks);
+        }
+        let marked = std::mem::take(plan).transform_down(|node| {
+            // The plans of a cache and of a recursion must stay as they are.
+            let is_whole = matches!(node, LogicalPlan::Extension(_) | LogicalPlan::RecursiveQuery(_));
+            Ok(if depends_on_order(&node) || is_whole && varies(&node)? {
+                Transformed::new(marks.add(node), true, TreeNodeRecursion::Jump)
+            } else {
+                Transformed::no(node)
+            })
+        })?;
+        *plan = marked.data;
+        Ok(marks)
+    }
+
+    fn add(&mut self, input: LogicalPlan) -> LogicalPlan {
+        if self.0.is_empty() {
+            // It is no counter of one plan, because a plan may read the views of several others.
+            let first = uuid::Uuid::new_v4().as_u64_pair().1 / 2;
+            self.0 = first..first;
+        }
+        let number = self.0.end;
+        self.0.end += 1;
+        plan_of(Shared { input, number })
+    }
+
+    /// Visits no more of the plan than it must, since that copies the parts which it shares with others.
+    fn remove(&self, plan: LogicalPlan, mut reads: usize) -> Result<LogicalPlan> {
+        let unmarked = plan.transform_down_into_subqueries(|node| {
+            let Some(input) = self.input(&node).cloned() else { return Ok(Transformed::no(node)) };
+            reads -= 1;
+            let next = if reads == 0 { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Jump };
+            Ok(Transformed::new(input, true, next))
+        });
+        Ok(unmarked?.data)
+    }
+
+    /// Removes the marks if the plan reads the relation only once.
     pub fn finish(self, plan: LogicalPlan) -> Result<LogicalPlan, SparkError> {
-        if self.0.is_none() {
+        if self.0.is_empty() {
             return Ok(plan);
         }
         let reads = self.reads(&plan)?;
-        if reads < 2 {
-            let unmarked =
-                |node| Ok(self.input(&node).cloned().map_or_else(|| Transformed::no(node), Transformed::yes));
-            return Ok(plan.transform_up_into_subqueries(unmarked)?.data);
+        if reads <= self.0.clone().count() {
+            return Ok(self.remove(plan, reads)?);
         }
 
         // A stream runs in stages that end at its operators with state, and stages share no rows.
@@ -97,7 +166,7 @@ impl Once {
     }
 
     fn input<'p>(&self, node: &'p LogicalPlan) -> Option<&'p LogicalPlan> {
-        extension::<Shared>(node).filter(|shared| Some(shared.number) == self.0).map(|shared| &shared.input)
+        extension::<Shared>(node).filter(|shared| self.0.contains(&shared.number)).map(|shared| &shared.input)
     }
 
     fn reads(&self, plan: &LogicalPlan) -> Result<usize> {

@@ -97,7 +97,7 @@ pub(crate) fn with_constant_last(condition: Expr) -> Expr {
 }
 
 /// The call of a kernel that depends on no setting.
-fn kernel_call(name: &'static str, id: KernelId, returns: DataType, value: Expr) -> Result<Expr> {
+pub(crate) fn kernel_call(name: &'static str, id: KernelId, returns: DataType, value: Expr) -> Result<Expr> {
     let rules = CastRules { ansi: false, zone: Zone::of_session("UTC").map_err(SparkError::into_datafusion)? };
     let settings = Settings { spark_4: false, last_key_wins: false, parser_policy: ParserPolicy::Corrected };
     let kernel = ScalarKernel::Table(TableKernel { id, nulls: Nulls::Given, rules, settings });

@@ -18,7 +18,6 @@ mod overwrite_table;
 mod partition_command;
 mod partition_write;
 pub(crate) mod plugged;
-mod seeded_condition;
 mod session_command;
 mod show;
 pub(crate) mod show_functions;
@@ -46,7 +45,6 @@ use crate::explain::{ExplainMode, explain};
 use crate::memory_queue::in_turn;
 
 use self::insert::ColumnMatching;
-use self::seeded_condition::SeededCondition;
 
 #[derive(Debug)]
 pub enum CommandOutcome {
@@ -367,17 +365,13 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
         }
         Statement::Delete { target, condition } => {
             let (format, target) = table_command::dml_target(session, target, "DELETE").await?;
-            let condition = SeededCondition::new(session, condition.as_ref()).await?;
-            let expr = condition.expr();
-            let counts = in_turn(session, |_| format.delete(session, &target, expr.as_ref())).await?;
+            let counts = in_turn(session, |_| format.delete(session, &target, condition.as_ref())).await?;
             cache_command::refresh_path(session, &target.path)?;
             counted(format, "num_affected_rows long", counts.map(|counts| vec![counts.deleted]))
         }
         Statement::Update { target, assignments, condition } => {
             let (format, target) = table_command::dml_target(session, target, "UPDATE").await?;
-            let condition = SeededCondition::new(session, condition.as_ref()).await?;
-            let expr = condition.expr();
-            let counts = in_turn(session, |_| format.update(session, &target, assignments, expr.as_ref())).await?;
+            let counts = in_turn(session, |_| format.update(session, &target, assignments, condition.as_ref())).await?;
             cache_command::refresh_path(session, &target.path)?;
             counted(format, "num_affected_rows long", counts.map(|counts| vec![counts.updated]))
         }

@@ -166,6 +166,14 @@ impl ConnectorSession for ResolverSession {
         self.catalog().create_view(name, rows, true)
     }
 
+    fn remember(&self, relation_id: &str, rows: Resolved) -> Result<(), SparkError> {
+        self.catalog().remember(relation_id, rows)
+    }
+
+    fn forget(&self, relation_id: &str) {
+        self.catalog().forget(relation_id);
+    }
+
     fn physical_plan<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Arc<dyn ExecutionPlan>> {
         self.physical_plan(rows)
     }

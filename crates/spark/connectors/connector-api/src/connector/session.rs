@@ -48,6 +48,11 @@ pub trait ConnectorSession: Send + Sync + 'static {
     /// Creates or replaces a temporary view.
     fn replace_view(&self, name: &str, rows: Resolved) -> Result<(), SparkError>;
 
+    /// Lets `CachedRemoteRelation` refer to rows, until [`Self::forget`].
+    fn remember(&self, relation_id: &str, rows: Resolved) -> Result<(), SparkError>;
+
+    fn forget(&self, relation_id: &str);
+
     fn physical_plan<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Arc<dyn ExecutionPlan>>;
 
     /// Runs a relation, partition after partition.

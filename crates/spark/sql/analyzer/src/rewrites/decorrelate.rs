@@ -32,7 +32,7 @@ pub fn lateral_join(
     condition: Option<Expr>,
 ) -> Result<LogicalPlan, SparkError> {
     let mut left = left.clone();
-    let once = Once::mark(&mut left)?;
+    let once = Once::mark_before_copies(&mut left)?;
     once.finish(DependentJoin { ids, left: &left, outer: &left }.rows(right, kind, condition)?)
 }
 
@@ -116,7 +116,7 @@ impl DependentJoin<'_> {
                 "a subquery that refers to a stream below a union, or other than by `=` below an aggregation, a window or a limit",
             ));
         }
-        Ok(Domain::new(self.ids, self.outer, right))
+        Domain::new(self.ids, self.outer, right)
     }
 
     fn condition(&self, conditions: Vec<Expr>) -> Result<Option<Expr>, SparkError> {

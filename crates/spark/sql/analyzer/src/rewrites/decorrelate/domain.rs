@@ -3,7 +3,7 @@
 
 use andiron_values::SparkError;
 use datafusion::logical_expr::utils::conjunction;
-use datafusion::logical_expr::{Expr, Join, JoinType, LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::{Expr, ExprSchemable as _, Join, JoinType, LogicalPlan, LogicalPlanBuilder};
 
 use super::operators::{
     Keyed, aggregated, bound_to, is_correlated, is_global_aggregate, is_sorted, per_key, provides, rewritten,
@@ -11,12 +11,14 @@ use super::operators::{
 };
 use super::predicates::{Decorrelated, pulled_up};
 use andiron_planner::column_ids::ColumnIds;
-use andiron_planner::plans::{columns, joined, not_distinct, projected};
+use andiron_planner::plans::{columns, joined, not_distinct, projected, with_normal_floats};
 
 pub(super) struct Domain<'a> {
     ids: &'a ColumnIds,
     outer: &'a LogicalPlan,
     references: Vec<Expr>,
+    /// The same as keys.
+    values: Vec<Expr>,
 }
 
 fn unsupported(plan: &LogicalPlan) -> SparkError {
@@ -28,7 +30,11 @@ fn unsupported(plan: &LogicalPlan) -> SparkError {
 }
 
 impl<'a> Domain<'a> {
-    pub(super) fn new(ids: &'a ColumnIds, mut outer: &'a LogicalPlan, subquery: &LogicalPlan) -> Self {
+    pub(super) fn new(
+        ids: &'a ColumnIds,
+        mut outer: &'a LogicalPlan,
+        subquery: &LogicalPlan,
+    ) -> Result<Self, SparkError> {
         let references = subquery.all_out_ref_exprs();
         // The tables before LATERAL get their join conditions from a WHERE clause that the domain does not have.
         while let LogicalPlan::Join(Join { left, right, join_type: JoinType::Inner, filter: None, .. }) = outer
@@ -36,17 +42,19 @@ impl<'a> Domain<'a> {
         {
             outer = side;
         }
-        Self { ids, outer, references }
+        let as_key = |value: &Expr| with_normal_floats(value.clone(), &value.get_type(outer.schema())?);
+        let values = references.iter().map(as_key).collect::<Result<_, _>>()?;
+        Ok(Self { ids, outer, references, values })
     }
 
     /// Adds the condition that selects the rows for an outer row.
     pub(super) fn joinable(&self, (plan, keys): Keyed) -> Decorrelated {
-        let conditions = Vec::from_iter(not_distinct(self.references.clone(), keys.clone()));
+        let conditions = Vec::from_iter(not_distinct(self.values.clone(), keys.clone()));
         Decorrelated { plan, keys, operands: Vec::new(), conditions }
     }
 
     fn rows(&self) -> Result<Keyed, SparkError> {
-        let values = self.references.iter().map(|value| bound_to(value.clone().alias(self.ids.column()), self.outer));
+        let values = self.values.iter().map(|value| bound_to(value.clone().alias(self.ids.column()), self.outer));
         let plan = projected(self.outer.clone(), values.collect::<Result<Vec<_>, _>>()?)?;
         let keys = columns(&plan);
         Ok((aggregated(plan, keys.clone(), Vec::new())?, keys))

@@ -7,11 +7,13 @@
 use std::sync::Arc;
 
 use andiron_functions::scalar::effects::Effects;
+use andiron_functions::scalar::simplify::simplified;
 use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
 use datafusion::common::{DFSchema, ExprSchema as _, ScalarValue, Spans};
 use datafusion::functions_aggregate::expr_fn::{bool_or, count};
 use datafusion::logical_expr::expr::{Exists, InSubquery};
+use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::utils::{conjunction, disjunction, split_binary_owned, split_conjunction_owned};
 use datafusion::logical_expr::{
     BinaryExpr, Expr, ExprSchemable as _, FetchType, JoinType, LogicalPlan, Operator, SkipType, SortExpr, Subquery,
@@ -103,10 +105,10 @@ pub fn filter(ids: &ColumnIds, plan: LogicalPlan, condition: Expr) -> Result<Log
     for conjunct in late {
         // As in Spark, such a filter moves below a watermark or a stateful operator, which a join does not.
         if let Expr::InSubquery(test) = &conjunct
-            && is_key_test(test)
             && test.subquery.outer_ref_columns.is_empty()
             && !needs_rewrite(&test.expr)
             && is_stream(&query.input)
+            && is_key_test(test, &query.input)
         {
             query.plan = filtered(query.plan, [conjunct])?;
             continue;
@@ -118,20 +120,31 @@ pub fn filter(ids: &ColumnIds, plan: LogicalPlan, condition: Expr) -> Result<Log
 }
 
 /// Whether DataFusion's join for IN is right. For NOT IN it looks for nulls only if the value is a key of the join
-/// (<https://github.com/apache/datafusion/pull/25340>).
-fn is_key_test(test: &InSubquery) -> bool {
-    !test.negated || test.expr.any_column_refs()
+/// (<https://github.com/apache/datafusion/pull/25340>), and then in all rows, whatever else the join compares.
+fn is_key_test(test: &InSubquery, input: &LogicalPlan) -> bool {
+    let context = SimplifyContext::builder().with_schema(Arc::clone(input.schema())).build();
+    let is_constant = simplified((*test.expr).clone(), &context).is_ok_and(|value| !value.any_column_refs());
+    !test.negated || !is_constant && test.subquery.outer_ref_columns.is_empty()
 }
 
-/// Expresses IN by EXISTS, unless it is the whole conjunct. DataFusion cannot plan it beside OR.
+/// Expresses IN by EXISTS, unless it is the whole conjunct and DataFusion's join is right. That cannot plan it beside OR.
 fn with_in_at_top(ids: &ColumnIds, conjunct: Expr, input: &LogicalPlan) -> Result<Expr, SparkError> {
-    let is_planned = match &conjunct {
-        Expr::InSubquery(test) => is_key_test(test),
-        Expr::Not(inner) => matches!(&**inner, Expr::InSubquery(test) if test.expr.any_column_refs()),
-        _ => false,
+    let whole = match &conjunct {
+        Expr::InSubquery(test) => Some(test.clone()),
+        Expr::Not(inner) if let Expr::InSubquery(test) = &**inner => {
+            Some(InSubquery { negated: !test.negated, ..test.clone() })
+        }
+        _ => None,
     };
-    if is_planned {
-        return Ok(conjunct);
+    if let Some(test) = whole {
+        if is_key_test(&test, input) {
+            return Ok(Expr::InSubquery(test));
+        }
+        let is_member = membership(ids, &[*test.expr], &test.subquery.subquery, false, input.schema())?;
+        return Ok(match found_and_unknown(&is_member) {
+            Some((found, unknown)) => neither(found, unknown),
+            None => not_if(true, is_member),
+        });
     }
     rewritten(conjunct, |part| match part {
         Expr::InSubquery(test) => membership(ids, &[*test.expr], &test.subquery.subquery, test.negated, input.schema()),
@@ -285,6 +298,12 @@ fn found_and_unknown(expr: &Expr) -> Option<(Expr, Expr)> {
     (**right == NULL).then(|| ((**found).clone(), (**unknown).clone()))
 }
 
+/// The conjuncts for which NOT IN is true.
+fn neither(found: Expr, unknown: Expr) -> Expr {
+    let tests = split_binary_owned(unknown, Operator::Or).into_iter().map(|test| not_if(true, test));
+    tests.fold(not_if(true, found), Expr::and)
+}
+
 fn not_if(negated: bool, expr: Expr) -> Expr {
     match expr {
         _ if !negated => expr,
@@ -342,7 +361,7 @@ struct OuterQuery<'a> {
 impl<'a> OuterQuery<'a> {
     fn new(ids: &'a ColumnIds, plan: LogicalPlan) -> Result<Self, SparkError> {
         let (mut plan, order) = with_input_order(plan)?;
-        let marks = vec![Once::mark(&mut plan)?];
+        let marks = vec![Once::mark_before_copies(&mut plan)?];
         Ok(Self { ids, input: plan.clone(), plan, marks, order })
     }
 
@@ -383,8 +402,7 @@ impl<'a> OuterQuery<'a> {
             other => (false, other),
         };
         if let Some((found, unknown)) = found_and_unknown(&condition) {
-            let tests = split_binary_owned(unknown, Operator::Or).into_iter().map(|test| not_if(true, test));
-            return Ok(if negated { tests.fold(not_if(true, found), Expr::and) } else { found });
+            return Ok(if negated { neither(found, unknown) } else { found });
         }
 
         match condition {
@@ -404,7 +422,11 @@ impl<'a> OuterQuery<'a> {
         if !Effects::of(&value).is_repeatable() {
             value = column(&self.add_column(value)?);
         }
-        membership(self.ids, &[value], &test.subquery.subquery, test.negated, self.plan.schema())
+        let mut rows = Arc::unwrap_or_clone(test.subquery.subquery);
+        if !is_stream(&self.input) {
+            self.marks.push(Once::mark_before_copies(&mut rows)?);
+        }
+        membership(self.ids, &[value], &rows, test.negated, self.plan.schema())
     }
 
     /// Computes a value as a column, and returns its name.

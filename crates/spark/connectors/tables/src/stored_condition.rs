@@ -1,0 +1,65 @@
+//! DELETE and UPDATE evaluate their condition several times: to find the files, to rewrite them, and for the change feed.
+//! A subquery such as `.. ORDER BY priority LIMIT 3` must have the same rows each time, also if they are random or have ties.
+
+use andiron_connector_api::connector::ConnectorSession;
+use andiron_plan::spec::walk::{map_children, parts};
+use andiron_plan::spec::{Expr, Relation, RelationNode, SubqueryRef};
+use andiron_planner::once::is_repeatable;
+use andiron_values::SparkError;
+
+use crate::merge::{StoredSource, store_source};
+
+/// The session remembers the rows of such subqueries until this is dropped.
+pub struct StoredCondition<'a> {
+    session: &'a dyn ConnectorSession,
+    condition: &'a Expr,
+    /// Each subquery with the id of its rows.
+    stored: Vec<(&'a Relation, String, StoredSource)>,
+}
+
+impl<'a> StoredCondition<'a> {
+    /// Must be called after the table was opened, and again when the statement runs again.
+    pub async fn new(session: &'a dyn ConnectorSession, condition: &'a Expr) -> Result<Self, SparkError> {
+        let mut result = Self { session, condition, stored: Vec::new() };
+        let mut pending = vec![condition];
+        while let Some(part) = pending.pop() {
+            pending.extend(parts(part));
+            // A correlated subquery does not resolve alone. The statement reports any other error.
+            if let Expr::Subquery { query: SubqueryRef::Relation(query), .. } = part
+                && let Ok(rows) = session.resolve(query).await
+                && !is_repeatable(&rows.plan)?
+            {
+                let id = uuid::Uuid::new_v4().to_string();
+                let source = store_source(session, &rows).await?;
+                session.remember(&id, source.rows.clone())?;
+                result.stored.push((query, id, source));
+            }
+        }
+        Ok(result)
+    }
+
+    pub fn expr(&self) -> Expr {
+        self.with_stored_subqueries(self.condition)
+    }
+
+    fn with_stored_subqueries(&self, expr: &Expr) -> Expr {
+        if self.stored.is_empty() {
+            return expr.clone();
+        }
+        let mut expr = map_children(expr, &|part| self.with_stored_subqueries(part));
+        if let Expr::Subquery { query: SubqueryRef::Relation(query), .. } = &mut expr
+            && let Some((_, id, _)) = self.stored.iter().find(|(known, ..)| *known == &**query)
+        {
+            **query = Relation::new(RelationNode::CachedRemoteRelation { relation_id: id.clone() });
+        }
+        expr
+    }
+}
+
+impl Drop for StoredCondition<'_> {
+    fn drop(&mut self) {
+        for (_, id, _) in &self.stored {
+            self.session.forget(id);
+        }
+    }
+}

@@ -1,0 +1,50 @@
+"""Where the plan of a subquery or a statement reads a relation twice, both reads have the same rows, whichever ties win."""
+import pytest
+
+pytestmark = pytest.mark.spark
+
+# The order in which partitions deliver their rows differs between runs.
+RUNS = 4
+
+
+@pytest.fixture(autouse=True)
+def tied(spark):
+    spark.sql("CREATE OR REPLACE TEMP VIEW tied AS SELECT id, id % 1000 AS k, id % 7 AS v FROM range(60000)")
+
+
+@pytest.mark.parametrize("outer", [
+    "SELECT id AS x FROM (SELECT *, row_number() OVER (PARTITION BY k ORDER BY v) AS n FROM tied) WHERE n = 1",
+    "SELECT id AS x, k FROM tied ORDER BY v LIMIT 10",
+    "SELECT k AS x FROM tied GROUP BY k ORDER BY count(*) LIMIT 10",
+    "SELECT v, sum(sqrt(id)) OVER (PARTITION BY k) AS x FROM tied",
+    "SELECT k, count(*), avg(sqrt(id)) AS x FROM tied GROUP BY k",
+])
+@pytest.mark.parametrize("form", ["SELECT *, ({inner}) AS found FROM ({outer})", "SELECT * FROM ({outer}), LATERAL ({inner})"])
+def test_each_outer_row_gets_the_value_of_its_subquery(spark, outer, form):
+    rows = spark.sql(form.format(outer=outer, inner="SELECT max(z.id) AS found FROM range(5) z WHERE z.id <= x"))
+    for _ in range(RUNS):
+        assert rows.selectExpr("every(found <=> least(floor(x), 4))", "max(hash(*))").first()[0]
+
+
+def test_a_random_subquery_of_in_is_drawn_once(spark):
+    one_or_null = "SELECT x FROM VALUES 1, NULL AS t (x) ORDER BY rand() LIMIT 1"
+    for _ in range(16):
+        assert spark.sql(f"SELECT 1 IN ({one_or_null})").first()[0] in (True, None)
+        assert spark.sql(f"SELECT id FROM range(1, 2) WHERE id NOT IN ({one_or_null})").collect() == []
+
+
+@pytest.mark.parametrize("format", ["delta", "iceberg"])
+def test_a_statement_changes_as_many_rows_as_its_subquery_has(spark, tmp_path, format):
+    table = f"delta.`{tmp_path}`" if format == "delta" else "iceberg.ties.changed"
+    spark.sql(f"CREATE TABLE {table} USING {format} PARTITIONED BY (part) AS SELECT id, 0 AS changes, id DIV 5000 AS part FROM tied")
+    for run in range(RUNS):
+        spark.sql(f"UPDATE {table} SET changes = changes + 1 WHERE id IN (SELECT id FROM tied WHERE v = 0 GROUP BY id ORDER BY count(*) LIMIT 10)")
+        spark.sql(f"DELETE FROM {table} WHERE id IN (SELECT id FROM tied WHERE v = {run + 1} GROUP BY id ORDER BY count(*) LIMIT 10)")
+    assert spark.table(table).selectExpr("sum(changes)", "count(*)").first() == (10 * RUNS, 60000 - 10 * RUNS)
+
+
+@pytest.mark.parametrize("value", ["struct({} AS x)", "array({})", "array(struct(float({}) AS x))"])
+def test_an_outer_value_can_have_a_negative_zero(spark, value):
+    rows = f"(SELECT id, {value.format('x')} AS s FROM VALUES (1, -0.0D), (2, 0.0D), (3, 1.0D) AS t (id, x))"
+    found = spark.sql(f"SELECT id, (SELECT count(*) FROM {rows} r WHERE l.s = r.s OR l.id = r.id) FROM {rows} l")
+    assert sorted(found.collect()) == [(1, 2), (2, 2), (3, 1)]
