@@ -26,6 +26,18 @@ def test_each_outer_row_gets_the_value_of_its_subquery(spark, outer, form):
         assert rows.selectExpr("every(found <=> least(floor(x), 4))", "max(hash(*))").first()[0]
 
 
+def test_a_shared_outer_query_computes_no_unused_column(spark):
+    outer = "SELECT id, assert_true(id < 0) FROM range(9) ORDER BY id LIMIT 2"
+    assert spark.sql(f"SELECT (SELECT max(z.id) FROM range(5) z WHERE z.id <= o.id) FROM ({outer}) o").collect() == [(0,), (1,)]
+
+
+def test_two_uses_of_such_a_query_can_read_different_columns(spark):
+    rows = spark.sql("""WITH chosen AS (SELECT *, (SELECT max(z.id) FROM range(5) z WHERE z.id <= k) AS found
+                                        FROM (SELECT k, min(id) AS low, max(id) AS high FROM tied GROUP BY k ORDER BY count(*) LIMIT 10))
+                        SELECT count(found), max(low) FROM (SELECT found, low FROM chosen UNION ALL SELECT found, high FROM chosen)""")
+    assert [rows.first()[0] for _ in range(RUNS)] == [20] * RUNS
+
+
 def test_a_random_subquery_of_in_is_drawn_once(spark):
     one_or_null = "SELECT x FROM VALUES 1, NULL AS t (x) ORDER BY rand() LIMIT 1"
     for _ in range(16):

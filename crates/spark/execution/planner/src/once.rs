@@ -18,6 +18,8 @@ use crate::summary::Summaries;
 pub(crate) struct Shared {
     pub(crate) input: LogicalPlan,
     pub(crate) number: u64,
+    /// Whether it loses its unused columns. The first read must then use all that its copies do.
+    pub(crate) is_pruned: bool,
 }
 
 impl UserDefinedLogicalNodeCore for Shared {
@@ -42,11 +44,11 @@ impl UserDefinedLogicalNodeCore for Shared {
     }
 
     fn with_exprs_and_inputs(&self, _exprs: Vec<Expr>, inputs: Vec<LogicalPlan>) -> Result<Self> {
-        Ok(Self { input: only_input(inputs)?, number: self.number })
+        Ok(Self { input: only_input(inputs)?, ..*self })
     }
 
-    fn necessary_children_exprs(&self, _output_columns: &[usize]) -> Option<Vec<Vec<usize>>> {
-        Some(vec![(0..self.schema().fields().len()).collect()])
+    fn necessary_children_exprs(&self, output_columns: &[usize]) -> Option<Vec<Vec<usize>>> {
+        Some(vec![if self.is_pruned { output_columns.to_vec() } else { (0..self.schema().fields().len()).collect() }])
     }
 }
 
@@ -94,7 +96,7 @@ impl Once {
     pub fn mark(plan: &mut LogicalPlan) -> Result<Self, SparkError> {
         let mut marks = Self::default();
         if !is_deterministic(plan)? && plan.all_out_ref_exprs().is_empty() {
-            *plan = marks.add(std::mem::take(plan));
+            *plan = plan_of(Shared { input: std::mem::take(plan), number: marks.next_number(), is_pruned: false });
         }
         Ok(marks)
     }
@@ -111,7 +113,8 @@ impl Once {
             // The plans of a cache and of a recursion must stay as they are.
             let is_whole = matches!(node, LogicalPlan::Extension(_) | LogicalPlan::RecursiveQuery(_));
             Ok(if depends_on_order(&node) || is_whole && varies(&node)? {
-                Transformed::new(marks.add(node), true, TreeNodeRecursion::Jump)
+                let shared = Shared { input: node, number: marks.next_number(), is_pruned: true };
+                Transformed::new(plan_of(shared), true, TreeNodeRecursion::Jump)
             } else {
                 Transformed::no(node)
             })
@@ -120,15 +123,14 @@ impl Once {
         Ok(marks)
     }
 
-    fn add(&mut self, input: LogicalPlan) -> LogicalPlan {
+    fn next_number(&mut self) -> u64 {
         if self.0.is_empty() {
             // It is no counter of one plan, because a plan may read the views of several others.
             let first = uuid::Uuid::new_v4().as_u64_pair().1 / 2;
             self.0 = first..first;
         }
-        let number = self.0.end;
         self.0.end += 1;
-        plan_of(Shared { input, number })
+        self.0.end - 1
     }
 
     /// Visits no more of the plan than it must, since that copies the parts which it shares with others.

@@ -17,7 +17,7 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNodeRecursion};
 use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
-use datafusion::logical_expr::{Aggregate, LogicalPlan, UserDefinedLogicalNode};
+use datafusion::logical_expr::{Aggregate, LogicalPlan, Projection, UserDefinedLogicalNode};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
 use parking_lot::Mutex;
@@ -62,27 +62,39 @@ pub(super) fn marked(plan: LogicalPlan, rules: Rules) -> Result<LogicalPlan> {
         Ok(Transformed::no(node))
     };
     let mark = |input: LogicalPlan| match numbers.borrow_mut().pop().flatten() {
-        Some(number) => Ok(Transformed::yes(plan_of(Shared { input, number: number as u64 }))),
+        Some(number) => Ok(Transformed::yes(plan_of(Shared { input, number: number as u64, is_pruned: false }))),
         None => Ok(Transformed::no(input)),
     };
     plan.transform_down_up_with_subqueries(compare, mark).data()
 }
 
-/// Numbers the marks that the plan came with, from `first`. All of one number get the input of the first, because their
-/// own may have been given other seeds.
+/// Numbers the marks that the plan came with, from `first`. Each gets the input of an earlier one with its number, because
+/// its own may have been given other seeds or fewer columns.
 fn with_equal_inputs(plan: LogicalPlan, first: usize) -> Result<LogicalPlan> {
-    let mut known: Vec<Shared> = Vec::new();
+    let mut known: Vec<(u64, LogicalPlan)> = Vec::new();
     let renumbered = |node: LogicalPlan| {
-        let Some(Shared { input, number }) = extension(&node) else { return Ok(Transformed::no(node)) };
-        // A hidden column may have been added to one of them.
-        let is_same = |it: &Shared| it.number == *number && it.input.schema().columns() == input.schema().columns();
-        let index = known.iter().position(is_same).unwrap_or(known.len());
-        if index == known.len() {
-            known.push(Shared { input: input.clone(), number: *number });
+        let Some(&Shared { ref input, number, is_pruned }) = extension(&node) else { return Ok(Transformed::no(node)) };
+        let columns = input.schema().columns();
+        let earlier = if is_pruned {
+            // A read is followed by its copies, and then by the next use of the same view.
+            let last = known.iter().rposition(|(other, _)| *other == number);
+            last.filter(|at| columns.iter().all(|column| known[*at].1.schema().has_column(column)))
+        } else {
+            // A hidden column may have been added to one of them.
+            known.iter().position(|(other, rows)| *other == number && rows.schema().columns() == columns)
+        };
+        let index = earlier.unwrap_or(known.len());
+        if earlier.is_none() {
+            known.push((number, input.clone()));
         }
-        Ok(Transformed::yes(plan_of(Shared { input: known[index].input.clone(), number: (first + index) as u64 })))
+        let shared = plan_of(Shared { input: known[index].1.clone(), number: (first + index) as u64, is_pruned });
+        if shared.schema().columns() == columns {
+            return Ok(Transformed::yes(shared));
+        }
+        let own = Projection::new_from_schema(Arc::new(shared), Arc::clone(input.schema()));
+        Ok(Transformed::yes(LogicalPlan::Projection(own)))
     };
-    plan.transform_down_into_subqueries(renumbered).data()
+    plan.transform_up_into_subqueries(renumbered).data()
 }
 
 /// Finds an aggregation that has the same result.
