@@ -38,6 +38,13 @@ def test_two_uses_of_such_a_query_can_read_different_columns(spark):
     assert [rows.first()[0] for _ in range(RUNS)] == [20] * RUNS
 
 
+def test_such_a_query_can_stand_beside_a_recursion(spark):
+    rows = spark.sql("""WITH RECURSIVE steps (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM steps WHERE n < 2)
+                        SELECT n, n FROM steps UNION ALL
+                        SELECT id, (SELECT max(z.id) FROM range(9) z WHERE z.id <= v) FROM (SELECT * FROM tied ORDER BY id LIMIT 1 OFFSET 10)""")
+    assert sorted(rows.collect()) == [(1, 1), (2, 2), (10, 3)]
+
+
 def test_a_random_subquery_of_in_is_drawn_once(spark):
     one_or_null = "SELECT x FROM VALUES 1, NULL AS t (x) ORDER BY rand() LIMIT 1"
     for _ in range(16):

@@ -49,8 +49,10 @@ pub(super) fn marked(plan: LogicalPlan, rules: Rules) -> Result<LogicalPlan> {
             Ok(TreeNodeRecursion::Continue)
         }
     })?;
-    let plan = if has_marks { with_equal_inputs(plan, repeated.len())? } else { plan };
-    if end == TreeNodeRecursion::Stop || repeated.is_empty() {
+    // The search has not seen the marks behind a recursion.
+    let is_recursive = end == TreeNodeRecursion::Stop;
+    let plan = if has_marks || is_recursive { with_equal_inputs(plan, repeated.len())? } else { plan };
+    if is_recursive || repeated.is_empty() {
         return Ok(plan);
     }
 
