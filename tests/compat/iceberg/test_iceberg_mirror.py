@@ -20,8 +20,7 @@ from iceberg_rest import ReferenceCatalog
 from job_commands import Jobs
 from letters import Topic
 from mirror_commands import avro, mirroring, optional, unchecked
-from monitoring import await_line
-from monitoring import LISTENERS, new_url
+from monitoring import LISTENERS, await_line, new_url
 from nodes import wait_for
 from samples import sample
 from server import engine_pid, free_port

@@ -106,7 +106,8 @@ def test_each_row_is_in_its_table_or_a_dead_letter(jobs, database, flow):
 def test_a_dropped_row_keeps_its_microseconds(jobs):
     time = "2024-01-02T03:04:05.123456"
     jobs.submit("micros", "a.sql", f"""SET pipelines.trigger.interval = availableNow; SET spark.sql.session.timeZone = UTC;
-        CREATE STREAMING TABLE micros (CONSTRAINT never EXPECT (at IS NULL) ON VIOLATION DROP ROW) TBLPROPERTIES (pipelines.deadLetterTopic = 'micros');
+        CREATE STREAMING TABLE micros (CONSTRAINT never EXPECT (at IS NULL) ON VIOLATION DROP ROW)
+        TBLPROPERTIES (pipelines.deadLetterTopic = 'micros');
         CREATE FLOW f AS INSERT INTO ONCE micros BY NAME SELECT TIMESTAMP '{time}' AS at, TIMESTAMP_NTZ '{time}' AS local""")
     jobs.wait("micros", state="done")
     [letter] = jobs.rows("SELECT string(raw_value) AS text FROM kafka.micros WITH (includeRaw = true)")

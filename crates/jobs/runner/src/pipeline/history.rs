@@ -201,10 +201,16 @@ impl History {
             records.insert(flow.to_owned(), record.ok_or_else(damaged)?);
         }
 
+        // The record of a removed flow may be from before the table was taken over.
+        let current = node.edges.iter().find_map(|edge| records.get(&file_name(&edge.flow.name.table)));
+        match current {
+            Some(record) => check_private(session, job, node, record)?,
+            None => records.values().try_for_each(|record| check_private(session, job, node, record))?,
+        }
+
         // After a full refresh, a new sample gives the types of a flow's topics.
         let checkpoints = configured_folder(session, job, node)?.unwrap_or_else(|| folder.clone());
         for (flow, record) in &mut records {
-            check_private(session, job, node, record)?;
             let checkpoint = CheckpointStore::new(checkpoints.join(flow));
             if session.job().is_none() {
                 check_inactive(session, &checkpoint).await?;
