@@ -25,4 +25,6 @@ pub mod streaming;
 pub mod summary;
 mod workarounds;
 
+pub use workarounds::with_normal_floats;
+
 pub use resolved::{Resolved, StreamingSource};

@@ -2,11 +2,8 @@
 
 use std::sync::Arc;
 
-use andiron_functions::scalar::kernels::KernelId;
 use andiron_traversal::{Traverse as _, TraversePlan as _};
 use andiron_values::SparkError;
-use andiron_values::keys::contains;
-use arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, NullEquality, Result};
 use datafusion::functions_window::row_number;
@@ -48,16 +45,6 @@ pub fn joined(
     let condition = condition.or_else(|| (kind != JoinType::Inner).then(|| lit(true)));
     let (left, right, nulls) = (Arc::new(left), Arc::new(right), NullEquality::NullEqualsNothing);
     Ok(LogicalPlan::Join(Join::try_new(left, right, Vec::new(), condition, kind, JoinConstraint::On, nulls, false)?))
-}
-
-/// A value as a key that groups and joins compare alike. Within a struct or an array, only some of DataFusion's groups
-/// take -0.0 for 0.0. A map stays as it is, since its entries would change their order.
-pub fn with_normal_floats(value: Expr, data_type: &DataType) -> Result<Expr> {
-    let has_map = contains(data_type, |part| matches!(part, DataType::Map(..)));
-    if !data_type.is_nested() || has_map || !contains(data_type, DataType::is_floating) {
-        return Ok(value);
-    }
-    crate::workarounds::kernel_call("normalize", KernelId::Normalize, data_type.clone(), value)
 }
 
 /// The condition that the columns of each pair are equal or both null.

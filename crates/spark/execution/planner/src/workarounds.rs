@@ -20,6 +20,7 @@ use andiron_functions::scalar::table::{Nulls, Settings};
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction, TableKernel};
 use andiron_values::SparkError;
 use andiron_values::datetime::{ParserPolicy, Zone};
+use andiron_values::keys::contains;
 use arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
@@ -96,8 +97,18 @@ pub(crate) fn with_constant_last(condition: Expr) -> Expr {
     }
 }
 
+/// A value as a key that groups and joins compare alike. Within a struct or an array, only some of DataFusion's groups
+/// take -0.0 for 0.0. A map stays as it is, since its entries would change their order.
+pub fn with_normal_floats(value: Expr, data_type: &DataType) -> Result<Expr> {
+    let has_map = contains(data_type, |part| matches!(part, DataType::Map(..)));
+    if !data_type.is_nested() || has_map || !contains(data_type, DataType::is_floating) {
+        return Ok(value);
+    }
+    kernel_call("normalize", KernelId::Normalize, data_type.clone(), value)
+}
+
 /// The call of a kernel that depends on no setting.
-pub(crate) fn kernel_call(name: &'static str, id: KernelId, returns: DataType, value: Expr) -> Result<Expr> {
+fn kernel_call(name: &'static str, id: KernelId, returns: DataType, value: Expr) -> Result<Expr> {
     let rules = CastRules { ansi: false, zone: Zone::of_session("UTC").map_err(SparkError::into_datafusion)? };
     let settings = Settings { spark_4: false, last_key_wins: false, parser_policy: ParserPolicy::Corrected };
     let kernel = ScalarKernel::Table(TableKernel { id, nulls: Nulls::Given, rules, settings });

@@ -11,7 +11,8 @@ use super::operators::{
 };
 use super::predicates::{Decorrelated, pulled_up};
 use andiron_planner::column_ids::ColumnIds;
-use andiron_planner::plans::{columns, joined, not_distinct, projected, with_normal_floats};
+use andiron_planner::plans::{columns, joined, not_distinct, projected};
+use andiron_planner::with_normal_floats;
 
 pub(super) struct Domain<'a> {
     ids: &'a ColumnIds,
