@@ -415,12 +415,17 @@ fn power_lost_again_and_again_loses_nothing_that_was_acknowledged() {
 #[test]
 fn a_disk_that_is_full_now_and_then_loses_nothing_that_was_acknowledged() {
     let first = setting("ANDIRON_SEED").unwrap_or_else(|| u64::from(std::process::id()) << 20);
-    for seed in first..first + setting("ANDIRON_STORIES").unwrap_or(2) {
+    let wanted = setting("ANDIRON_STORIES").unwrap_or(2);
+    let fills_disk = |seed: &u64| {
         FILLS.set(true);
-        let counts = scenario(seed, CRASHES_PER_SCENARIO);
+        let counts = scenario(*seed, CRASHES_PER_SCENARIO);
         println!("ANDIRON_SEED={seed}: {counts:?}");
-        assert!(counts.full > 0 && counts.acknowledged > 0);
-    }
+        assert!(counts.acknowledged > 0);
+        counts.full > 0
+    };
+    // A few seeds never fill the disk, and further ones take their place.
+    let filled = (first..first + 5 * wanted).filter(fills_disk).take(wanted as usize).count();
+    assert_eq!(filled as u64, wanted);
 }
 
 #[test]
