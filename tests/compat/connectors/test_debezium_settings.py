@@ -262,15 +262,16 @@ def test_a_replayed_row_without_a_key_is_known_by_its_first_offset(capture):
 def test_a_number_of_oracle_takes_a_hint_and_a_finer_unit_of_time_is_refused(capture):
     options = {"schemaHints": "n BIGINT, at TIMESTAMP_NTZ", "timestampUnit": "milliseconds"}
     capture.add("c", {"id": 1, "n": {"scale": 0, "value": "Bw=="}, "at": capture.now_ms})
+    capture.add("c", {"id": 2, "n": 8, "at": 253_402_300_800_000})
     assert not capture.run(**options)
-    assert capture.rows("n") == [(7,)]
-    capture.add("c", {"id": 2, "at": capture.now_ms * 1000})
+    assert capture.rows("n", "year(at) = 10000") == [(7, False), (8, True)]
+    capture.add("c", {"id": 3, "at": capture.now_ms * 1000})
     assert "give its unit" in capture.run(**options)
 
 
 @pytest.mark.parametrize("column", sample(["_key", "_source"], ["_key"]))
 def test_a_table_without_one_of_its_own_columns_is_refused(capture, column):
-    capture.add("c", {"id": 1})
+    capture.add("c", {"id": 1, "offset": 0})
     assert not capture.run()
     for change in "SET TBLPROPERTIES (delta.columnMapping.mode = 'name')", f"DROP COLUMN {column}":
         capture.spark.sql(f"ALTER TABLE delta.`{capture.path}` {change}")

@@ -4,6 +4,7 @@
 mod table;
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use andiron_client::{Admin, Isolation, MetadataError, TopicPartition};
@@ -82,13 +83,16 @@ pub async fn plan(
     let upserts = upserts(mirror, admin, &existing).await?;
 
     // Producers register their schema with their first record, and there is no sample before it.
-    if is_empty(admin, &partitions).await? {
+    let offset_ranges = || admin.client().offset_ranges(&partitions, Isolation::ReadCommitted);
+    let mut ranges = offset_ranges().await?;
+    if ranges.iter().all(Range::is_empty) {
         on_empty();
         if mirror.interval.is_none() {
             return Ok(None);
         }
-        while is_empty(admin, &partitions).await? {
+        while ranges.iter().all(Range::is_empty) {
             tokio::time::sleep(EMPTY_TOPIC_POLL_INTERVAL).await;
+            ranges = offset_ranges().await?;
         }
     }
 
@@ -115,7 +119,7 @@ pub async fn plan(
     };
     let summary = format!("Mirroring {topic} to {path}{what}");
     let is_new_copy = is_captured && upserts && existing.is_empty();
-    let sign = if is_new_copy { lost_beginning(admin, topic, &partitions, &query).await? } else { None };
+    let sign = if is_new_copy { lost_beginning(admin, topic, &ranges, &query).await? } else { None };
     Ok(Some(Planned { query, summary, lost_changes_topic, strict_query, sign }))
 }
 
@@ -123,11 +127,10 @@ pub async fn plan(
 async fn lost_beginning(
     admin: &Admin,
     topic: &str,
-    partitions: &[TopicPartition],
+    ranges: &[Range<i64>],
     query: &WriteStreamOperationStart,
 ) -> anyhow::Result<Option<String>> {
     let is_asked = |action: &str| query.options.get(ON_DIVERGENCE).is_some_and(|it| it.eq_ignore_ascii_case(action));
-    let ranges = admin.client().offset_ranges(partitions, Isolation::ReadCommitted).await?;
     let is_whole = ranges.iter().all(|range| range.start == 0);
     if is_whole || is_asked("ignore") || !has_policy(admin, topic, "delete").await.unwrap_or(true) {
         return Ok(None);
@@ -145,7 +148,8 @@ async fn lost_beginning(
 /// Without one of them, changes would miss their rows.
 fn check_own_columns(path: &str, existing: &[Column]) -> anyhow::Result<()> {
     let has = |name: &str| existing.iter().any(|column| column.name == name);
-    let has_current_rows = has("_unavailable") && !has("_op") && !has("offset");
+    let has_records = has("partition") && has("offset");
+    let has_current_rows = has("_unavailable") && !has("_op") && !has_records;
     if has_current_rows && !["_key", "_source"].into_iter().all(has) {
         bail!("{path} has lost its column _key or _source; restore the table, or mirror into a new one");
     }
@@ -162,11 +166,6 @@ pub async fn start(
         _ => None,
     });
     id.context("the server did not start the query")
-}
-
-async fn is_empty(admin: &Admin, partitions: &[TopicPartition]) -> anyhow::Result<bool> {
-    let ranges = admin.client().offset_ranges(partitions, Isolation::ReadCommitted).await?;
-    Ok(ranges.iter().all(std::ops::Range::is_empty))
 }
 
 /// Whether these are the columns of Debezium's changes, or of a table that they are merged into. The sink has the same rule in

@@ -1,5 +1,7 @@
 //! Converts a value to the type of its column, if that loses nothing and can mean only one thing.
 
+use std::ops::Range;
+
 use andiron_plan::spec::{DataType as SparkType, StructField};
 use andiron_values::options::OptionalText;
 use andiron_values::{Options, SparkError, types};
@@ -8,7 +10,7 @@ use base64::engine::general_purpose::URL_SAFE;
 use base64::prelude::BASE64_STANDARD;
 
 use super::position;
-use super::schema::{LAST_DAY, Schema, date, timestamp, variable_decimal};
+use super::schema::{Schema, date, timestamp, variable_decimal};
 use super::value::{DAY_NS, Value, decimal_text, significand, unscaled};
 use crate::options::change_records;
 
@@ -25,6 +27,9 @@ const DOUBLE_DIGITS_MAX: usize = 18;
 const DOUBLE_WHOLE_DIGITS_MAX: usize = 7;
 
 const UNITS_NS: [(&str, i128); 3] = [("milliseconds", 1_000_000), ("microseconds", 1000), ("nanoseconds", 1)];
+
+/// The years 2000 to 2059, in days since 1970.
+const RECENT_DAYS: Range<i128> = 10_957..32_872;
 
 /// Connect's JSON has these doubles as text.
 pub(super) const NOT_FINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
@@ -165,7 +170,7 @@ impl Rules {
                 Ok(Value::List(cells))
             }
             (value, _) if !is_hinted && needs_hint(&value, has_schema, to) => Err(misfit(&value, to)),
-            (value @ Value::Int(_), SparkType::Timestamp | SparkType::TimestampNtz) if !self.has_unit_of(&value) => {
+            (Value::Int(number), SparkType::Timestamp | SparkType::TimestampNtz) if !self.has_unit_of(number) => {
                 Err("has a number for a timestamp; give its unit in the option `timestampUnit`".to_owned())
             }
             (Value::Text(text), SparkType::Decimal { scale, .. }) if !has_schema => {
@@ -186,10 +191,9 @@ impl Rules {
         }
     }
 
-    /// A time after the year 9999 shows that its column has got a finer unit.
-    fn has_unit_of(&self, number: &Value) -> bool {
-        let time = self.unit_ns.and_then(|unit_ns| timestamp(number, unit_ns, false));
-        matches!(time, Some(Value::Timestamp { ns, .. }) if ns / DAY_NS <= LAST_DAY.into())
+    /// A number that is a recent time in the next finer unit shows that its column has got that unit.
+    fn has_unit_of(&self, number: i64) -> bool {
+        self.unit_ns.is_some_and(|unit_ns| !RECENT_DAYS.contains(&(i128::from(number) * unit_ns / (1000 * DAY_NS))))
     }
 
     fn scalar(&self, value: &Value, has_schema: bool, to: &SparkType) -> Option<Value> {

@@ -18,7 +18,7 @@ const INFINITIES: [([i64; 3], [&str; 3]); 2] = [
 ];
 
 /// The last and the first day of the years 1 to 9999, which stand for infinity.
-pub(super) const LAST_DAY: i32 = 2_932_896;
+const LAST_DAY: i32 = 2_932_896;
 const FIRST_DAY: i32 = -719_162;
 
 #[derive(Debug)]
