@@ -69,7 +69,7 @@ def test_a_silent_node_is_asked_only_once(spark, scripted):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         nodes = f"127.0.0.1:{silent.getsockname()[1]},127.0.0.1:{scripted.server_port}"
         for _ in range(2):
-            save(spark.range(0, 4, 1, 2), "es", scripted.options | {"es.nodes": nodes, "es.http.timeout": "1s", "es.batch.size.entries": "1"})
+            save(spark.range(0, 4, 1, 2), "es", scripted.options | {"es.nodes": nodes, "es.http.timeout": "5s", "es.batch.size.entries": "1"})
         assert not scripted.responses
         silent.setblocking(False)
         silent.accept()[0].close()

@@ -109,6 +109,17 @@ def test_a_local_path_keeps_a_job_on_its_node(jobs, tmp_path, kind):
     assert not is_movable(jobs, jobs.folder / "shared" / tmp_path.name, tmp_path, [kind])
 
 
+@pytest.mark.parametrize("place", ["shared", "local"])
+def test_a_materialized_view_can_move_only_with_the_iceberg_table_that_it_reads(jobs, place):
+    shared = jobs.folder / f"shared/view-{place}"
+    catalog = {"": "org.apache.iceberg.spark.SparkCatalog", ".type": "hadoop", ".warehouse": jobs.folder / place / "viewed"}
+    settings = [f"--conf=spark.sql.catalog.ice{key}={value}" for key, value in catalog.items()]
+    jobs.ok("sql", *settings, "CREATE TABLE ice.db.t USING iceberg AS SELECT 1 AS id")
+    view = f"CREATE MATERIALIZED VIEW of_{place} LOCATION '{shared}' AS SELECT id FROM ice.db.t"
+    jobs.submit("viewed", "view.sql", view, *settings)
+    assert jobs.wait("viewed", lambda job: job["queries"], state="running")["movable"] == (place == "shared")
+
+
 BY_NAME = """
     import sys
     from pyspark.sql import SparkSession

@@ -562,3 +562,14 @@ def test_a_running_job_on_an_object_store_is_rewound_although_its_node_is_killed
         assert cluster.rows(statement, owner) == [(1,), (2,)]
         submit(10, owner)
         cluster.wait_for_rows(statement, [(1,), (2,), *[(20,)] * 3, (30,)], owner)
+
+
+def test_a_refused_version_with_a_shorter_period_deletes_no_point(jobs):
+    few = ("--conf", "spark.sql.streaming.minBatchesToRetain=1")
+    times = three_runs(jobs, "tried", *few, *ONE_POINT)
+    jobs.send("tried", [4])
+    failing = copy(jobs, "tried") + "CREATE STREAMING TABLE failing AS SELECT v FROM STREAM tried WHERE assert_true(v < 4) IS NULL;"
+    jobs.refused("tried", "copy.sql", failing, *ONCE, *few, "--conf", "spark.andiron.rewind.hours=0")
+    assert jobs.values("tried") == [1, 2, 3, 4]
+    jobs.rewind("tried", times[0])
+    assert jobs.values("tried") == [1]

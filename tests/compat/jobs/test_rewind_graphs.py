@@ -78,8 +78,10 @@ class Graph:
 
     def rewind(self, names, to):
         """Returns whether it was accepted."""
+        planned = self.jobs.run("jobs", "rewind", *names, "--to", to)
         done = self.jobs.run("jobs", "rewind", *names, "--to", to, "--execute")
         print("rewind", names, to, done.stderr)
+        assert done.returncode == planned.returncode, planned.stderr
         if done.returncode:
             assert self.may_refuse and re.search(r"after VACUUM|\(DELETE\) is not to be undone", done.stderr), done.stderr
         return done.returncode == 0
