@@ -203,6 +203,9 @@ def test_a_mirror_deletes_no_imported_file_and_none_of_another_table(lake):
     shutil.copytree(lake.path, lake.folder / "db/copy")
     lake.stream(3, table="ice.db.copy", **MIRROR)
     assert lake.ids() == [1, 2, 7, 7]
+    lake.sql("INSERT OVERWRITE ice.db.copy VALUES (8)")
+    lake.stream(4, **MIRROR)
+    assert lake.ids("ice.db.copy") == [8]
 
 
 @pytest.mark.wide

@@ -12,10 +12,29 @@ use crate::metadata::TableMetadata;
 /// The property with the time at which a mirror has created the table.
 pub const MIRROR_CREATED: &str = "andiron.mirror.created-ms";
 
+/// No table owns a file with this mark.
+const COPY_MARK: &str = "-tcopy";
+
 /// The part of a file's name that stands for its table. Empty if that has no UUID, as format 1 allows.
 pub fn mark(metadata: &TableMetadata) -> String {
     let halves = uuid::Uuid::try_parse(&metadata.table_uuid).map(|id| id.as_u64_pair());
     halves.map_or_else(|_| String::new(), |(high, low)| format!("-t{:016x}", high ^ low))
+}
+
+/// The mark of a table's new files. Those of a copy go into the folder of the original, which must not take them for its own.
+pub fn mark_of_new_files(table: &Table, metadata: &TableMetadata) -> String {
+    if is_copy(table, metadata).unwrap_or(true) { COPY_MARK.to_owned() } else { mark(metadata) }
+}
+
+/// The metadata in a copy of a table's folder has the UUID, the location and the files of the original.
+fn is_copy(table: &Table, metadata: &TableMetadata) -> Result<bool, SparkError> {
+    let location = metadata.location.trim_end_matches('/');
+    match table.catalog.location(&table.identifier) {
+        Some(folder) if folder != location => {
+            Ok(!table.io.location(&folder)?.is_same_folder(&table.io.location(location)?))
+        }
+        _ => Ok(false),
+    }
 }
 
 pub struct Ownership {
@@ -25,15 +44,13 @@ pub struct Ownership {
 }
 
 impl Ownership {
-    /// None for a copy of a table's folder. Its metadata has the UUID, the location and the files of the original.
+    /// None for a copy of a table's folder.
     pub fn of(table: &Table) -> Result<Option<Self>, SparkError> {
-        let location = table.metadata.location.trim_end_matches('/');
-        let folder = table.catalog.location(&table.identifier);
-        if let Some(folder) = &folder
-            && !table.io.location(folder)?.is_same_folder(&table.io.location(location)?)
-        {
+        if is_copy(table, &table.metadata)? {
             return Ok(None);
         }
+        let location = table.metadata.location.trim_end_matches('/');
+        let folder = table.catalog.location(&table.identifier);
         Ok(Some(Self { mark: mark(&table.metadata), exclusive_folder: folder.map(|_| location.to_owned()) }))
     }
 

@@ -21,7 +21,7 @@ use andiron_iceberg_metadata::catalog::{CommitError, Table};
 use andiron_iceberg_metadata::commit::Change;
 use andiron_iceberg_metadata::manifest::DataFile;
 use andiron_iceberg_metadata::metadata::TableMetadata;
-use andiron_iceberg_metadata::ownership::mark;
+use andiron_iceberg_metadata::ownership::mark_of_new_files;
 use andiron_iceberg_metadata::partition::{Partition, PartitionSpec};
 use andiron_iceberg_metadata::scan::ScanFile;
 use andiron_iceberg_metadata::schema::{Schema, Type};
@@ -58,7 +58,7 @@ pub(crate) async fn write(
 ) -> Result<Vec<DataFile>, SparkError> {
     let settings = Settings { options, conf: session.conf(), metadata };
     settings.check()?;
-    let mut target = Target::new(settings)?;
+    let mut target = Target::new(table, settings)?;
     let (rows, sort_order_id) = arrangement::arranged(rows, settings, &target.keys)?;
     target.sort_order_id = sort_order_id;
 
@@ -123,7 +123,7 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    fn new(settings: Settings<'_>) -> Result<Self, SparkError> {
+    fn new(table: &Table, settings: Settings<'_>) -> Result<Self, SparkError> {
         let metadata = settings.metadata;
         let schema = settings.metadata.schema();
         let spec_id = settings.options.value(writing::OUTPUT_SPEC_ID)?.unwrap_or(metadata.default_spec_id.into());
@@ -138,7 +138,7 @@ impl Target {
             keys: keys.collect::<Result<_, _>>()?,
             sort_order_id: 0,
             folders: Folders::of(metadata),
-            mark: mark(metadata),
+            mark: mark_of_new_files(table, metadata),
             encoding: Encoding::of(settings)?,
             modes: Modes::of(metadata)?,
             file_bytes: settings

@@ -17,7 +17,7 @@ use crate::draft::Draft;
 use crate::errors::validation;
 use crate::limits::MANIFEST_ENTRIES_MAX;
 use crate::manifest::{Content, Entry, Manifest, Status, encode_list, encode_manifest, read_list, read_manifests};
-use crate::ownership::mark;
+use crate::ownership::mark_of_new_files;
 use crate::predicate::Predicate;
 use crate::scan::applies;
 use crate::snapshot::{Operation, Snapshot};
@@ -361,5 +361,5 @@ fn assign_row_ids(manifests: &mut [Manifest], mut next: i64) -> Result<i64, Spar
 }
 
 fn unique_name(table: &Table) -> String {
-    format!("{}{}", uuid::Uuid::new_v4(), mark(&table.metadata))
+    format!("{}{}", uuid::Uuid::new_v4(), mark_of_new_files(table, &table.metadata))
 }
