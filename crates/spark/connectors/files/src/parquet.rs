@@ -152,10 +152,7 @@ async fn infer_schema(
             }
         };
         let of_spark = schema.metadata().get(SPARK_SCHEMA_KEY).and_then(|json| schema_from_json(json).ok());
-        // Earlier builds stored INTERVAL DAY under the name of their library.
-        let may_be_own = footer.file_metadata().created_by().is_some_and(|writer| writer.starts_with("parquet-rs"));
-        let fields =
-            if may_be_own { schema.fields.clone() } else { footer::hints::with_fine_durations(&schema.fields) };
+        let fields = footer::hints::with_fine_durations(&schema.fields);
         let mut columns = types::nullable_schema(&types::struct_from_arrow(&fields)?);
         if schema.flattened_fields().iter().any(|field| variants::has_variant_fields(field.data_type())) {
             let leaves = variants::annotated_leaves(footer.file_metadata().schema());

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use andiron_files::parquet::{arrow_schema, footer};
 use andiron_values::limits::TABLE_REQUESTS_CONCURRENT_MAX;
+use chrono::DateTime;
 use delta_kernel::engine::arrow_utils::{fixup_parquet_read, parquet_read_plan};
 use delta_kernel::engine::parquet_row_group_skipping::ParquetRowGroupSkipping as _;
 use delta_kernel::schema::SchemaRef;
@@ -16,10 +17,11 @@ use delta_kernel::{
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStoreExt as _};
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions};
-use parquet::arrow::async_reader::{AsyncFileReader as _, ParquetObjectReader};
+use parquet::arrow::async_reader::ParquetObjectReader;
 use parquet::arrow::{ParquetRecordBatchStreamBuilder, ProjectionMask};
-use parquet::errors::Result;
+use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::ParquetMetaData;
 use parquet::schema::types::{SchemaDescriptor, Type, TypePtr};
 use tokio::runtime::Handle;
@@ -70,11 +72,11 @@ async fn read(
     wanted: SchemaRef,
     predicate: Option<PredicateRef>,
 ) -> DeltaResult<BoxStream<'static, DeltaResult<Box<dyn EngineData>>>> {
-    let mut input = ParquetObjectReader::new(store, Path::from_url_path(file.location.path())?);
-    if file.size > 0 {
-        input = input.with_file_size(file.size);
-    }
-    let stored = input.get_metadata(None).await?;
+    let location = Path::from_url_path(file.location.path())?;
+    let size = if file.size > 0 { file.size } else { store.head(&location).await?.size };
+    let object = ObjectMeta { location, size, last_modified: DateTime::UNIX_EPOCH, e_tag: None, version: None };
+    let stored = footer::read(&*store, &object).await.map_err(|error| ParquetError::External(error.into()))?;
+    let input = ParquetObjectReader::new(store, object.location).with_file_size(size);
     let root = stored.file_metadata().schema_descr().root_schema_ptr();
     let mut metadata = with_root(&stored, Arc::clone(&root))?;
     let (order, columns) = parquet_read_plan(&wanted, &metadata).or_else(|_| {
