@@ -172,5 +172,26 @@ HINTED = {"a dictionary of booleans": pa.DictionaryArray.from_arrays([0, 1], [Tr
 @pytest.mark.parametrize("name", HINTED)
 def test_the_arrow_schema_of_a_file_changes_no_value(spark, tmp_path, name):
     pq.write_table(pa.table({"v": HINTED[name]}), tmp_path / "first")
+    with edited_footer(tmp_path / "first") as footer:
+        put(CREATED_BY, BINARY, b"parquet-rs version 55.0.0")(footer)
     spark.read.parquet(str(tmp_path / "first")).write.parquet(str(tmp_path / "copy"))
     assert [row.v for row in spark.read.parquet(str(tmp_path / "copy")).collect()] == HINTED[name].to_pylist()
+
+
+@pytest.mark.parametrize("mode, insert, expected", [
+    ("static", "PARTITION (city = 'New York', area = 'Å') VALUES (4)", [2, 3, 4]),
+    ("static", "PARTITION (city = 'New York', area) VALUES (4, 'Å')", [3, 4]),
+    ("dynamic", "PARTITION (city = 'New York', area) VALUES (4, 'Å')", [2, 3, 4]),
+    ("dynamic", "VALUES (4, 'New York', 'Å')", [2, 3, 4]),
+])
+def test_an_overwrite_replaces_a_partition_whose_folder_has_other_escapes(spark, tmp_path, request, mode, insert, expected):
+    rows = pa.table({"id": [1, 2, 3], "city": ["New York", "New York", "San José"], "area": ["Å", "b", "Å"]})
+    pq.write_to_dataset(rows, tmp_path, ["city", "area"])
+    assert (tmp_path / "city=New%20York/area=%C3%85").exists()
+    spark.sql(f"CREATE TABLE escaped (id BIGINT, city STRING, area STRING) USING parquet PARTITIONED BY (city, area) LOCATION '{tmp_path}'")
+    request.addfinalizer(lambda: spark.sql("DROP TABLE escaped"))
+    spark.conf.set("spark.sql.sources.partitionOverwriteMode", mode)
+    request.addfinalizer(lambda: spark.conf.unset("spark.sql.sources.partitionOverwriteMode"))
+    spark.sql("MSCK REPAIR TABLE escaped")
+    spark.sql(f"INSERT OVERWRITE escaped {insert}")
+    assert sorted(row.id for row in spark.table("escaped").collect()) == expected

@@ -1,6 +1,7 @@
 //! The folders of tables: the names of partitions, such as `k=1`, and the options by which a catalog describes them to a connector.
 
-use std::path::Path;
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
 
 /// The option by which a path that does not exist has no files.
 pub const OPTIONAL_PATH: &str = "andiron.optionalPath";
@@ -44,6 +45,15 @@ impl Folder {
 /// Decodes escapes such as `%20`.
 pub fn unescaped(text: &str) -> String {
     percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
+}
+
+/// The folders of a path, with their values escaped as Spark does. Other programs escape more characters.
+pub fn with_spark_escapes(path: &Path) -> PathBuf {
+    let respelled = |part: &OsStr| match part.to_str().and_then(|part| part.split_once('=')) {
+        Some((name, value)) => format!("{name}={}", escaped(&unescaped(value))).into(),
+        None => part.to_owned(),
+    };
+    path.iter().map(respelled).collect()
 }
 
 /// A name or value as Spark writes it in the name of a folder.

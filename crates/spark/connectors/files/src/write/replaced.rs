@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use andiron_connector_api::connector::SinkWrite;
+use andiron_connector_api::folders::with_spark_escapes;
 use andiron_plan::spec::SaveMode;
 use andiron_store::{Location, Store, local};
 use andiron_values::SparkError;
@@ -37,6 +38,8 @@ pub(super) struct OldFiles {
     pub(super) files: Vec<PathBuf>,
     /// The number of partition columns if only the partitions that get rows are replaced, and otherwise 0.
     dynamic_levels: usize,
+    /// A table knows a partition by its values, and a write to a path only by the name of its folder.
+    is_of_table: bool,
 }
 
 impl OldFiles {
@@ -54,7 +57,7 @@ impl OldFiles {
                 if is_object { vec![PathBuf::new()] } else { files }
             }
         };
-        Ok(Self { files, dynamic_levels })
+        Ok(Self { files, dynamic_levels, is_of_table: request.table.by_name })
     }
 
     /// Takes out the files and symbolic links that are in the place of the subfolders with new files.
@@ -67,7 +70,8 @@ impl OldFiles {
     /// The files to delete, given the subfolders with new files.
     pub(super) fn replaced_by(mut self, written: &BTreeSet<&Path>) -> Vec<PathBuf> {
         if self.dynamic_levels > 0 {
-            self.files.retain(|file| file.ancestors().any(|above| written.contains(above)));
+            let is_replaced = |file: &Path| file.ancestors().any(|above| written.contains(above));
+            self.files.retain(|file| is_replaced(file) || self.is_of_table && is_replaced(&with_spark_escapes(file)));
         }
         self.files
     }

@@ -48,10 +48,24 @@ pub(super) async fn write(
 
     let dropped = dropped_files(session, table).await?;
     let write = Box::pin(write_to(session, session.connector(&table.provider, Capability::Write)?, &rows, &request));
-    if is_in_subfolder { in_subfolders(&table.folder(session)?, write).await } else { write.await }?;
+    let root = table.folder(session)?;
+    if is_in_subfolder {
+        let replace = async {
+            write.await?;
+            if !is_relocated {
+                for directory in partitions::other_spellings(&root, &target.name).await? {
+                    catalog::remove_directory(&directory).await?;
+                }
+            }
+            Ok(())
+        };
+        in_subfolders(&root, Box::pin(replace)).await?;
+    } else {
+        write.await?;
+    }
     if is_whole {
         catalog::create_directory(&target.location).await?;
-    } else if replaces_all && table.folder(session)?.local().is_some() {
+    } else if replaces_all && root.local().is_some() {
         // A local write removes only the directories that it has emptied.
         for partition in partitions::list(session, table, fixed).await? {
             if partition.location.local().is_some_and(andiron_store::local::is_directory)

@@ -1,10 +1,10 @@
 //! The partitions of a table of files: its directories `k=1/j=2`, and those that its entry places elsewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use andiron_connector_api::folders::PARTITION_LOCATIONS;
-use andiron_connector_api::folders::{Folder, NULL_PARTITION, escaped};
+use andiron_connector_api::folders::{Folder, NULL_PARTITION, escaped, with_spark_escapes};
 use andiron_plan::spec::DataType;
 pub use andiron_plan::spec::PartitionValues;
 use andiron_store::{Location, catalog, unaliased};
@@ -140,6 +140,24 @@ async fn directories(session: &CatalogSession, table: &TableEntry) -> Result<BTr
         }
     }
     Ok(found)
+}
+
+/// The directories in which other programs, which escape more characters, have put the partitions below `name`.
+pub async fn other_spellings(root: &Location, name: &str) -> Result<Vec<Location>, SparkError> {
+    if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"=/-_.".contains(&byte)) {
+        return Ok(Vec::new());
+    }
+    let mut found = vec![PathBuf::new()];
+    for level in Path::new(name) {
+        for parent in std::mem::take(&mut found) {
+            let mut children = catalog::names(&root.join(&parent)).await?;
+            children.retain(|child| with_spark_escapes(Path::new(child)) == level);
+            found.extend(children.iter().map(|child| parent.join(child)));
+        }
+    }
+    // Some file systems ignore the case of names.
+    found.retain(|path| !path.as_os_str().eq_ignore_ascii_case(name));
+    Ok(found.iter().map(|path| root.join(path)).collect())
 }
 
 /// The option by which a read of the table finds the partitions that are not their directories.
