@@ -188,3 +188,17 @@ def test_a_column_of_vectors_keeps_its_type(spark, table, mode):
     table.sql("INSERT INTO $t SELECT k + 2, s FROM $t", "ALTER TABLE $t ADD COLUMN n INT", "UPDATE $t SET n = k")
     assert any(table.path.glob("_delta_log/*4.checkpoint.parquet"))
     assert table.sql("SELECT n, s FROM $t") == [(0, vector), (1, None), (2, vector), (3, None)]
+
+
+@pytest.mark.parametrize("added, removed", [("", "file://"), ("file:", "")])
+def test_a_remove_may_spell_an_absolute_path_otherwise(table, tmp_path, added, removed):
+    file = tmp_path / "outside.parquet"
+    pq.write_table(pa.table({"k": [1]}), file)
+    table.define(legacy(1, 2), [column("k", "long")], {"delta.checkpointInterval": "3"})
+    table.commit({"add": {"path": f"{added}{file}", "partitionValues": {}, "size": file.stat().st_size, "modificationTime": 0, "dataChange": True}})
+    assert table.sql("SELECT k FROM $t") == [(1,)]
+    table.commit({"remove": {"path": f"{removed}{file}", "deletionTimestamp": 1, "dataChange": True}})
+    assert table.sql("SELECT k FROM $t") == []
+    assert table.sql("INSERT INTO $t VALUES (2)", "SELECT k FROM $t") == [(2,)]
+    assert any(table.path.glob("_delta_log/*3.checkpoint.parquet"))
+    assert table.sql("RESTORE $t VERSION AS OF 1", "SELECT k FROM $t") == [(1,)]

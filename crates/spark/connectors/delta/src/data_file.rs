@@ -117,6 +117,12 @@ impl DataFile {
     }
 }
 
+/// What the absolute paths `/a`, `file:/a` and `file:///a` have in common. None for any other kind of path.
+pub fn local_path(path: &str) -> Option<&str> {
+    let path = path.strip_prefix("file:").unwrap_or(path);
+    path.starts_with('/').then(|| path.trim_start_matches('/'))
+}
+
 /// The store of a file, and its key there.
 pub fn object(file: &Location) -> Result<(Arc<dyn ObjectStore>, Key), SparkError> {
     Ok(match file {

@@ -10,6 +10,7 @@ mod reader;
 mod recent;
 mod replay;
 mod snapshot;
+mod spellings;
 mod store;
 mod table;
 #[cfg(test)]

@@ -14,6 +14,7 @@ use parquet::file::properties::WriterProperties;
 use tokio::runtime::Handle;
 
 use super::Log;
+use super::spellings::Spellings;
 
 pub(super) const ROW_GROUP_ACTIONS: usize = 2000;
 
@@ -21,14 +22,15 @@ impl Log {
     /// Writes the checkpoint of a snapshot unless it exists, and then `_last_checkpoint`. Blocks.
     pub fn write_checkpoint(&self, snapshot: Arc<Snapshot>, engine: &dyn Engine) -> DeltaResult<()> {
         let file = self.files().new_file(&format!("{:020}.checkpoint.parquet", snapshot.version()));
-        let checkpoint = snapshot.create_checkpoint_writer(engine)?;
+        let mut spellings = Spellings::new(&snapshot, engine);
+        let checkpoint = Arc::clone(&snapshot).create_checkpoint_writer(engine)?;
         let actions = checkpoint.checkpoint_data(engine)?;
         let counts = actions.state();
 
         let (mut file, mut writer) = (Appender(file), None);
         let mut output = Some(&mut file);
         for batch in actions {
-            let batch = batch?.apply_selection_vector()?.try_into_record_batch()?;
+            let batch = spellings.current_actions(&batch?.apply_selection_vector()?.try_into_record_batch()?)?;
             if let Some(output) = output.take() {
                 writer = Some(ArrowWriter::try_new_with_options(output, batch.schema(), options())?);
             }

@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::{CommitDigest, CommitReader, Log, LogFile, snapshot};
 use crate::commit::{TableState, keeps_definition};
-use crate::data_file::{DataFile, DeletionVector};
+use crate::data_file::{DataFile, DeletionVector, local_path};
 use crate::limits::{RECENT_AGE_MAX, RECENT_BYTES_MAX, RECENT_NEW_COMMIT_BYTES_MAX, RECENT_VERSIONS_MAX};
 
 /// The memory for the description of a file, without its path and statistics.
@@ -145,6 +145,9 @@ fn active_files(before: &[Arc<DataFile>], actions: &[Value]) -> Option<Arc<[Arc<
         } else if !action["remove"].is_null() {
             changes.push((Arc::new(DataFile::of_action(&action["remove"]).ok()?), false));
         }
+    }
+    if changes.iter().any(|(file, _)| local_path(&file.path).is_some()) {
+        return None;
     }
 
     let mut seen = HashSet::new();

@@ -11,6 +11,7 @@ use delta_kernel::scan::{ScanBuilder, StatsOptions};
 use delta_kernel::{DeltaResult, Engine, EngineData, Error, Snapshot};
 use serde_json::{Value, json};
 
+use super::spellings::Spellings;
 use crate::data_file::{DataFile, DeletionVector};
 
 /// Those of the newest commit come first, those of the checkpoint last.
@@ -26,12 +27,16 @@ pub(super) fn active_files(snapshot: &Arc<Snapshot>, engine: &dyn Engine) -> Del
 fn replay(snapshot: &Arc<Snapshot>, engine: &dyn Engine, stats: StatsOptions) -> DeltaResult<Vec<Arc<DataFile>>> {
     let scan = ScanBuilder::new(Arc::clone(snapshot)).with_stats(stats).without_row_transforms().build()?;
     let mut files = Vec::new();
+    let mut spellings = Spellings::new(snapshot, engine);
     for batch in scan.scan_metadata(engine)? {
         let (batch, selected) = batch?.scan_files.into_parts();
         let rows = StructArray::from(batch.try_into_record_batch()?);
         // The rows beyond the end of the selection are selected.
         for index in (0..rows.len()).filter(|&index| selected.get(index) != Some(&false)) {
-            files.push(Arc::new(Row { rows: &rows, index }.file()?));
+            let file = Row { rows: &rows, index }.file()?;
+            if spellings.is_current(&file)? {
+                files.push(Arc::new(file));
+            }
         }
     }
     Ok(files)
@@ -67,13 +72,13 @@ pub(super) fn protocol(actions: Box<dyn EngineData>) -> DeltaResult<Option<Value
 
 /// A row whose fields are read by name. Each method returns none for a field that is null or missing.
 #[derive(Clone, Copy)]
-struct Row<'a> {
-    rows: &'a StructArray,
-    index: usize,
+pub(super) struct Row<'a> {
+    pub(super) rows: &'a StructArray,
+    pub(super) index: usize,
 }
 
 impl<'a> Row<'a> {
-    fn file(self) -> DeltaResult<DataFile> {
+    pub(super) fn file(self) -> DeltaResult<DataFile> {
         let constants = self.nested("fileConstantValues").unwrap_or(self);
         Ok(DataFile {
             path: self.text("path").ok_or_else(|| Error::missing_data("the path of a file"))?,
@@ -102,11 +107,11 @@ impl<'a> Row<'a> {
         self.rows.column_by_name(name).filter(|column| column.is_valid(self.index))
     }
 
-    fn nested(self, name: &str) -> Option<Self> {
+    pub(super) fn nested(self, name: &str) -> Option<Self> {
         Some(Self { rows: self.column(name)?.as_struct_opt()?, ..self })
     }
 
-    fn text(self, name: &str) -> Option<String> {
+    pub(super) fn text(self, name: &str) -> Option<String> {
         text(self.rows.column_by_name(name)?, self.index)
     }
 
