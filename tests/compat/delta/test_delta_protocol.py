@@ -202,3 +202,10 @@ def test_a_remove_may_spell_an_absolute_path_otherwise(table, tmp_path, added, r
     assert table.sql("INSERT INTO $t VALUES (2)", "SELECT k FROM $t") == [(2,)]
     assert any(table.path.glob("_delta_log/*3.checkpoint.parquet"))
     assert table.sql("RESTORE $t VERSION AS OF 1", "SELECT k FROM $t") == [(1,)]
+
+
+def test_convert_takes_files_that_store_their_partition_column(table):
+    (table.path / "p=7").mkdir(parents=True)
+    pq.write_table(pa.table({"p": [7], "k": [1]}), table.path / "p=7/0.parquet")
+    assert table.sql(f"CONVERT TO DELTA parquet.`{table.path}` PARTITIONED BY (p INT)", "SELECT * FROM $t") == [(7, 1)]
+    assert table.types() == {"p": "int", "k": "bigint"}

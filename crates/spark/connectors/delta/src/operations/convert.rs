@@ -71,7 +71,13 @@ pub(super) async fn convert(
         is_streaming: false,
     };
     let mut schema = session.resolve(&RelationNode::ReadSource(read).into()).await?.schema()?.without_udts();
-    schema.fields.extend(partition_columns.fields.iter().cloned());
+    // Some writers also store the partition columns in the files.
+    for column in &partition_columns.fields {
+        match schema.fields.iter().position(|field| same_name(&field.name, &column.name)) {
+            Some(index) => schema.fields[index].clone_from(column),
+            None => schema.fields.push(column.clone()),
+        }
+    }
     let partition_by: Vec<String> = partition_columns.fields.iter().map(|column| column.name.clone()).collect();
 
     let count = added.len() as u64;
