@@ -209,3 +209,9 @@ def test_convert_takes_files_that_store_their_partition_column(table):
     pq.write_table(pa.table({"p": [7], "k": [1]}), table.path / "p=7/0.parquet")
     assert table.sql(f"CONVERT TO DELTA parquet.`{table.path}` PARTITIONED BY (p INT)", "SELECT * FROM $t") == [(7, 1)]
     assert table.types() == {"p": "int", "k": "bigint"}
+
+
+def test_restore_to_before_a_replace_frees_no_column_id(table):
+    create = "CREATE OR REPLACE TABLE $t USING delta TBLPROPERTIES (delta.columnMapping.mode = 'id') AS SELECT 1 a"
+    table.sql(f"{create}, 2 b", "ALTER TABLE $t DROP COLUMN b", "REPLACE TABLE $t (a INT) USING delta", create)
+    assert table.sql("RESTORE $t VERSION AS OF 1", "ALTER TABLE $t ADD COLUMN n INT", "SELECT * FROM $t") == [(1, None)]

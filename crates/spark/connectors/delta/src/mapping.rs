@@ -84,9 +84,20 @@ pub fn strip_metadata(schema: &mut StructType, declared: bool) {
     });
 }
 
+fn max_id(configuration: &Map<String, Value>) -> Option<i64> {
+    configuration.get(MAX_ID)?.as_str()?.parse().ok()
+}
+
+/// Gives a restored configuration the higher of the two last ids. After REPLACE TABLE, that can be the earlier one.
+pub fn keep_max_id(restored: &mut Map<String, Value>, current: &Map<String, Value>) {
+    if let Some(id) = max_id(restored).max(max_id(current)) {
+        restored.insert(MAX_ID.to_owned(), id.to_string().into());
+    }
+}
+
 /// Assigns a physical name and the next id to each column and field that has none.
 pub fn assign(schema: &mut StructType, configuration: &mut Map<String, Value>) {
-    let mut last = configuration.get(MAX_ID).and_then(Value::as_str).and_then(|id| id.parse::<i64>().ok()).unwrap_or(0);
+    let mut last = max_id(configuration).unwrap_or(0);
     for_each_field(schema, &mut |field| last = last.max(field.metadata.get(ID).and_then(Value::as_i64).unwrap_or(0)));
     for_each_field(schema, &mut |field| {
         if !field.metadata.contains_key(ID) {

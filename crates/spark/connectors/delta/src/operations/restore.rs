@@ -48,10 +48,11 @@ pub(super) async fn restore(
     // These describe the log, whose later commits stay.
     let (mut state, current) = (earlier.state()?.clone(), plan.after.configuration());
     let mut configuration = state.configuration();
-    for key in [IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_VERSION, IN_COMMIT_TIMESTAMPS_TIMESTAMP, mapping::MAX_ID] {
+    for key in [IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_VERSION, IN_COMMIT_TIMESTAMPS_TIMESTAMP] {
         configuration.remove(key);
         configuration.extend(current.get(key).map(|value| (key.to_owned(), value.clone())));
     }
+    mapping::keep_max_id(&mut configuration, &current);
     if clustering::is_supported(&plan.after) {
         plan.clustering = Some(clustering::stored(&earlier, &state).await?);
     }
