@@ -11,11 +11,14 @@ use super::writer::Writer;
 pub(super) fn correct(chunk: &mut ColumnChunkMetaData, order: ColumnOrder, writer: &Writer<'_>) -> Result<()> {
     let column = chunk.column_descr();
     let bounded = chunk.statistics().filter(|it| it.min_bytes_opt().or(it.max_bytes_opt()).is_some());
-    let keeps_bounds = is_in_order_of_type(column, order, writer) && bounded.is_none_or(|it| are_valid(it, column));
+    let is_ordered = is_in_order_of_type(column, order, writer) && bounded.is_none_or(|it| are_valid(it, column));
+    let keeps_bounds = is_ordered && !may_exceed_bounds(chunk, writer);
     let keeps_count = chunk.statistics().is_none_or(|it| has_null_count(it, chunk));
+    let has_page_counts =
+        !writer.miscounts_nulls_of_pages() || chunk.statistics().and_then(Statistics::null_count_opt) == Some(0);
     // DataFusion reads the bounds of pages by itself, so a NaN among them could not be removed.
-    let keeps_index = keeps_bounds && !matches!(column.physical_type(), Type::FLOAT | Type::DOUBLE);
-    if keeps_count && keeps_index {
+    let keeps_index = is_ordered && has_page_counts && !matches!(column.physical_type(), Type::FLOAT | Type::DOUBLE);
+    if keeps_bounds && keeps_count && keeps_index {
         return Ok(());
     }
 
@@ -33,7 +36,20 @@ fn has_null_count(statistics: &Statistics, chunk: &ColumnChunkMetaData) -> bool 
     match statistics.null_count_opt() {
         None => is_required,
         Some(0) => true,
+        Some(nulls) if statistics.min_bytes_opt().is_some() => {
+            !is_required && nulls < chunk.num_values().unsigned_abs()
+        }
         Some(nulls) => !is_required && nulls <= chunk.num_values().unsigned_abs(),
+    }
+}
+
+/// Whether a chunk of this writer may have values outside its bounds. Those of its pages are not affected.
+fn may_exceed_bounds(chunk: &ColumnChunkMetaData, writer: &Writer<'_>) -> bool {
+    match chunk.column_type() {
+        _ if writer.misorders_dictionaries() => chunk.dictionary_page_offset().is_some(),
+        Type::BYTE_ARRAY | Type::FIXED_LEN_BYTE_ARRAY => writer.misstates_bounds_of_bytes(),
+        Type::FLOAT | Type::DOUBLE => writer.misstates_bounds_of_floats(),
+        Type::BOOLEAN | Type::INT32 | Type::INT64 | Type::INT96 => false,
     }
 }
 

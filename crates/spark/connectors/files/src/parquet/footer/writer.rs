@@ -27,6 +27,27 @@ impl<'a> Writer<'a> {
         self.name == "parquet-cpp"
     }
 
+    /// Polars before 2.0, which names no version, merges the bounds of pages wrongly if one is a negative decimal or a
+    /// prefix of another. <https://github.com/pola-rs/polars/issues/29347>, <https://github.com/pola-rs/polars/pull/25886>
+    pub(super) fn misstates_bounds_of_bytes(&self) -> bool {
+        self.name == "Polars"
+    }
+
+    /// The bounds of a chunk with NaN can leave out other values.
+    pub(super) fn misstates_bounds_of_floats(&self) -> bool {
+        self.name.starts_with("Polars") && self.is_before(self.name, &[2, 2])
+    }
+
+    /// Only the categoricals of pandas get a dictionary, and their bounds are in the order of the categories.
+    pub(super) fn misorders_dictionaries(&self) -> bool {
+        self.name == "fastparquet-python"
+    }
+
+    /// Each page can have the count of its whole chunk. <https://github.com/pola-rs/polars/issues/29321>
+    pub(super) fn miscounts_nulls_of_pages(&self) -> bool {
+        self.name == "Polars"
+    }
+
     /// PARQUET-816.
     pub(super) fn omits_dictionary_header_from_size(&self) -> bool {
         self.is_before("parquet-mr", &[1, 2, 9])
