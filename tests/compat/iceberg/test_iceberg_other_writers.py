@@ -422,14 +422,27 @@ def test_a_deleted_file_that_is_imported_again_stays(lake, is_freed):
     assert lake.ids(where="id <> 2") == [1, 3]
 
 
-def test_a_summary_of_booleans_without_bounds_skips_no_manifest(lake):
-    lake.sql("CREATE TABLE ice.db.t USING iceberg PARTITIONED BY (v) AS SELECT * FROM VALUES (1, true), (2, NULL) AS t(id, v)")
+def test_reversed_bounds_neither_skip_nor_delete_a_file(lake):
+    def reverse(_schema, records):
+        records[0]["data_file"].update(lower_bounds=[{"key": 1, "value": (5).to_bytes(8, "little")}], upper_bounds=[{"key": 1, "value": b"\xff" * 8}])
+
+    lake.sql("CREATE TABLE ice.db.t USING iceberg AS SELECT explode(array(-9L, -1L, 5L)) id")
+    [manifest] = lake.path.glob("metadata/*-m0.avro")
+    edit_avro(manifest, reverse)
+    found = lake.ids(where="id = 5")
+    lake.sql("DELETE FROM ice.db.t WHERE id > -5")
+    assert (found, lake.ids()) == ([5], [-9])
+
+
+@pytest.mark.parametrize(("value", "bound"), [("true", None), ("'0123456789abcdefg'", b"0123456789abcdef")])
+def test_a_summary_of_duckdb_skips_no_manifest(lake, value, bound):
+    lake.sql(f"CREATE TABLE ice.db.t USING iceberg PARTITIONED BY (v) AS SELECT * FROM VALUES (1, {value}), (2, NULL) AS t(id, v)")
     [path] = lake.path.glob("metadata/snap-*.avro")
     with path.open("rb") as file:
         reader = fastavro.reader(file)
         [manifest] = reader
-    manifest["partitions"][0].update(lower_bound=None, upper_bound=None)
+    manifest["partitions"][0].update(lower_bound=bound, upper_bound=bound)
     with path.with_name("of-duckdb.avro").open("wb") as file:
         fastavro.writer(file, reader.writer_schema, [manifest])
     lake.edit(lambda found: found["snapshots"][0].update({"manifest-list": file.name}))
-    assert lake.ids(where="v") == [1]
+    assert lake.ids(where=f"v = {value}") == [1]

@@ -1,6 +1,7 @@
 //! What the metadata says about the values of one field in some rows.
 
 use std::cmp::Ordering;
+use std::ops::RangeInclusive;
 
 use super::Test;
 use crate::manifest::{DataFile, FieldSummary};
@@ -8,6 +9,9 @@ use crate::metadata::TableMetadata;
 use crate::schema::Type;
 use crate::transform::Transform;
 use crate::value::Value;
+
+/// The lengths in bytes of a string that DuckDB has cut to 16 at the boundary of a character.
+const CUT_LENGTHS: RangeInclusive<usize> = 13..=16;
 
 /// The values that the rows may have.
 #[derive(Debug)]
@@ -39,7 +43,13 @@ impl Extent {
             || upper_bound.is_some()
             || *of == Type::Boolean
             || !(*null || *contains_nan == Some(true));
-        let others = has_others.then(|| Bounds::read(lower_bound.as_ref(), upper_bound.as_ref(), of));
+        let mut others = has_others.then(|| Bounds::read(lower_bound.as_ref(), upper_bound.as_ref(), of));
+        // DuckDB has cut upper bounds without rounding them up. <https://github.com/duckdb/duckdb-iceberg/issues/1047>
+        if let Some(Bounds { upper: Some(Value::String(text)), .. }) = &mut others
+            && CUT_LENGTHS.contains(&text.len())
+        {
+            text.push(char::MAX);
+        }
         Self { null: *null, nan: is_floating(of) && *contains_nan != Some(false), others }
     }
 
@@ -107,7 +117,9 @@ impl Bounds {
         let [lower, upper] = [lower, upper].map(|bytes| Value::from_bytes(bytes?, of));
         // Writers disagree about the order of UUIDs, and early ones have let NaN spoil both bounds.
         let is_useless = *of == Type::Uuid || lower.iter().chain(&upper).any(Value::is_nan);
-        if is_useless { Self::default() } else { Self { lower, upper } }
+        // An import copies the bounds of a footer, where some writers have compared decimals without their signs.
+        let is_reversed = lower.as_ref().zip(upper.as_ref()).is_some_and(|(low, high)| compare(low, high).is_gt());
+        if is_useless || is_reversed { Self::default() } else { Self { lower, upper } }
     }
 
     fn lower_to(&self, value: &Value) -> Ordering {
