@@ -341,6 +341,14 @@ def test_a_column_without_data_gets_its_default(lake):
         lake.spark.sql("SELECT 6 AS id, named_struct('y', 1) AS p").writeTo("ice.db.t").append()
 
 
+def test_the_default_of_a_float_keeps_its_value_as_a_double(lake):
+    lake.create(3)
+    lake.sql(INSERT, "ALTER TABLE ice.db.t ADD COLUMN f FLOAT")
+    lake.edit(lambda found: found["schemas"][-1]["fields"][1].update({"initial-default": 0.1, "write-default": 0.1}))
+    lake.sql("ALTER TABLE ice.db.t ALTER COLUMN f TYPE DOUBLE", "INSERT INTO ice.db.t (id) VALUES (1)")
+    assert lake.ids(where="f = double(0.1F)") == [1, 9]
+
+
 def test_variants_are_written_at_every_depth(lake):
     lake.create(3, "v VARIANT, id BIGINT, l ARRAY<STRUCT<v: VARIANT>>")
     lake.sql("""INSERT INTO ice.db.t SELECT if(id = 1, NULL, parse_json('{"a": [1]}')), id, array(NULL, struct(parse_json('2'))) FROM range(2)""")

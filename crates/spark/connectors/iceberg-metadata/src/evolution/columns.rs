@@ -104,7 +104,16 @@ impl SchemaUpdate {
     }
 
     pub fn promote(&mut self, id: i32, to: &Type) -> Result<(), SparkError> {
-        let from = std::mem::replace(&mut self.field(id)?.field_type, to.clone());
+        let field = self.field(id)?;
+        let from = std::mem::replace(&mut field.field_type, to.clone());
+        if from == Type::Float && *to == Type::Double {
+            // The digits of a float, such as 0.1, are another number as a double.
+            for default in field.initial_default.iter_mut().chain(&mut field.write_default) {
+                if let Some(number) = default.as_f64() {
+                    *default = f64::from(number as f32).into();
+                }
+            }
+        }
         if is_promotion(&from, to) {
             return Ok(());
         }
