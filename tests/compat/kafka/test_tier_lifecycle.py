@@ -4,7 +4,7 @@ import time
 
 import pytest
 import tiers
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 from differential import steps
 from differential.batches import TIME, Batch, record
 from differential.wire import Connection
@@ -187,6 +187,28 @@ def test_a_start_goes_on_from_a_snapshot_and_needs_none(server):
     server.start()
     assert len(topic.read()) == 40
     assert "snapshot is damaged" in server.said()
+
+
+def test_aborted_records_stay_hidden_after_the_indexes_were_deleted_also_in_the_tier(server):
+    topic = Topic(server, **OFF)
+    producer = Producer({"bootstrap.servers": server.bootstrap, "transactional.id": "writer", "retry.backoff.ms": 10})
+    producer.init_transactions(60)
+    for key, end in (b"aborted", producer.abort_transaction), (b"committed", producer.commit_transaction):
+        producer.begin_transaction()
+        producer.produce(TOPIC, b"", key, partition=0, timestamp=TIME)
+        assert producer.flush(60) == 0
+        end(60)
+    topic.await_offset(LATEST, 4)
+    topic.add_segments({b"end": b""})
+    server.stop()
+    for index in server.log_dir.glob(f"{TOPIC}-0/*index"):
+        index.unlink()
+    server.start()
+    assert topic.read() == [(b"committed", b""), (b"end", b"")]
+
+    topic.alter({"remote.storage.enable": "true", "local.retention.bytes": "0"})
+    topic.await_offset(EARLIEST_LOCAL, 5)
+    assert topic.read() == [(b"committed", b""), (b"end", b"")]
 
 
 class Hanging(Proxy):

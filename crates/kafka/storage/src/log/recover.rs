@@ -9,7 +9,7 @@ use super::append::{control_of, end_transaction};
 use super::{Log, OpenLog};
 use crate::journal::JournalRecovery;
 use crate::limits::{BATCH_SEARCH_BYTES_MAX, PRODUCER_RECALL_MS, PRODUCER_RECALL_OFFSETS};
-use crate::producer_state::snapshot;
+use crate::producer_state::{ProducerState, snapshot};
 use crate::scan::{Scan, ScanError, find_header};
 use crate::txn_index::{self, AbortedTransaction};
 use crate::types::{LogError, RecoveryInfo};
@@ -41,6 +41,7 @@ impl Log {
             // It cannot rebuild the epochs of tiered records, which were synced before their segments were deleted.
             self.epochs.truncate_from_end(recovery_point.max(self.config.tier.map_or(0, |_| self.segments[0].base)));
         }
+        self.restore_txn_indexes(first_scanned)?;
         // The end of the last batch that was read. A new epoch includes the gap that compaction left after it.
         let mut last_end = None;
         for at in 0..first_scanned {
@@ -112,6 +113,48 @@ impl Log {
         self.end = self.io("reading", self.segments[last].read_next_offset())?.0;
         self.synced = if recovered.scanned { recovery_point.min(self.end).max(0) } else { self.end };
         Ok(())
+    }
+
+    /// Writes the transaction indexes that the first `count` segments have lost together with their offset indexes. This comes
+    /// before the rebuild of those, after which a segment looks like one without aborts.
+    fn restore_txn_indexes(&self, count: usize) -> Result<(), LogError> {
+        let lacks = |at: usize, suffix: &str| !self.disk.exists(&self.segments[at].path(suffix));
+        let lost: Vec<usize> = (0..count).filter(|at| lacks(*at, "index") && lacks(*at, "txnindex")).collect();
+        let Some((&first, &last)) = lost.first().zip(lost.last()) else { return Ok(()) };
+        let (mut state, from) = self.stored_producers(self.segments[first].base)?;
+        for at in self.floor_segment(from)..=last {
+            let aborts = self.io("reading", self.find_aborts(at, from, &mut state))?;
+            if !aborts.is_empty() && lost.binary_search(&at).is_ok() {
+                let path = self.segments[at].path("txnindex");
+                self.io("indexing", txn_index::replace(&*self.disk, &path, &aborts))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Replays a segment from the offset `from` on into `state`, without its indexes. Returns the transactions that it aborts.
+    fn find_aborts(&self, at: usize, from: i64, state: &mut ProducerState) -> io::Result<Vec<AbortedTransaction>> {
+        let segment = &self.segments[at];
+        let is_closed = at + 1 < self.segments.len();
+        let file = segment.log()?;
+        let mut scan = Scan::new(&**file, 0, u64::from(segment.size));
+        let mut aborts = Vec::new();
+        loop {
+            let batch = match scan.next() {
+                // The active segment will be cut at a corrupt batch, and its later offsets used again.
+                Ok(Some((_, batch))) if is_closed || batch.check_crc().is_ok() => batch,
+                Ok(_) | Err(ScanError::Torn) => return Ok(aborts),
+                Err(ScanError::Io(source)) => return Err(source),
+            };
+            if !batch.header.has_producer_id() || batch.header.base_offset < from {
+                continue;
+            }
+            if !batch.header.attributes.is_control() {
+                state.update(&batch.header);
+            } else if let Some((kind, marker)) = control_of(&batch) {
+                aborts.extend(end_transaction(state, &batch.header, kind, marker));
+            }
+        }
     }
 
     /// Reads the epochs of records before the checkpoint's first entry. A crash can undo a deletion of records after their

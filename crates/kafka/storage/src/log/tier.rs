@@ -165,9 +165,10 @@ impl Log {
         Ok(deleted)
     }
 
-    /// Returns the producer snapshot at a segment's base offset, and writes it if a recovery has removed it.
-    fn ensure_snapshot(&mut self, offset: i64) -> Result<Vec<u8>, LogError> {
-        let (mut state, mut from) = (ProducerState::default(), self.segments[0].base);
+    /// The producer state of the last intact snapshot up to a segment's base offset, and the offset from which a replay goes on.
+    pub(super) fn stored_producers(&self, offset: i64) -> Result<(ProducerState, i64), LogError> {
+        let mut state = ProducerState::default();
+        let mut from = self.segments[0].base;
         for &stored in self.snapshots.range(from..=offset).rev() {
             if let Some(entries) =
                 self.io("reading", snapshot::read(&*self.disk, &snapshot::path(&self.dir, stored)))?
@@ -177,6 +178,12 @@ impl Log {
                 break;
             }
         }
+        Ok((state, from))
+    }
+
+    /// Returns the producer snapshot at a segment's base offset, and writes it if a recovery has removed it.
+    fn ensure_snapshot(&mut self, offset: i64) -> Result<Vec<u8>, LogError> {
+        let (mut state, from) = self.stored_producers(offset)?;
         if from < offset {
             self.replay_verified(&mut state, from.max(self.start)..offset)?;
             let written = snapshot::write(&*self.disk, &snapshot::path(&self.dir, offset), state.producers());
