@@ -101,6 +101,29 @@ def test_what_compaction_has_removed_stays_removed_although_the_old_copies_are_s
     wait_for("the deletion of the old copies", lambda: not any(path.exists() for path in old))
 
 
+def formerly_compacted(server):
+    """A topic without a tier whose first segment compaction has emptied, and its records."""
+    topic = Topic(server, **OFF, **{"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0"})
+    # Too large for the cleaner to merge their segments.
+    kept = [(b"k", bytes(tiers.SEGMENT_BYTES - 100)), (b"end", b"")]
+    topic.add_segments({b"k": bytes(1000)}, *[dict([pair]) for pair in kept])
+    wait_for("the compaction", lambda: topic.read() == kept)
+    topic.alter({"cleanup.policy": "delete"})
+    wait_for("the new policy", (server.log_dir / f"{TOPIC}-0/andiron-missing-records").exists)
+    return topic, kept
+
+
+def test_a_recovery_without_checkpoints_keeps_the_records_after_a_gap_of_compaction(server):
+    topic, kept = formerly_compacted(server)
+    server.kill()
+    for checkpoint in server.log_dir.glob("*-offset-checkpoint"):
+        checkpoint.unlink()
+    server.start()
+    topic.await_offset(EARLIEST, 0)
+    assert topic.offset(LATEST) == 3
+    assert topic.read() == kept
+
+
 def test_off_and_on_at_once_give_up_the_tiered_records_also_after_a_kill_and_off_leaves_no_object(server, store):
     topic = Topic(server)
     topic.add_segments(*[{b"old": b""}] * 4)

@@ -59,8 +59,7 @@ impl Log {
     pub fn find_missing_records(&mut self, removals: Removals) -> Result<Option<i64>, LogError> {
         let signs = std::mem::take(&mut self.signs);
         if signs.has_file {
-            let bytes = self.io("reading", read_small(&*self.disk, &self.dir.join(FILE)))?;
-            self.gap = bytes.and_then(|bytes| Gap::parse(&String::from_utf8_lossy(&bytes)));
+            self.gap = self.stored_gap()?;
             self.forget_truncated_gap()?;
         }
 
@@ -81,6 +80,23 @@ impl Log {
         Ok(first)
     }
 
+    fn stored_gap(&self) -> Result<Option<Gap>, LogError> {
+        let bytes = self.io("reading", read_small(&*self.disk, &self.dir.join(FILE)))?;
+        Ok(bytes.and_then(|bytes| Gap::parse(&String::from_utf8_lossy(&bytes))))
+    }
+
+    /// To be called before the recovery, which must not take these gaps for a lost tail.
+    pub(super) fn load_accepted_gaps(&mut self) -> Result<(), LogError> {
+        if self.signs.has_file {
+            self.gap = self.stored_gap()?.filter(|gap| matches!(gap, Gap::AcceptedBelow(_)));
+        }
+        Ok(())
+    }
+
+    pub(super) fn accepts_gap_at(&self, offset: i64) -> bool {
+        matches!(self.gap, Some(Gap::AcceptedBelow(below)) if offset < below)
+    }
+
     /// The first offset from which the log must be copied again.
     pub fn missing_from(&self) -> Option<i64> {
         match self.gap? {
@@ -89,8 +105,11 @@ impl Log {
         }
     }
 
-    /// To be called after a truncation. Durably forgets the missing records if the log now ends before them.
+    /// To be called after a truncation. Durably forgets the missing records and accepted gaps from the log end on.
     pub fn forget_truncated_gap(&mut self) -> Result<(), LogError> {
+        if self.accepts_gap_at(self.end) {
+            return self.store_gap(Gap::AcceptedBelow(self.end));
+        }
         if self.missing_from().is_none_or(|offset| offset < self.end) {
             return Ok(());
         }

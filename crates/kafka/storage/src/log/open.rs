@@ -163,7 +163,9 @@ impl Log {
         }
         let journal = open.journal.as_deref().filter(|_| !open.clean_shutdown);
         let stored_epochs = log.epochs.clone();
+        log.load_accepted_gaps()?;
         log.recover(&open, !epochs_whole, journal, &mut recovered)?;
+        log.forget_truncated_gap()?;
         log.start = open.log_start_offset.max(if log.config.tier.is_some() { 0 } else { log.segments[0].base });
         if log.start > log.end {
             // The log start offset was checkpointed, but the records before it were not yet durable.

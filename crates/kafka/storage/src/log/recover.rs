@@ -83,7 +83,10 @@ impl Log {
             // logs that were written as compacted ones are expected, and no record is missing below the log start offset.
             // A follower's first batch may begin below its recovery point, if the log start offset is inside it.
             let unsynced = next >= recovery_point || (open.replicated && at == 0 && self.segments[0].size == 0);
-            let hole = self.segments.get(at + 1).is_some_and(|s| s.base > next.max(open.log_start_offset)) && unsynced;
+            let gap_end =
+                self.segments.get(at + 1).map(|s| s.base).filter(|base| *base > next.max(open.log_start_offset));
+            // Without the checkpoints, only the log's own file tells of an earlier compaction.
+            let hole = unsynced && gap_end.is_some_and(|end| recovery_point > 0 || !self.accepts_gap_at(end));
             if hole && (!self.config.compact || self.has_unsynced_roll) {
                 recovered.dropped_segments.extend(self.segments[at + 1..].iter().map(|s| s.base));
                 self.drop_segments_from(at + 1)?;
