@@ -190,6 +190,13 @@ def test_the_tier_does_not_change_the_greatest_timestamp_after_delete_records(se
     assert topic.offset(GREATEST_TIMESTAMP) == 0
 
 
+def test_an_empty_segment_in_the_tier_does_not_hide_the_greatest_timestamp(server):
+    topic, _ = formerly_compacted(server)
+    topic.alter({"remote.storage.enable": "true", "local.retention.bytes": "0"})
+    topic.await_offset(EARLIEST_LOCAL, 3)
+    assert topic.offset(GREATEST_TIMESTAMP) == 2
+
+
 def test_a_start_goes_on_from_a_snapshot_and_needs_none(server):
     topic = Topic(server)
     topic.add_segments(*[{b"k": b""}] * 40)

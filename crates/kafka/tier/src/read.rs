@@ -315,7 +315,9 @@ impl RemoteLog<'_> {
         let mut newest: Option<Piece<'_>> = None;
         let mut offset = self.lineage.start;
         while let Some(piece) = self.piece_at(offset)? {
-            if newest.is_none_or(|newest| newest.segment.max_timestamp < piece.segment.max_timestamp) {
+            let is_newer = newest.is_none_or(|newest| newest.segment.max_timestamp < piece.segment.max_timestamp);
+            // A segment that compaction has emptied has the time of its file.
+            if is_newer && piece.segment.bytes > 0 {
                 newest = Some(piece);
             }
             offset = piece.end;
