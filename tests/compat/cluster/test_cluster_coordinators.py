@@ -1,6 +1,6 @@
 """Group and transaction coordinators of a cluster, and their internal topics."""
 import pytest
-from confluent_kafka import OFFSET_INVALID, Consumer, Producer, TopicPartition
+from confluent_kafka import OFFSET_INVALID, Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from nodes import wait_for
 
 pytestmark = pytest.mark.kafka
@@ -61,6 +61,25 @@ def test_a_topic_that_is_deleted_while_its_coordinator_is_down_loses_its_offsets
     cluster.tool("kafka-topics", "--create", "--topic", "orders")
     consumer = new_consumer(cluster.start())
     assert committed(consumer) == OFFSET_INVALID
+    consumer.close()
+
+
+def test_a_topic_that_is_deleted_while_its_coordinator_cannot_write_loses_its_offsets(new_cluster):
+    cluster = new_cluster().start()
+    cluster.tool("kafka-topics", "--create", "--topic", "__consumer_offsets", "--replica-assignment", "1:2", "--config", "min.insync.replicas=2")
+    cluster.create("orders")
+    consumer = new_consumer(cluster)
+    consumer.commit(offsets=[TopicPartition("orders", 0, 5)], asynchronous=False)
+    cluster.nodes[2].stop()
+    cluster.tool("kafka-topics", "--delete", "--topic", "orders")
+    cluster.tool("kafka-topics", "--create", "--topic", "orders", "--replica-assignment", "1")
+    admin = cluster.admin()
+
+    def is_forgotten():
+        listed = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions("billing")])["billing"].result()
+        return (committed(consumer), listed.topic_partitions or []) == (OFFSET_INVALID, [])
+
+    wait_for("a group without offsets", is_forgotten)
     consumer.close()
 
 

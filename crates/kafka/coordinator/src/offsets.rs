@@ -47,7 +47,7 @@ impl CommittedOffset {
     }
 
     /// False if it was committed for another topic of the same name. A nil id stands for any.
-    fn is_of(&self, topic_id: Uuid) -> bool {
+    pub fn is_of(&self, topic_id: Uuid) -> bool {
         self.topic_id.is_nil() || topic_id.is_nil() || self.topic_id == topic_id
     }
 }
@@ -182,8 +182,9 @@ impl Offsets {
         records.extend(places.into_iter().map(|(topic, at)| Record::offset_tombstone(group, topic, at)));
     }
 
-    /// The answer to OffsetFetch: the partitions asked for, or all that have an offset.
-    pub fn fetch(&self, asked: &GroupOffsets) -> OffsetFetchResponseGroup {
+    /// The answer to OffsetFetch: the partitions asked for, or all that have an offset. It leaves out the offsets of an
+    /// earlier topic of the same name, whose tombstones the log may have refused. `topic_id` looks up a name.
+    pub fn fetch(&self, asked: &GroupOffsets, topic_id: impl Fn(&str) -> Option<Uuid>) -> OffsetFetchResponseGroup {
         let group = asked.group.group_id.as_str();
         let answer = |topic: &str, partition: i32, offset: Option<&CommittedOffset>| {
             let plain = OffsetFetchResponsePartitions::default()
@@ -206,7 +207,12 @@ impl Offsets {
             Some(topics) => topics
                 .iter()
                 .map(|topic| {
-                    let offset = |at| self.get(group, &topic.name, at).filter(|offset| offset.is_of(topic.topic_id));
+                    let id = if topic.topic_id.is_nil() {
+                        topic_id(topic.name.as_str()).unwrap_or_default()
+                    } else {
+                        topic.topic_id
+                    };
+                    let offset = |at| self.get(group, &topic.name, at).filter(|offset| offset.is_of(id));
                     let each = topic.partition_indexes.iter().map(|at| answer(&topic.name, *at, offset(*at)));
                     OffsetFetchResponseTopics::default()
                         .with_name(topic.name.clone())
@@ -220,9 +226,12 @@ impl Offsets {
                 .into_iter()
                 .flatten()
                 .map(|(topic, partitions)| {
-                    let each = partitions.iter().map(|(at, offset)| answer(topic, *at, Some(offset)));
+                    let id = topic_id(topic).unwrap_or_default();
+                    let current = partitions.iter().filter(|(_, offset)| offset.is_of(id));
+                    let each = current.map(|(at, offset)| answer(topic, *at, Some(offset)));
                     OffsetFetchResponseTopics::default().with_name(text(topic).into()).with_partitions(each.collect())
                 })
+                .filter(|topic| !topic.partitions.is_empty())
                 .collect(),
         };
         OffsetFetchResponseGroup::default().with_group_id(asked.group.group_id.clone()).with_topics(topics)

@@ -133,7 +133,7 @@ impl GroupCoordinator {
             .modern(&group.group_id)
             .map_or(Ok(()), |known| known.check_fetch(group.member_id.as_deref(), group.member_epoch));
         match checked {
-            Ok(()) => self.offsets.fetch(asked),
+            Ok(()) => self.offsets.fetch(asked, |name| self.topics.id(name)),
             Err(error) => OffsetFetchResponseGroup::default()
                 .with_group_id(group.group_id.clone())
                 .with_error_code(error.code().code()),

@@ -39,7 +39,9 @@ impl GroupCoordinator {
 
     /// The topic, partition and offset of each commit of a group, sorted.
     pub fn committed_offsets(&self, group: &str) -> impl Iterator<Item = (&Arc<str>, i32, i64)> {
-        self.offsets.of_group(group).map(|(topic, partition, committed)| (topic, partition, committed.offset))
+        let all = self.offsets.of_group(group);
+        let current = all.filter(|(topic, _, committed)| committed.is_of(self.topics.id(topic).unwrap_or_default()));
+        current.map(|(topic, partition, committed)| (topic, partition, committed.offset))
     }
 
     pub(super) fn describe_groups(
