@@ -130,3 +130,12 @@ def test_a_record_is_archived_even_if_its_letter_is_refused(bootstrap, topic, se
     queue = Queue(bootstrap, f"to-{topic}", [(b"k", b"v")], {"errors.deadletterqueue.topic.name": topic})
     queue.answer({0: REJECT})
     assert queue.letters(1, topic) == []
+
+
+def test_a_refused_letter_does_not_take_the_others_with_it(andiron):
+    bootstrap = andiron.bootstrap
+    create(bootstrap, "dlq.keyed", **ENABLED, **{"cleanup.policy": "compact"})
+    records = [(b"a", b"before"), (None, b"no key"), (b"c", b"after")]
+    queue = Queue(bootstrap, "keyed", records, {"errors.deadletterqueue.topic.name": "dlq.keyed", **COPY})
+    queue.answer(dict.fromkeys(range(3), REJECT))
+    assert queue.letters(3, "dlq.keyed") == [(*records[offset], queue.headers(offset)) for offset in (0, 2)]

@@ -14,6 +14,7 @@ use andiron_broker_partitions::replicas::ReplicaManager;
 use andiron_coordinator::share_state::ShareKey;
 use andiron_metadata::config::Effective;
 use andiron_metadata::features::{SHARE_VERSION, SHARE_VERSION_DEAD_LETTERS};
+use andiron_protocol::ErrorCode;
 
 use self::destination::{Destination, Failure};
 use self::letters::{Extent, Originals, Unready};
@@ -59,6 +60,8 @@ struct Queue {
     failures: u32,
     /// The attempts that could not read the record of the first letter.
     failed_reads: u32,
+    /// The topic has refused a batch for its contents, so each letter gets a batch of its own until the queue is empty.
+    is_split: bool,
 }
 
 type Callback = Box<dyn FnOnce(Outcome) + Send>;
@@ -123,7 +126,8 @@ impl DeadLetterWriter {
         let first = |queue: &Queue| -> Vec<DeadLetters> {
             queue.waiting.iter().take(DEAD_LETTER_RANGES_PER_BATCH_MAX).map(|(letters, _)| letters.clone()).collect()
         };
-        let Some((ranges, failed_reads)) = self.queues.lock().get(key).map(|queue| (first(queue), queue.failed_reads))
+        let Some((ranges, failed_reads, is_split)) =
+            self.queues.lock().get(key).map(|queue| (first(queue), queue.failed_reads, queue.is_split))
         else {
             return;
         };
@@ -149,7 +153,7 @@ impl DeadLetterWriter {
             return destination.create(&self.auto_topics, now, settle(all));
         };
         let originals = Originals::new(source, failed_reads >= DEAD_LETTER_ATTEMPTS_MAX);
-        match letters::batch(&ranges, originals, &destination, self.context().wall_clock.at(now)) {
+        match letters::batch(&ranges, originals, &destination, is_split, self.context().wall_clock.at(now)) {
             Ok((batch, extent)) => self.produce(topic, key, batch, now, settle(extent)),
             Err(Unready::Unread) => self.read_again(key),
             Err(Unready::Failed(failure)) => self.settle(key, all, Err(failure)),
@@ -175,6 +179,13 @@ impl DeadLetterWriter {
             self.count(key, |counts| counts.records += extent.records);
             return self.finish(key, extent, Outcome::Written);
         };
+        let is_for_contents = matches!(error, ErrorCode::InvalidRecord | ErrorCode::MessageTooLarge);
+        if is_for_contents && extent.records > 1 {
+            if let Some(queue) = self.queues.lock().get_mut(key) {
+                queue.is_split = true;
+            }
+            return self.start_attempt(key.clone());
+        }
         let count_failure = |queue: &mut Queue| {
             queue.failures += 1;
             queue.failures
@@ -188,7 +199,8 @@ impl DeadLetterWriter {
         let topic = topic.as_deref();
         tracing::error!(%group, topic, partition, reason, "failed to write dead letters; the records are archived without");
         self.count(key, |counts| counts.failed_requests += 1);
-        self.finish(key, Extent { rest: None, ..extent }, Outcome::Dropped);
+        let rest = if is_for_contents { extent.rest } else { None };
+        self.finish(key, Extent { rest, ..extent }, Outcome::Dropped);
     }
 
     /// Removes letters from the front of their queue, and goes on with the others.

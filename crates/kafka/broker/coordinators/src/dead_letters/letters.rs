@@ -73,10 +73,12 @@ pub(super) enum Unready {
 }
 
 /// A batch with as many of the first letters as fit and can be read. One that is too large for its topic has only its headers.
+/// With `is_split`, the batch has only the first letter.
 pub(super) fn batch(
     ranges: &[DeadLetters],
     mut originals: Originals<'_>,
     destination: &Destination,
+    is_split: bool,
     timestamp: i64,
 ) -> Result<(Bytes, Extent), Unready> {
     let build = |builder: &mut BatchBuilder| {
@@ -84,7 +86,7 @@ pub(super) fn batch(
     };
     let (mut builder, mut extent) = (BatchBuilder::new(BatchOptions::default()), Extent::default());
     let source = originals.source;
-    let bytes_wanted = destination.batch_bytes_max.min(DEAD_LETTER_BATCH_BYTES);
+    let bytes_wanted = if is_split { 0 } else { destination.batch_bytes_max.min(DEAD_LETTER_BATCH_BYTES) };
     for letters in ranges {
         for offset in letters.offsets.clone() {
             let original = if destination.copies_records { originals.get(offset) } else { Original::Found(None, None) };
