@@ -192,7 +192,7 @@ def test_the_tier_does_not_change_the_greatest_timestamp_after_delete_records(se
 
 def test_an_empty_segment_in_the_tier_does_not_hide_the_greatest_timestamp(server):
     topic, _ = formerly_compacted(server)
-    topic.alter({"remote.storage.enable": "true", "local.retention.bytes": "0"})
+    topic.alter({"remote.storage.enable": "true", "local.retention.ms": "1"})
     topic.await_offset(EARLIEST_LOCAL, 3)
     assert topic.offset(GREATEST_TIMESTAMP) == 2
 
