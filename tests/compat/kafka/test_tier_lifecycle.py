@@ -124,6 +124,13 @@ def test_a_recovery_without_checkpoints_keeps_the_records_after_a_gap_of_compact
     assert topic.read() == kept
 
 
+@pytest.mark.parametrize("config", [{"retention.bytes": "1"}, {"remote.storage.enable": "true"}], ids=["total", "local"])
+def test_retention_by_size_passes_a_segment_that_compaction_has_emptied(server, config):
+    topic, _ = formerly_compacted(server)
+    topic.alter(config)
+    topic.await_offset(EARLIEST_LOCAL, 2)
+
+
 def test_off_and_on_at_once_give_up_the_tiered_records_also_after_a_kill_and_off_leaves_no_object(server, store):
     topic = Topic(server)
     topic.add_segments(*[{b"old": b""}] * 4)

@@ -262,7 +262,7 @@ impl Log {
                 break;
             }
             let before_start = at + 1 < self.segments.len() && next <= self.start;
-            let by_size = segment.size > 0 && over >= u64::from(segment.size);
+            let by_size = over > 0 && over >= u64::from(segment.size);
             let by_time = ms >= 0 && now.saturating_sub(time_of(segment)?) > ms;
             if !(before_start || by_size || by_time) {
                 break;
