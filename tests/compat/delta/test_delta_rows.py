@@ -301,3 +301,19 @@ def test_a_correlated_random_subquery_is_drawn_once(table):
     table.create(query="SELECT id k FROM range(0, 20, 1, 20)")
     drawn = "SELECT 1 FROM (SELECT id FROM range(20) ORDER BY rand() LIMIT 10) WHERE id = k"
     assert table.sql(f"DELETE FROM {{}} WHERE EXISTS ({drawn})", "SELECT count(*) FROM {}") == [(10,)]
+
+
+@pytest.mark.parametrize("name", ["_change_type", "_commit_version"])
+def test_the_feed_keeps_a_column_apart_that_had_one_of_its_names(table, name):
+    feed = f"SELECT k, c, _change_type, _commit_version FROM table_changes_by_path('{table.path}', 3)"
+    table.create(query=f"SELECT 1 k, 'a' {name}")
+    table.sql("ALTER TABLE {} SET TBLPROPERTIES (delta.columnMapping.mode = 'name')", f"ALTER TABLE {{}} RENAME COLUMN {name} TO c",
+              f"ALTER TABLE {{}} SET TBLPROPERTIES ({FEED})")
+    assert table.sql("INSERT INTO {} VALUES (2, 'b')", feed) == [(2, "b", "insert", 4)]
+
+    table.sql("UPDATE {} SET c = 'c' WHERE k = 2")
+    if name == "_change_type":
+        with pytest.raises(PySparkException, match="was named _change_type"):
+            table.sql(feed)
+    else:
+        assert table.sql(feed)[1:] == [(2, "b", "update_preimage", 5), (2, "c", "update_postimage", 5)]

@@ -4,8 +4,12 @@ import os
 
 import pyarrow.parquet as pq
 import pytest
+from parquet_footers import I64, Value, edited_footer
 
 pytestmark = pytest.mark.spark
+
+# The id of this field in parquet.thrift.
+NUM_ROWS = 3
 
 
 def create(spark, path, query):
@@ -32,6 +36,15 @@ def test_bounds_in_int96_keep_their_year(spark, tmp_path, year):
     assert spark.sql(f"SELECT * FROM delta.`{path}` WHERE v > '2023-01-01'").count() == 1
     spark.sql(f"ALTER TABLE delta.`{path}` SET TBLPROPERTIES (team = 'a')")
     assert maxima(path, 2) == [datetime.datetime(year, 1, 1, tzinfo=datetime.timezone.utc)]
+
+
+def test_a_checkpoint_whose_footer_counts_no_rows_is_read(spark, tmp_path):
+    create(spark, tmp_path / "first", "SELECT 1 AS v")
+    path = (tmp_path / "first").rename(tmp_path / "second")
+    (path / f"_delta_log/{0:020}.json").unlink()
+    with edited_footer(checkpoint(path, 1)) as footer:
+        footer[NUM_ROWS] = Value(I64, 0)
+    assert spark.sql(f"SELECT * FROM delta.`{path}`").collect() == [(1,)]
 
 
 def test_checkpoints_go_on_after_a_column_has_got_another_type(spark, tmp_path):

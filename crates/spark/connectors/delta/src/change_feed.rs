@@ -1,13 +1,15 @@
 //! The change data feed: the rows that each version inserted, deleted or updated.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
-use andiron_values::SparkError;
-use arrow::datatypes::{DataType, Field, Schema};
+use andiron_values::{SparkError, types};
+use arrow::datatypes::{DataType, Field, FieldRef, Schema};
 
 use super::commit::TableState;
 use super::rules::Rules;
+use super::schema::same_name;
 use super::target::Target;
 
 /// The column with the kind of change: `insert`, `delete`, `update_preimage` or `update_postimage`.
@@ -15,11 +17,32 @@ pub(super) const CHANGE_TYPE: &str = "_change_type";
 pub(super) const INSERT: &str = "insert";
 pub(super) const COMMIT_VERSION: &str = "_commit_version";
 pub(super) const COMMIT_TIMESTAMP: &str = "_commit_timestamp";
+/// Precedes the name under which a scan has a column of the feed, if one of the table has taken its own.
+const SHADOWED: &str = "__andiron_shadowed";
 
 /// The columns that the feed has after those of the table.
 pub(super) fn fields() -> [StructField; 3] {
     [(CHANGE_TYPE, SparkType::String), (COMMIT_VERSION, SparkType::Long), (COMMIT_TIMESTAMP, SparkType::Timestamp)]
         .map(|(name, data_type)| StructField::new(name, data_type, true))
+}
+
+/// A column that had a name of the feed before its table got column mapping keeps it as its physical name. This gives the
+/// feed's column another one in `physical`, which has the stored columns by their logical names.
+pub(super) fn rename_shadowed(physical: &mut HashMap<String, FieldRef>) -> Result<(), SparkError> {
+    for StructField { name, data_type, .. } in fields() {
+        if physical.values().any(|stored| same_name(stored.name(), &name)) {
+            let renamed = Field::new(format!("{SHADOWED}{name}"), types::to_arrow(&data_type)?, true);
+            physical.entry(name).or_insert(Arc::new(renamed));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses to read such a column from a file of change data, which has two of its name.
+pub(super) fn check_stored(columns: &[FieldRef]) -> Result<(), SparkError> {
+    let Some(name) = columns.iter().find_map(|column| column.name().strip_prefix(SHADOWED)) else { return Ok(()) };
+    let error = SparkError::unsupported(format!("the changed rows of a table with a column that was named {name}"));
+    Err(error.with_note("Copy the table with CREATE TABLE AS."))
 }
 
 /// Refuses a table that has a change feed and uses one of the feed's reserved column names.

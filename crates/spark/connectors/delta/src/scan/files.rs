@@ -34,7 +34,7 @@ use url::Url;
 use crate::data_file::{DataFile, DeletionVector, VectorReader, object};
 use crate::log::Table;
 use crate::partition_values::is_utc;
-use crate::{features, mapping, schema, widening};
+use crate::{change_feed, features, mapping, schema, widening};
 
 /// How the files of a table are read.
 #[derive(Debug)]
@@ -60,7 +60,8 @@ impl Reader {
         ignored: IgnoredFiles,
         rebase: RebaseModes,
     ) -> Result<Arc<Self>, SparkError> {
-        let (state, url) = (table.state()?, table.table_url().clone());
+        let state = table.state()?;
+        let url = table.table_url().clone();
         features::check_readable(url.as_str(), &state.protocol)?;
 
         let columns = state.schema()?;
@@ -71,6 +72,7 @@ impl Reader {
         if mapping::is_mapped(&state.configuration())? {
             let stored = mapping::file_schema(&columns)?;
             physical.extend(columns.fields.into_iter().map(|field| field.name).zip(stored.fields().iter().cloned()));
+            change_feed::rename_shadowed(&mut physical)?;
         }
         Ok(Arc::new(Self { root: table.log.root(), url, physical, matching, had_floats, zone, ignored, rebase }))
     }
@@ -97,9 +99,10 @@ impl Reader {
     /// Finds the file and the rows to read in it. None if it cannot be read and that is ignored.
     async fn open(&self, rows: &FileRows, vectors: &VectorReader<'_>) -> Result<Option<OpenedFile>, SparkError> {
         let FileRows { file, only, .. } = rows;
-        let (location, has_vector) =
-            (file.resolved_location(&self.root, &self.url)?, file.deletion_vector.is_some() || only.is_some());
-        let (mut size, mut count) = (file.size, file.num_records());
+        let location = file.resolved_location(&self.root, &self.url)?;
+        let has_vector = file.deletion_vector.is_some() || only.is_some();
+        let mut size = file.size;
+        let mut count = file.num_records();
 
         // The deletion vector of a missing file may be gone too.
         if size == 0 || has_vector && (count.is_none() || self.ignored.missing) {
@@ -230,6 +233,7 @@ impl ListedFiles for FileScan {
     }
 
     fn empty_scan(&self, mut stored: Vec<FieldRef>, constants: Vec<FieldRef>) -> Result<ParquetScan, SparkError> {
+        change_feed::check_stored(&stored)?;
         let positions = super::row_columns::take_virtual(&mut stored);
         let table = TableSchema::builder(Arc::new(Schema::new(stored))).with_table_partition_cols(constants);
         let table = table.with_virtual_columns(positions).build();

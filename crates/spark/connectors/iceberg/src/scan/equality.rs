@@ -59,7 +59,8 @@ pub(super) async fn remaining(
         let partition_number = *numbers.entry((entry.file.spec_id, entry.file.partition.clone())).or_insert(next);
         FileRows { entry: entry.clone(), deleted, partition_number }
     };
-    let (mut data, mut deletes) = (Vec::new(), BTreeMap::<Kind, BTreeMap<&str, FileRows>>::new());
+    let mut data = Vec::new();
+    let mut deletes = BTreeMap::<Kind, BTreeMap<&str, FileRows>>::new();
     for (file, deleted) in &files {
         data.push(rows_of(&file.data, deleted.clone()));
         for delete in deletes_of(file) {
