@@ -6,7 +6,7 @@ import pytest
 import tiers
 from confluent_kafka import Consumer, Producer, TopicPartition
 from differential import steps
-from differential.batches import TIME, Batch, record
+from differential.batches import TIME, Batch, complete, record
 from differential.wire import Connection
 from load import create
 from nodes import wait_for
@@ -224,6 +224,30 @@ def test_a_start_goes_on_from_a_snapshot_and_needs_none(server):
     server.start()
     assert len(topic.read()) == 40
     assert "snapshot is damaged" in server.said()
+
+
+def flip(path, position):
+    content = bytearray(path.read_bytes())
+    content[position] ^= 4
+    path.write_bytes(content)
+
+
+def test_a_recovery_corrects_flipped_bits_in_synced_batches_and_cuts_a_torn_tail(server):
+    topic = Topic(server)
+    topic.add_segments(*[{b"k": b""}] * 4)
+    topic.await_offset(EARLIEST_LOCAL, 3)
+    server.stop()
+    (server.log_dir / ".kafka_cleanshutdown").unlink()
+    log = server.log_dir / f"{tiers.METADATA_TOPIC}-0/{0:020}.log"
+    whole = log.read_bytes()
+    log.write_bytes(whole + whole[:70])
+    # In a magic byte, a base offset, a length, a record and a checksum.
+    for batch, position in zip(complete(whole), [16, 6, 11, 100, 18]):
+        flip(log, whole.index(batch) + position)
+    server.start()
+    topic.await_offset(LATEST, 4)
+    assert log.read_bytes() == whole
+    assert len(topic.read()) == 4
 
 
 def test_aborted_records_stay_hidden_after_the_indexes_were_deleted_also_in_the_tier(server):

@@ -23,6 +23,13 @@ struct Visited {
     start: i64,
 }
 
+/// The end offset and the leader epoch of the last valid batch that a scan has found.
+#[derive(Clone, Copy)]
+struct Scanned {
+    next: i64,
+    epoch: i32,
+}
+
 impl Log {
     /// Recovers the segments and determines the log end offset. With `epochs`, also rebuilds the leader epochs from the whole
     /// log.
@@ -57,7 +64,7 @@ impl Log {
                     let rebuilt = self.index_valid_batches(at);
                     self.fail("recovering", rebuilt)?;
                 } else {
-                    self.scan_segment(at, false, None, &mut None, recovered)?;
+                    self.scan_segment(at, false, 0, None, &mut None, recovered)?;
                 }
                 let mut files = Vec::new();
                 let dirty = self.segments[at].dirty_files(true, &mut files);
@@ -77,8 +84,10 @@ impl Log {
         recovered.scanned = at < self.segments.len();
         recovered.first_scanned = self.segments.get(at).map(|s| s.base);
         let transactions = self.segments[at..].iter().any(|s| self.disk.exists(&s.path("txnindex")));
+        // A replica can fetch what is cut. A torn write, which is possible from the recovery point on, must not pass for a flipped bit.
+        let correct_below = if open.replicated { 0 } else { recovery_point };
         while at < self.segments.len() {
-            let next = self.scan_segment(at, true, journal, &mut last_end, recovered)?;
+            let next = self.scan_segment(at, true, correct_below, journal, &mut last_end, recovered)?;
             // A gap in offsets: everything after it was written later and never acknowledged, so truncate here. Gaps in
             // logs that were written as compacted ones are expected, and no record is missing below the log start offset.
             // A follower's first batch may begin below its recovery point, if the log start offset is inside it.
@@ -288,19 +297,69 @@ impl Log {
     /// Validates every batch of a segment, rebuilds its indexes and truncates an invalid tail. Subsequent batches are restored
     /// from the journal and synced. Returns the next offset. If `crashed`, removes the transaction index so that
     /// [`Log::reload_producers`] can rebuild it, and the segments after a torn tail unless the journal filled the gap.
+    /// A batch below the offset `correct_below` is corrected if it has a single flipped bit.
     fn scan_segment(
         &mut self,
         at: usize,
         crashed: bool,
+        correct_below: i64,
         journal: Option<&JournalRecovery>,
         last_end: &mut Option<i64>,
         recovered: &mut RecoveryInfo,
     ) -> Result<i64, LogError> {
         let restarted = self.segments[at].restart(&self.config, crashed);
         let (file, len) = self.fail("recovering", restarted)?;
-        let mut scan = Scan::new(&*file, 0, len);
-        let mut next = self.segments[at].base;
-        let mut epoch = i32::MIN;
+        let start = Scanned { next: self.segments[at].base, epoch: i32::MIN };
+        let mut scanned = self.scan_batches(at, len, start, last_end)?;
+        while scanned.next < correct_below && self.correct_unscanned_batch(at, len, scanned.next..correct_below)? {
+            let corrected = scanned.next;
+            scanned = self.scan_batches(at, len, scanned, last_end)?;
+            if scanned.next == corrected {
+                break;
+            }
+        }
+        let Scanned { mut next, epoch } = scanned;
+        let found = u64::from(self.segments[at].size);
+        if let Some(journal) = journal {
+            let restored = self.restore(at, journal, next, epoch);
+            next = self.fail("recovering", restored)?;
+        }
+        let whole = u64::from(self.segments[at].size);
+        if whole > found {
+            *last_end = Some(next);
+        }
+        recovered.restored_bytes += whole - found;
+        recovered.truncated_bytes += len.saturating_sub(found);
+        let gap = self.segments.get(at + 1).is_none_or(|following| following.base != next);
+        let torn = found < len && (gap || whole == found);
+        if torn && crashed && at + 1 < self.segments.len() {
+            // Before the cut, which removes the only sign that these segments follow a gap.
+            recovered.dropped_segments.extend(self.segments[at + 1..].iter().map(|s| s.base));
+            self.drop_segments_from(at + 1)?;
+            self.sync_names()?;
+        }
+        if whole != len || whole > found {
+            let cut = file.set_len(whole).and_then(|()| file.sync_data());
+            self.fail("recovering", cut)?;
+        }
+        if at + 1 < self.segments.len() {
+            let trimmed = self.segments[at].deactivate();
+            self.fail("recovering", trimmed)?;
+        }
+        Ok(next)
+    }
+
+    /// Goes on with the scan of a segment, and indexes its batches up to the first invalid one. `len` is the size of its file.
+    fn scan_batches(
+        &mut self,
+        at: usize,
+        len: u64,
+        from: Scanned,
+        last_end: &mut Option<i64>,
+    ) -> Result<Scanned, LogError> {
+        let Scanned { mut next, mut epoch } = from;
+        let file = self.io("recovering", self.segments[at].log())?.clone();
+        let mut scan = Scan::new(&*file, u64::from(self.segments[at].size), len);
         loop {
             let batch = match scan.next() {
                 Ok(Some((_, batch))) => batch,
@@ -334,34 +393,7 @@ impl Log {
             next = header.next_offset();
             *last_end = Some(next);
         }
-        let found = u64::from(self.segments[at].size);
-        if let Some(journal) = journal {
-            let restored = self.restore(at, journal, next, epoch);
-            next = self.fail("recovering", restored)?;
-        }
-        let whole = u64::from(self.segments[at].size);
-        if whole > found {
-            *last_end = Some(next);
-        }
-        recovered.restored_bytes += whole - found;
-        recovered.truncated_bytes += len.saturating_sub(found);
-        let gap = self.segments.get(at + 1).is_none_or(|following| following.base != next);
-        let torn = found < len && (gap || whole == found);
-        if torn && crashed && at + 1 < self.segments.len() {
-            // Before the cut, which removes the only sign that these segments follow a gap.
-            recovered.dropped_segments.extend(self.segments[at + 1..].iter().map(|s| s.base));
-            self.drop_segments_from(at + 1)?;
-            self.sync_names()?;
-        }
-        if whole != len || whole > found {
-            let cut = file.set_len(whole).and_then(|()| file.sync_data());
-            self.fail("recovering", cut)?;
-        }
-        if at + 1 < self.segments.len() {
-            let trimmed = self.segments[at].deactivate();
-            self.fail("recovering", trimmed)?;
-        }
-        Ok(next)
+        Ok(Scanned { next, epoch })
     }
 
     /// The header after that of the batch which a scan of segment `at` has reached. `len` is the size of the segment's file.

@@ -1,6 +1,7 @@
 //! Overwrites corrupt batches in place, so that no offset or index changes.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 
 use andiron_protocol::batch::{Batch, BatchError, BatchHeader, Batches, HEADER_BYTES};
 
@@ -14,7 +15,7 @@ use crate::types::LogError;
 pub(super) const STALE_TXN_INDEXES: &str = "andiron-stale-transactions";
 
 /// The position of the checksum in a batch. It covers everything after it.
-const CRC: std::ops::Range<usize> = 17..21;
+const CRC: Range<usize> = 17..21;
 /// The CRC-32C polynomial, reflected.
 const POLYNOMIAL: u32 = 0x82F6_3B78;
 
@@ -48,11 +49,37 @@ impl Log {
             self.sync_names()?;
             self.has_stale_txn_indexes = true;
         }
+        self.write_patch(damage, &patch)?;
+        Ok(true)
+    }
+
+    /// Corrects a single flipped bit in the batch at which the recovery of a segment has stopped, if that batch is within the
+    /// `synced` offsets. `len` is the size of the segment's file.
+    pub(super) fn correct_unscanned_batch(
+        &mut self,
+        at: usize,
+        len: u64,
+        synced: Range<i64>,
+    ) -> Result<bool, LogError> {
+        // The verification needs the ends of the segment and of the log, which the recovery has not found yet.
+        let scanned_bytes = std::mem::replace(&mut self.segments[at].size, len as u32);
+        let end = std::mem::replace(&mut self.end, synced.end);
+        let damage = Cursor { segment: at, position: scanned_bytes.into(), offset: synced.start };
+        let patch = self.corrected_batch(damage);
+        self.segments[at].size = scanned_bytes;
+        self.end = end;
+
+        let Some(patch) = self.io("reading", patch)? else { return Ok(false) };
+        self.write_patch(damage, &patch)?;
+        tracing::warn!(partition = %self.partition, offset = damage.offset, "recovery corrected a flipped bit");
+        Ok(true)
+    }
+
+    fn write_patch(&mut self, damage: Cursor, patch: &[u8]) -> Result<(), LogError> {
         self.segments[damage.segment].version = std::sync::Arc::new(());
         let file = self.io("repairing", self.segments[damage.segment].log())?.clone();
-        self.unless_full("repairing", file.write_at(&[IoSlice::new(&patch)], damage.position))?;
-        self.fail("repairing", file.sync_data())?;
-        Ok(true)
+        self.unless_full("repairing", file.write_at(&[IoSlice::new(patch)], damage.position))?;
+        self.fail("repairing", file.sync_data())
     }
 
     /// Replays the producer state again if it was replayed over a corrupt batch; to be called after [`Log::repair`]. Such a
