@@ -1,4 +1,5 @@
 """The life of tiered copies: a tier that is turned off and on, retention without copies, and the snapshots of the metadata."""
+import contextlib
 import threading
 import time
 
@@ -214,7 +215,7 @@ def test_a_start_goes_on_from_a_snapshot_and_needs_none(server):
 
     # A broker that read the log from its start would stop at this batch.
     whole = log.read_bytes()
-    log.write_bytes(whole[:100] + bytes([whole[100] ^ 1]) + whole[101:])
+    log.write_bytes(whole[:100] + bytes([whole[100] ^ 3]) + whole[101:])
     server.start()
     assert len(topic.read()) == 40
     server.stop()
@@ -248,6 +249,23 @@ def test_a_recovery_corrects_flipped_bits_in_synced_batches_and_cuts_a_torn_tail
     topic.await_offset(LATEST, 4)
     assert log.read_bytes() == whole
     assert len(topic.read()) == 4
+
+
+def test_a_start_corrects_flipped_bits_in_the_only_replicas_of_internal_topics(server):
+    topic = Topic(server)
+    topic.add_segments(*[{b"k": b""}] * 2)
+    topic.await_offset(EARLIEST_LOCAL, 1)
+    offset = 0x12345678
+    with contextlib.closing(Consumer({"bootstrap.servers": server.bootstrap, "group.id": "group"})) as member:
+        member.commit(offsets=[TopicPartition(TOPIC, 0, offset)], asynchronous=False)
+    server.stop()
+    log = max(server.log_dir.glob("__consumer_offsets-*/*.log"), key=lambda path: path.stat().st_size)
+    flip(log, log.read_bytes().index(offset.to_bytes(4, "big")))
+    flip(server.log_dir / f"{tiers.METADATA_TOPIC}-0/{0:020}.log", 100)
+    server.start()
+    with contextlib.closing(Consumer({"bootstrap.servers": server.bootstrap, "group.id": "group"})) as member:
+        assert member.committed([TopicPartition(TOPIC, 0)], 60)[0].offset == offset
+    assert len(topic.read()) == 2
 
 
 def test_aborted_records_stay_hidden_after_the_indexes_were_deleted_also_in_the_tier(server):

@@ -108,7 +108,7 @@ impl Log {
     }
 
     /// Corrects single flipped bits in a range of offsets. Returns the offset of the first batch that needs another replica.
-    pub(super) fn correct_flipped_bits(&mut self, mut offset: i64, below: i64) -> Result<Option<i64>, LogError> {
+    pub fn correct_flipped_bits(&mut self, mut offset: i64, below: i64) -> Result<Option<i64>, LogError> {
         let mut corrected = None;
         loop {
             let read = self.read_verified(offset, usize::MAX, below, true)?;

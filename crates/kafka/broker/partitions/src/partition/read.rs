@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use andiron_broker_context::response::FramePart;
+use andiron_protocol::batch::Batches;
 use andiron_storage::{FileRange, LogError, TimestampAndOffset, VerifiedRead};
 use andiron_tier::read::ReadRequest;
 
@@ -119,7 +120,7 @@ impl Partition {
         }
     }
 
-    /// Bytes of the batches from `offset` on, for the node's own use.
+    /// Bytes of the batches from `offset` on, for the node's own use. The only replica corrects a flipped bit in them.
     pub fn read_batches(&self, offset: i64, mut bytes_max: usize) -> Result<Bytes, PartitionReadError> {
         let mut core = self.core.lock();
         if core.local_bounds().is_some_and(|bounds| bounds.is_tiered(offset)) {
@@ -131,7 +132,14 @@ impl Partition {
             bytes_max =
                 self.read_verified(&mut core, offset, bytes_max, i64::MAX, true)?.range.map_or(0, |range| range.len);
         }
-        let log = core.log.as_ref().ok_or(PartitionReadError::NotLeader)?;
+        let log = core.log.as_mut().ok_or(PartitionReadError::NotLeader)?;
+        let batches = log.read_batches(offset, bytes_max).map_err(PartitionReadError::Log)?;
+        let is_intact =
+            || !batches.is_empty() && Batches::new(&batches).flatten().all(|batch| batch.check_crc().is_ok());
+        if self.is_replicated() || is_intact() {
+            return Ok(batches);
+        }
+        log.correct_flipped_bits(offset, i64::MAX)?;
         log.read_batches(offset, bytes_max).map_err(PartitionReadError::Log)
     }
 
