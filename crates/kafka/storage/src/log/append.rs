@@ -273,25 +273,26 @@ impl Log {
         let noted = self.segments[last].note(header, &self.config);
         self.fail("indexing", noted)?;
         self.end = header.next_offset();
-        if header.has_producer_id() {
-            if !header.attributes.is_control() {
-                self.producers.update(header);
-            } else if let Some((kind, ended)) = marker {
-                end_transaction(&mut self.producers, header, kind, ended);
-            }
-        }
+        apply_batch(&mut self.producers, header, marker);
         self.producers.map_end_offset = self.end;
         Ok(())
     }
 }
 
-/// Applies a transaction marker. Returns the transaction index entry if it aborted a transaction.
-pub(super) fn end_transaction(
+/// Applies a batch to the producer state. Returns the transaction index entry if it aborted a transaction.
+pub(super) fn apply_batch(
     producers: &mut crate::producer_state::ProducerState,
     header: &BatchHeader,
-    kind: ControlType,
-    marker: EndTxnMarker,
+    marker: Option<(ControlType, EndTxnMarker)>,
 ) -> Option<AbortedTransaction> {
+    if !header.has_producer_id() {
+        return None;
+    }
+    if !header.attributes.is_control() {
+        producers.update(header);
+        return None;
+    }
+    let (kind, marker) = marker?;
     let completed = producers.end_transaction(header, marker.coordinator_epoch, kind == ControlType::Abort)?;
     completed.aborted.then(|| producers.indexed(&completed))
 }

@@ -5,7 +5,7 @@ use std::io::{self, IoSlice};
 
 use andiron_protocol::batch::{Batch, BatchHeader, Batches, HEADER_BYTES};
 
-use super::append::{control_of, end_transaction};
+use super::append::{apply_batch, control_of};
 use super::{Log, OpenLog};
 use crate::journal::JournalRecovery;
 use crate::limits::{BATCH_SEARCH_BYTES_MAX, PRODUCER_RECALL_MS, PRODUCER_RECALL_OFFSETS};
@@ -158,13 +158,8 @@ impl Log {
                 Ok(_) | Err(ScanError::Torn) => return Ok(aborts),
                 Err(ScanError::Io(source)) => return Err(source),
             };
-            if !batch.header.has_producer_id() || batch.header.base_offset < from {
-                continue;
-            }
-            if !batch.header.attributes.is_control() {
-                state.update(&batch.header);
-            } else if let Some((kind, marker)) = control_of(&batch) {
-                aborts.extend(end_transaction(state, &batch.header, kind, marker));
+            if batch.header.base_offset >= from {
+                aborts.extend(apply_batch(state, &batch.header, control_of(&batch)));
             }
         }
     }
@@ -555,14 +550,7 @@ impl Log {
                 Err(ScanError::Io(source)) => return self.fail("reading", Err(source)),
             };
             // A batch that straddles the log start offset is replayed too, because its transaction may be open or aborted.
-            if !batch.header.has_producer_id() {
-                continue;
-            }
-            if !batch.header.attributes.is_control() {
-                self.producers.update(&batch.header);
-            } else if let Some((kind, marker)) = control_of(&batch)
-                && let Some(aborted) = end_transaction(&mut self.producers, &batch.header, kind, marker)
-            {
+            if let Some(aborted) = apply_batch(&mut self.producers, &batch.header, control_of(&batch)) {
                 aborts.push(aborted);
                 if rebuild {
                     let noted = txn_index::append(&*self.disk, &txn_path, &aborted);

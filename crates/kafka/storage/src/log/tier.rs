@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use andiron_protocol::batch::Batches;
 
 use super::Log;
-use super::append::{control_of, end_transaction};
+use super::append::{apply_batch, control_of};
 use crate::config::TierConfig;
 use crate::disk::{FileRange, OpenMode, read_small};
 use crate::leader_epoch;
@@ -205,12 +205,8 @@ impl Log {
             };
             let mut bytes = Vec::new();
             self.io("reading", range.read_into(&mut bytes))?;
-            for batch in Batches::new(&bytes).flatten().filter(|batch| batch.header.has_producer_id()) {
-                if !batch.header.attributes.is_control() {
-                    state.update(&batch.header);
-                } else if let Some((kind, marker)) = control_of(&batch) {
-                    end_transaction(state, &batch.header, kind, marker);
-                }
+            for batch in Batches::new(&bytes).flatten() {
+                apply_batch(state, &batch.header, control_of(&batch));
             }
             offsets.start = read.next_offset;
         }
