@@ -4,7 +4,7 @@
 use std::io;
 
 use super::Log;
-use crate::disk::{read_small, replace_small};
+use crate::disk::replace_small;
 use crate::types::LogError;
 
 pub(super) const FILE: &str = "andiron-missing-records";
@@ -16,7 +16,8 @@ pub(super) struct Signs {
     pub(super) start: Option<i64>,
     /// The base offsets of segments whose indexes have outlived their records.
     pub(super) segments: Vec<i64>,
-    pub(super) has_file: bool,
+    /// What [`FILE`] has, until the log takes it over.
+    pub(super) gap: Option<Gap>,
 }
 
 /// The content of [`FILE`].
@@ -29,8 +30,8 @@ pub(super) enum Gap {
 }
 
 impl Gap {
-    fn parse(text: &str) -> Option<Gap> {
-        match text.trim().split_once(' ')? {
+    pub(super) fn parse(bytes: &[u8]) -> Option<Gap> {
+        match std::str::from_utf8(bytes).ok()?.trim().split_once(' ')? {
             ("missing", offset) => offset.parse().ok().map(Gap::MissingFrom),
             ("accepted", offset) => offset.parse().ok().map(Gap::AcceptedBelow),
             _ => None,
@@ -58,8 +59,8 @@ impl Log {
     /// Looks for missing records below the log end, and returns the offset of the first; to be called once, after the log was opened.
     pub fn find_missing_records(&mut self, removals: Removals) -> Result<Option<i64>, LogError> {
         let signs = std::mem::take(&mut self.signs);
-        if signs.has_file {
-            self.gap = self.stored_gap()?;
+        if signs.gap.is_some() {
+            self.gap = signs.gap;
             self.forget_truncated_gap()?;
         }
 
@@ -80,17 +81,9 @@ impl Log {
         Ok(first)
     }
 
-    fn stored_gap(&self) -> Result<Option<Gap>, LogError> {
-        let bytes = self.io("reading", read_small(&*self.disk, &self.dir.join(FILE)))?;
-        Ok(bytes.and_then(|bytes| Gap::parse(&String::from_utf8_lossy(&bytes))))
-    }
-
     /// To be called before the recovery, which must not take these gaps for a lost tail.
-    pub(super) fn load_accepted_gaps(&mut self) -> Result<(), LogError> {
-        if self.signs.has_file {
-            self.gap = self.stored_gap()?.filter(|gap| matches!(gap, Gap::AcceptedBelow(_)));
-        }
-        Ok(())
+    pub(super) fn take_accepted_gaps(&mut self) {
+        self.gap = self.signs.gap.take_if(|gap| matches!(gap, Gap::AcceptedBelow(_)));
     }
 
     pub(super) fn accepts_gap_at(&self, offset: i64) -> bool {

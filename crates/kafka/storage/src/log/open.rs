@@ -8,7 +8,7 @@ use std::sync::Arc;
 use base64::Engine;
 use uuid::Uuid;
 
-use super::missing::{self, Signs};
+use super::missing::{self, Gap, Signs};
 use super::repair::STALE_TXN_INDEXES;
 use super::{JournalPosition, Log, PendingSync, unsynced_roll};
 use crate::config::LogConfig;
@@ -53,7 +53,7 @@ struct SegmentFiles {
     deleted: BTreeSet<i64>,
     /// The base offsets of other indexes without a segment.
     orphans: Vec<i64>,
-    has_missing_records: bool,
+    gap: Option<Gap>,
     has_stale_txn_indexes: bool,
     has_unsynced_roll: bool,
 }
@@ -75,7 +75,7 @@ impl SegmentFiles {
             |base: &i64| disk.file_size(&open.dir.join(file_name(*base, "timeindex"))).is_ok_and(|size| size > 0);
         let empty = self.logs.iter().rev().skip(1).filter(|(_, size)| **size == 0).map(|(base, _)| *base);
         let segments = empty.filter(had_records).chain(self.orphans.iter().copied()).collect();
-        Signs { start: start.filter(is_lost), segments, has_file: self.has_missing_records }
+        Signs { start: start.filter(is_lost), segments, gap: self.gap }
     }
 }
 
@@ -163,7 +163,7 @@ impl Log {
         }
         let journal = open.journal.as_deref().filter(|_| !open.clean_shutdown);
         let stored_epochs = log.epochs.clone();
-        log.load_accepted_gaps()?;
+        log.take_accepted_gaps();
         log.recover(&open, !epochs_whole, journal, &mut recovered)?;
         log.forget_truncated_gap()?;
         log.start = open.log_start_offset.max(if log.config.tier.is_some() { 0 } else { log.segments[0].base });
@@ -270,7 +270,9 @@ fn take_stock(disk: &dyn Disk, dir: &Path) -> io::Result<SegmentFiles> {
                 .extend(parse_file_name(name).filter(|(_, suffix)| *suffix == "log.deleted").map(|(base, _)| base));
             continue;
         }
-        found.has_missing_records |= name == missing::FILE;
+        if name == missing::FILE {
+            found.gap = read_small(disk, &dir.join(name))?.and_then(|bytes| Gap::parse(&bytes));
+        }
         found.has_stale_txn_indexes |= name == STALE_TXN_INDEXES;
         found.has_unsynced_roll |= name == unsynced_roll::FILE;
         match parse_file_name(name) {
