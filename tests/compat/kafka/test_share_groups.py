@@ -1,4 +1,5 @@
 """Share groups (KIP-932) with librdkafka, Java's client and franz-go."""
+import itertools
 import os
 import pathlib
 import re
@@ -7,6 +8,8 @@ import subprocess
 import pytest
 from confluent_kafka import AcknowledgeType, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
+from differential.share_steps import acknowledged
+from differential.wire import Connection
 from nodes import wait_for
 from peers import ApacheKafka, jars, needs
 from server import Andiron, free_port
@@ -82,6 +85,41 @@ def test_answered_acknowledgements_survive_a_kill(broker):
         broker.kill()
         send(broker.start().bootstrap, "kept", "d")
         expect(one, "d1", {"d1": ACCEPT})
+
+
+@pytest.mark.parametrize("reset", ["AlterShareGroupOffsets", "DeleteShareGroupOffsets", "DeleteGroups"])
+def test_a_session_that_outlasts_a_reset_gets_the_earlier_records(apache, broker, reset):
+    if apache:
+        pytest.skip("only Andiron's leaders ask for resets")
+    name = f"before-{reset}"
+    create_queue(broker.bootstrap, name, "a")
+    wire = Connection(broker.bootstrap)
+    topic_id = wire.call("Metadata", 12, {"Topics": [{"Name": name}]})["Topics"][0]["TopicId"]
+    member = {"GroupId": name, "MemberId": "A" * 21 + "Q"}
+    epochs = itertools.count()
+
+    def join():
+        wire.call("FindCoordinator", 6, {"CoordinatorKeys": [name]})
+        assignment = wire.call("ShareGroupHeartbeat", 1, {**member, "SubscribedTopicNames": [name]})["Assignment"]
+        return assignment and assignment["TopicPartitions"]
+
+    def fetch(*batches):
+        topics = [{"TopicId": topic_id, "Partitions": [{"AcknowledgementBatches": list(batches)}]}]
+        limits = {"MaxWaitMs": 50, "MinBytes": 1, "MaxRecords": 1, "BatchSize": 1}
+        response = wire.call("ShareFetch", 1, {**member, **limits, "ShareSessionEpoch": next(epochs), "Topics": topics})
+        partitions = [partition for topic in response["Responses"] for partition in topic["Partitions"]]
+        return [(one["FirstOffset"], one["DeliveryCount"]) for partition in partitions for one in partition["AcquiredRecords"]]
+
+    wait_for("an assignment", join)
+    assert wait_for("the record", fetch) == [(0, 1)]
+    assert fetch(acknowledged(0, 0, 1)) == []
+    wire.call("ShareGroupHeartbeat", 1, {**member, "MemberEpoch": -1})
+    requests = {"AlterShareGroupOffsets": {"GroupId": name, "Topics": [{"TopicName": name, "Partitions": [{"StartOffset": 0}]}]},
+                "DeleteShareGroupOffsets": {"GroupId": name, "Topics": [{"TopicName": name}]}, "DeleteGroups": {"GroupsNames": [name]}}
+    wire.call(reset, 0, requests[reset])
+    wait_for("an assignment", join)
+    assert wait_for("the record again", fetch) == [(0, 1)]
+    wire.close()
 
 
 def test_java(java, broker):

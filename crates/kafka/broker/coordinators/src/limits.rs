@@ -14,6 +14,9 @@ pub(crate) const SHARE_SCANS_PER_FETCH_MAX: usize = 256;
 /// The pause after a failed write of share state.
 pub(crate) const SHARE_WRITE_RETRY_MS: i64 = 500;
 
+/// The pause between two checks whether the state of a share partition that is being fetched was reset.
+pub(crate) const SHARE_RESET_CHECK_MS: i64 = 1_000;
+
 /// Writes of a share partition that may begin within each other's completion; the timer thread begins the next.
 pub(crate) const SHARE_WRITE_NESTING_MAX: u32 = 8;
 

@@ -30,7 +30,7 @@ impl LoadedPartition {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
             Phase::Closed(error) => return Err(error.code),
-            Phase::Active(active) if !active.is_checking => &mut active.machine,
+            Phase::Active(active) if !active.awaits_check => &mut active.machine,
             _ => return Ok(None),
         };
         let mut fetched = FetchedPartition::empty(self.partition.id(), ErrorCode::None);

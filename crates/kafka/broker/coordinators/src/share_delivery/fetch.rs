@@ -104,6 +104,7 @@ impl ShareDelivery {
         sessions::cancel(&previous, now);
         outdated.iter().for_each(|loaded| loaded.close(ErrorCode::NotLeaderOrFollower.into(), now));
         joined.iter().for_each(|loaded| loaded.load_or_check(now));
+        fetch.partitions.iter().for_each(|loaded| loaded.check_if_due(now));
         fetch.attempt(if limits.wait_ms > 0 { Attempt::IfEnough } else { Attempt::Last }, now);
         self.delay(&fetch, now);
     }

@@ -11,6 +11,7 @@ use andiron_protocol::ErrorCode;
 
 use super::partition::{Active, LoadedPartition, Phase, Wake};
 use super::settings::OffsetReset;
+use crate::limits::SHARE_RESET_CHECK_MS;
 
 impl LoadedPartition {
     /// To be called when a session first fetches the partition. If it is loaded already, the group may have been empty
@@ -23,14 +24,26 @@ impl LoadedPartition {
                 drop(state);
                 self.read_state(now);
             }
-            Phase::Active(active) if !active.is_checking => {
-                active.is_checking = true;
-                let start = active.stored_start;
+            Phase::Active(active) => {
+                active.awaits_check = true;
+                active.next_check = active.next_check.and(Some(now));
                 drop(state);
-                let done = self.then(move |me, summary, now| me.compare(summary, start, now));
-                self.backend.persister.summarize(self.key.clone(), now, done);
+                self.check_if_due(now);
             }
             _ => {}
+        }
+    }
+
+    /// To be called for every fetch, because a member may keep its session while it is out of the group. Delivery goes on
+    /// meanwhile, or a slow member would never get the records of a partition whose coordinator is on another node.
+    pub(super) fn check_if_due(&self, now: i64) {
+        let mut state = self.state.lock();
+        let Some(active) = state.active() else { return };
+        if active.next_check.take_if(|at| *at <= now).is_some() {
+            let start = active.stored_start;
+            drop(state);
+            let done = self.then(move |me, summary, now| me.compare(summary, start, now));
+            self.backend.persister.summarize(self.key.clone(), now, done);
         }
     }
 
@@ -38,10 +51,16 @@ impl LoadedPartition {
     fn compare(&self, summary: Result<StateSummary, StateError>, start: i64, now: i64) {
         let mut state = self.state.lock();
         let Some(active) = state.active() else { return };
-        active.is_checking = false;
-        if !summary.is_ok_and(|stored| stored.state_epoch != active.state_epoch || stored.start_offset < start) {
+        active.next_check = Some(now.saturating_add(SHARE_RESET_CHECK_MS));
+        let was_awaited = std::mem::take(&mut active.awaits_check);
+        // A second reset, or a new group of the same name, can have the same state epoch.
+        let own = start..=active.machine.start_offset();
+        if !summary.is_ok_and(|stored| stored.state_epoch != active.state_epoch || !own.contains(&stored.start_offset))
+        {
             drop(state);
-            self.wake(Wake::All, now);
+            if was_awaited {
+                self.wake(Wake::All, now);
+            }
         } else if active.machine.is_settled() {
             state.phase = Phase::Loading;
             drop(state);
@@ -120,7 +139,8 @@ impl LoadedPartition {
         let mut state = self.state.lock();
         if matches!(state.phase, Phase::Loading) {
             let machine = SharePartition::new(state.settings.delivery, start_offset, batches);
-            let active = Active { machine, state_epoch, stored_start: start_offset, is_checking: false };
+            let next_check = Some(now.saturating_add(SHARE_RESET_CHECK_MS));
+            let active = Active { machine, state_epoch, stored_start: start_offset, next_check, awaits_check: false };
             state.phase = Phase::Active(Box::new(active));
             self.backend.loads.fetch_add(1, Ordering::Relaxed);
         }

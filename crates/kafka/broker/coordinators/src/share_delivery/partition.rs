@@ -61,8 +61,10 @@ pub(super) struct Active {
     pub(super) state_epoch: i32,
     /// The coordinator's start offset is at least this.
     pub(super) stored_start: i64,
-    /// The coordinator is being asked whether the state was reset.
-    pub(super) is_checking: bool,
+    /// From when on a fetch asks the coordinator whether the state was reset; `None` while it is being asked.
+    pub(super) next_check: Option<i64>,
+    /// No record is handed out before its answer.
+    pub(super) awaits_check: bool,
 }
 
 /// Which waiting fetches look for records.
