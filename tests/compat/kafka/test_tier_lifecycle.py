@@ -290,6 +290,24 @@ def test_aborted_records_stay_hidden_after_the_indexes_were_deleted_also_in_the_
     assert topic.read() == [(b"committed", b""), (b"end", b"")]
 
 
+def test_a_fetch_names_only_the_aborted_transactions_of_its_records(server):
+    topic = Topic(server, **OFF)
+    producer = Producer({"bootstrap.servers": server.bootstrap, "transactional.id": "writer", "retry.backoff.ms": 10})
+    producer.init_transactions(60)
+    for _ in range(4):
+        producer.begin_transaction()
+        producer.produce(TOPIC, b"", partition=0)
+        assert producer.flush(60) == 0
+        producer.abort_transaction(60)
+    topic.await_offset(LATEST, 8)
+
+    with contextlib.closing(Connection(server.bootstrap)) as wire:
+        for offset in range(6):
+            topics = [{"Topic": TOPIC, "Partitions": [{"FetchOffset": offset, "PartitionMaxBytes": 1}]}]
+            [found] = wire.call("Fetch", 12, {"IsolationLevel": 1, "Topics": topics})["Responses"][0]["Partitions"]
+            assert [aborted["FirstOffset"] for aborted in found["AbortedTransactions"]] == [offset - offset % 2]
+
+
 class Hanging(Proxy):
     """Answers no upload for the topics `hangs...` until it is closed."""
 

@@ -429,6 +429,13 @@ impl Segment {
         find_header(&**self.log()?, from, u64::from(self.size), |h, _| h.last_offset() >= offset)
     }
 
+    /// The first batch that begins at `position` or later.
+    pub fn first_from(&self, position: u64) -> io::Result<Option<BatchHeader>> {
+        let from = self.indexed_position_before(position)?;
+        let found = find_header(&**self.log()?, from, u64::from(self.size), |_, at| at >= position)?;
+        Ok(found.map(|(_, header)| header))
+    }
+
     /// The position from which to scan for `timestamp`. No earlier batch has a record at or after that time.
     pub fn floor_position_of_time(&self, timestamp: i64) -> io::Result<u64> {
         let time = self.time()?;

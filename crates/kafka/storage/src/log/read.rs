@@ -64,10 +64,19 @@ impl Log {
                 break;
             }
             if left == 0 {
+                outcome.cut = Some((segment.base, u64::from(position) + len as u64));
                 break;
             }
         }
         Ok(outcome)
+    }
+
+    /// An offset above those of a read that its size limit has ended. The log must not have changed since.
+    pub fn offset_after(&self, read: &ReadOutcome) -> Result<Option<i64>, LogError> {
+        let Some((base, position)) = read.cut else { return Ok(None) };
+        let at = self.floor_segment(base);
+        let next = self.io("reading", self.segments[at].first_from(position))?;
+        Ok(next.map(|header| header.base_offset).or(self.segments.get(at + 1).map(|segment| segment.base)))
     }
 
     /// The header and the place of the first batch that ends at or after `offset`.

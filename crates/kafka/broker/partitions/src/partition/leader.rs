@@ -281,7 +281,8 @@ impl Partition {
         let in_sync = core.replica.is_in_sync(replica);
         let mut parts = Vec::new();
         if diverging.is_none() && (!throttled || core.replica.waits_for(replica, now)) {
-            parts = self.read_records(&mut core, from.offset, bounds.log_end, limits).map_err(|e| errors::read(&e))?;
+            (parts, _) =
+                self.read_records(&mut core, from.offset, bounds.log_end, limits).map_err(|e| errors::read(&e))?;
         }
         let recorded = core.replica.follower(replica).is_some_and(|known| known.log_end == from.offset);
         let idle = in_sync && recorded && diverging.is_none() && from.offset == bounds.log_end;

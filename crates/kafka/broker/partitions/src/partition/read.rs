@@ -60,13 +60,12 @@ impl Partition {
             let read_again = |offset| self.read(offset, limits, isolation, reader_epoch, any_replica);
             return self.fetch_from_tier(offset, limits, isolation, bounds, read_again);
         }
-        let parts = self.read_records(&mut core, offset, bounds.readable_end(isolation), limits)?;
+        let (parts, end) = self.read_records(&mut core, offset, bounds.readable_end(isolation), limits)?;
 
         let aborted = match (isolation, &core.log) {
             (Isolation::Uncommitted, _) => None,
             (Isolation::Committed, Some(log)) if !parts.is_empty() => {
-                // The read may end before the last stable offset. Consumers ignore the surplus transactions.
-                let found = log.aborted_transactions(offset, bounds.last_stable)?;
+                let found = log.aborted_transactions(offset, end.min(bounds.last_stable))?;
                 Some(found.into_iter().map(|t| (t.producer_id, t.first_offset)).collect())
             }
             (Isolation::Committed, _) => Some(Vec::new()),
@@ -74,22 +73,25 @@ impl Partition {
         Ok(LogRead { bounds, parts, aborted, is_loading: false })
     }
 
+    /// Also returns an offset above those of the records.
     pub(super) fn read_records(
         &self,
         core: &mut State,
         offset: i64,
         below: i64,
         limits: ReadLimits,
-    ) -> Result<Vec<FramePart>, PartitionReadError> {
+    ) -> Result<(Vec<FramePart>, i64), PartitionReadError> {
         let log = core.log.as_ref().ok_or(PartitionReadError::NotLeader)?;
         if !self.is_replicated() || limits.size_only {
             let outcome =
                 log.read(offset, limits.bytes_max, below, limits.at_least_one).map_err(PartitionReadError::Log)?;
-            return Ok(outcome.ranges.into_iter().map(file_part).collect());
+            let end = log.offset_after(&outcome)?.unwrap_or(below);
+            return Ok((outcome.ranges.into_iter().map(file_part).collect(), end));
         }
         log.check_in_range(offset).map_err(PartitionReadError::Log)?;
         let read = self.read_verified(core, offset, limits.bytes_max, below, limits.at_least_one)?;
-        Ok(verified_part(read).into_iter().collect())
+        let end = read.next_offset;
+        Ok((verified_part(read).into_iter().collect(), end))
     }
 
     /// Returns the batches before the first corrupt one, and starts the repair of that. Fails if there are none.
