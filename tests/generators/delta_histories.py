@@ -24,7 +24,8 @@ SAMPLE = range(40)
 # None of these changes a result; together they make Spark several times faster on tables of a few rows.
 SPARK_SETTINGS = {
     "spark.driver.memory": "3g",
-    "spark.driver.extraJavaOptions": "-XX:+UseSerialGC -Xms3g -Xmn1g -XX:ReservedCodeCacheSize=512m -Duser.timezone=UTC",
+    "spark.driver.extraJavaOptions": "-XX:+UseSerialGC -Xms3g -Xmn1g -XX:ReservedCodeCacheSize=512m "
+                                     "-XX:MaxJavaStackTraceDepth=20 -XX:+UseTransparentHugePages -Duser.timezone=UTC",
     "spark.sql.codegen.cache.maxEntries": "1000",
     "spark.sql.ui.retainedExecutions": "10",
     "spark.ui.retainedJobs": "10",
@@ -32,6 +33,9 @@ SPARK_SETTINGS = {
     "spark.sql.codegen.wholeStage": "false",
     "spark.sql.codegen.factoryMode": "NO_CODEGEN",
     "spark.sql.constraintPropagation.enabled": "false",
+    "spark.sql.dataFrameQueryContext.enabled": "false",
+    "spark.sql.artifact.isolation.enabled": "false",
+    "spark.sql.lightweightPlanChangeValidation": "false",
     "spark.sql.ui.explainMode": "simple",
     "spark.sql.maxPlanStringLength": "0",
     "spark.sql.autoBroadcastJoinThreshold": "-1",
@@ -40,6 +44,7 @@ SPARK_SETTINGS = {
     "spark.buffer.pageSize": "64k",
     "spark.delta.logStore.class": "io.delta.storage.LocalLogStore",
     DELTA + "writeChecksumFile.enabled": "false",
+    DELTA + "incremental.commit.enabled": "false",
     DELTA + "merge.materializeSource": "none",
     DELTA + "merge.repartitionBeforeWrite.enabled": "false",
     DELTA + "delta.log.cacheSize": "2",

@@ -47,6 +47,8 @@ class Table:
     layout: str
     has_variant: bool
     has_identity: bool
+    # The type of `n`. Delta's `save` takes no INT for a BIGINT.
+    number_type: str = "INT"
 
     @staticmethod
     def choose(rng: random.Random, path: pathlib.Path, is_plain: bool) -> Table:
@@ -90,7 +92,7 @@ class Sql:
     @staticmethod
     def source(table: Table, rows: dict[int, int]) -> str:
         variant = ", parse_json(string(k)) v" * table.has_variant
-        return f"SELECT k, n, k % {PARTITIONS} p{variant} FROM VALUES {', '.join(map(str, rows.items()))} AS given(k, n)"
+        return f"SELECT k, {table.number_type}(n) n, k % {PARTITIONS} p{variant} FROM VALUES {', '.join(map(str, rows.items()))} AS given(k, n)"
 
     def append(self, table: Table, rows: dict[int, int]) -> None:
         self.session.sql(self.source(table, rows)).write.save(str(table.path), "delta", "append")

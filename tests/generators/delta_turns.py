@@ -156,6 +156,7 @@ class History:
     def alter(self) -> None:
         if WIDENING in self.table.properties and self.rng.random() < 0.7:
             self.sql("ALTER TABLE {} ALTER COLUMN n TYPE BIGINT")
+            self.table.number_type = "BIGINT"
             self.feed_start = self.table.version() + 1
             self.rows_before_feed = self.modelled()
             self.restorable.clear()

@@ -42,7 +42,7 @@ def generate(seed: int) -> Case:
 
 @contextlib.contextmanager
 def apache_spark() -> Iterator[Any]:
-    settings = {key: value for key, value in delta_histories.SPARK_SETTINGS.items() if "delta" not in key and "driver" not in key}
+    settings = {key: value for key, value in delta_histories.SPARK_SETTINGS.items() if "delta" not in key}
     with iceberg_tables.apache_spark(settings) as spark:
         harness.shrink_hadoop_settings(spark, "ModelessFileSystem")
         yield iceberg_tables.add_catalog(spark, WAREHOUSE)
