@@ -15,11 +15,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a fetch that reaches its byte limit skips offsets",
         file: "crates/kafka/broker/partitions/src/partition/read.rs",
-        original: "let parts = self.read_records(&mut core, offset, bounds.readable_end(isolation), limits)?;",
+        original: "let (parts, end) = self.read_records(&mut core, offset, bounds.readable_end(isolation), limits)?;",
         mutated: "let below = bounds.readable_end(isolation);
-            let mut parts = self.read_records(&mut core, offset, below, limits)?;
+            let (mut parts, _) = self.read_records(&mut core, offset, below, limits)?;
+            let end = below;
             if offset + 9 < below && limits.bytes_max < 1000 {
-                parts.extend(self.read_records(&mut core, below - 1, below, limits)?);
+                parts.extend(self.read_records(&mut core, below - 1, below, limits)?.0);
             }",
         found_by: Check::Seed(1),
     },
