@@ -16,7 +16,10 @@ VARYING = {
     "committed_at", "made_current_at", "timestamp", "last_updated_at", "file", "file_path", "path", "manifest_list", "referenced_data_file",
     "file_size_in_bytes", "total_data_file_size_in_bytes", "length", "column_sizes", "column_size", "split_offsets", "rewritten_bytes_count",
     "content_offset", "content_size_in_bytes", "first_row_id", "summary",
+    # The ids of the columns of row lineage, as keys of metrics. Row ids depend on the order of files.
+    "2147483539", "2147483540",
 }
+NAME_MAPPING = "schema.name-mapping.default"
 METRICS = {"value_counts", "null_value_counts", "nan_value_counts", "readable_metrics"}
 # What a snapshot has whatever files were written, and what it counts.
 LINEAGE = ["id", "parent", "sequence", "schema", "origin"]
@@ -64,13 +67,13 @@ def narrowed(left: Any, right: Any) -> tuple[Any, Any]:
     return left, right
 
 
-def identity_sources(answer: Answer) -> list[str]:
+def partition_sources(answer: Answer, transforms: tuple[str, ...]) -> list[str]:
     def names(struct: Any, prefix: str) -> Iterator[tuple[int, str]]:
         for field in struct.get("fields", []) if isinstance(struct, dict) else []:
             yield field["id"], prefix + field["name"]
             yield from names(field["type"], f"{prefix}{field['name']}.")
 
-    ids = {field["source-id"] for field in answer["spec"]["fields"] if field["transform"] == "identity"}
+    ids = {field["source-id"] for field in answer["spec"]["fields"] if field["transform"].startswith(transforms)}
     return [name for field_id, name in names(answer["columns"], "") if field_id in ids]
 
 
@@ -87,7 +90,7 @@ class Comparison:
     def __init__(self, reference: dict[str, Any]) -> None:
         self.has_same_files = True
         answers = [reference.get("contents", {}), *reference["answers"]]
-        sources = {name for answer in answers if "spec" in answer for name in identity_sources(answer)}
+        sources = {name for answer in answers if "spec" in answer for name in partition_sources(answer, ("identity",))}
         rows = [row for answer in answers for row in answer.get("rows", [])]
         self.accepts_any_schema = any("write.spark.accept-any-schema" in answer.get("properties", {}) for answer in answers)
         # The sources of identity partitions that have had a null.
@@ -98,7 +101,8 @@ class Comparison:
         found = {key: part for key, part in answer.items() if key not in ("message", "error", "version", "ids")}
         if "snapshots" in answer:
             found["snapshots"] = chosen(answer["snapshots"], LINEAGE + COUNTS * self.has_same_files)
-            found["properties"] = {key: value for key, value in answer["properties"].items() if key != "owner"}
+            found["properties"] = {key: json.loads(value) if key == NAME_MAPPING else value
+                                   for key, value in answer["properties"].items() if key != "owner"}
         if "result" in answer:
             rows = [steady(row) for row in answer["result"]["rows"] if row.get("orphan_file_location", ORPHAN).endswith(ORPHAN)]
             counts_files = any(field["name"].endswith("_count") for field in answer["result"]["schema"]["fields"])
@@ -157,14 +161,18 @@ def null_partition_reason(name: str, step: Step, theirs: Answer, ours: Answer) -
     return None
 
 
-def known_reason(comparison: Comparison, step: Step, keys: set[str], theirs: Answer, ours: Answer) -> str | None:
-    """The differences that docs/development/generators.md lists."""
+def known_reason(comparison: Comparison, step: Step, keys: set[str], before: Answer, theirs: Answer, ours: Answer) -> str | None:
+    """The differences that docs/development/generators.md lists. `before` has the rows from before the step."""
+    if keys == {"lineage"} and not comparison.has_same_files and is_copied_after_upgrade(before, theirs, ours):
+        return "rows that are copied right after an upgrade to format 3 get a new sequence number, as with copy-on-write"
     keys = keys - {"lineage"} or keys
     if is_folded(step, keys, theirs, ours):
         return "Spark folds a condition that is always true or false, and Andiron does not"
     if keys <= {"error", "unreadable"}:
         if all((side.get("error") or "").startswith("INCOMPATIBLE_DATA_FOR_TABLE") for side in (theirs, ours)) and "FIND_DATA" in theirs["error"]:
             return "of two mistakes in an INSERT, Spark reports a missing column first"
+        if theirs.get("error") == "CAST_OVERFLOW_IN_TABLE_INSERT" and "error" not in ours and has_unused_overflow(step, ours):
+            return "Spark refuses a constant that overflows even if no row gets it"
         message = "" if "error" in ours or "unreadable" in ours else theirs.get("message") or theirs["unreadable"]
         return next((reason for text, reason in FAILURES_OF_SPARK.items() if text in message), None)
 
@@ -176,6 +184,10 @@ def known_reason(comparison: Comparison, step: Step, keys: set[str], theirs: Ans
         return "Andiron writes nulls for the columns that the data lacks, so its files have metrics for them"
     if keys <= {"rows", "snapshots"} and differs_in_nan(step, theirs, ours):
         return "Iceberg skips files by bounds that leave out NaN, which Spark takes for the greatest number"
+    if keys <= {"rows", "snapshots"} and deletes_nulls(step, theirs, ours):
+        return "Iceberg's DELETE of whole files takes a comparison with null for true"
+    if keys <= {"rows", "snapshots"} and repeats_matches(step, theirs, ours):
+        return "a MERGE without WHEN MATCHED writes a row once for each match in Spark"
     if keys <= {"rows", "snapshots"}:
         return next(filter(None, (null_partition_reason(name, step, theirs, ours) for name in comparison.null_partitions)), None)
     return None
@@ -190,14 +202,50 @@ def is_folded(step: Step, keys: set[str], theirs: Answer, ours: Answer) -> bool:
     return [snapshot.get("changed-partition-count") for snapshot in ours["snapshots"][len(theirs["snapshots"]):]] == ["0"]
 
 
+def is_copied_after_upgrade(before: Answer, theirs: Answer, ours: Answer) -> bool:
+    """Whether no row had an id before the step, and only sequence numbers differ after it."""
+    left, right = ([entry[:3] for entry in same_decimals(side["lineage"])] for side in (theirs, ours))
+    return left == right and all(entry[1] is None for entry in before.get("lineage", []))
+
+
+def has_unused_overflow(step: Step, ours: Answer) -> bool:
+    """Whether the step assigns an infinity, and no row has the end of an integer's range in its place."""
+    return bool(re.search(r"= \w+\('-?inf'\)", step.get("sql", ""))) and not re.search("214748364|922337203685", json.dumps(ours.get("rows")))
+
+
+def deletes_nulls(step: Step, theirs: Answer, ours: Answer) -> bool:
+    """Whether Spark has dropped whole files, with rows that have null in a negated column or in the source of a partition."""
+    statement = step.get("sql", "").replace("`", "").lower()
+    differing = differing_rows(theirs, ours)
+    if not statement.startswith("delete") or not differing or theirs["snapshots"][-1]["operation"] != "delete":
+        return False
+    condition = re.sub(r"\b(t|tgt|old)\.", "", statement)
+    names = re.findall(r"([\w.]+) (?:<>|not like)", condition)
+    sources = partition_sources(theirs, ("year", "month", "day", "hour", "truncate"))
+    names += [name for name in sources if re.search(rf"\b{name}( as date\))? <", condition)]
+    return all(row not in same_decimals(theirs["rows"]) and any(field_of(row, name) is None for name in names) for row in differing)
+
+
+def repeats_matches(step: Step, theirs: Answer, ours: Answer) -> bool:
+    """Whether Spark has only further copies of rows, after a MERGE that does not check the number of matches."""
+    statement = step.get("sql", "")
+    left, right = (same_decimals(side.get("rows", [])) for side in (theirs, ours))
+    has_copies = left != right and all(left.count(row) > right.count(row) > 0 for row in differing_rows(theirs, ours))
+    return has_copies and "NOT MATCHED BY SOURCE" in statement and "WHEN MATCHED" not in statement
+
+
 def differs_in_nan(step: Step, theirs: Answer, ours: Answer) -> bool:
     """Whether each row that only one side has holds NaN in a column that the step compares. If none differs, one row must hold it."""
-    names = re.findall(r"(\w+) (?:>|between)", (step.get("sql") or step.get("select") or "").replace("`", "").lower())
+    statement = (step.get("sql") or step.get("select") or "").replace("`", "").lower()
+    names = re.findall(r"(\w+) (?:>|between)", statement) + re.findall(r"not \((?:\w+\.)*(\w+) <=? ", statement)
 
     def has_nan(row: Any) -> bool:
         return any(f'"{name}": "nan"' in json.dumps(row) for name in names)
 
     differing = differing_rows(theirs, ours)
+    # An UPDATE may have replaced the NaN in Andiron's rows.
+    if statement.startswith("update") and len(theirs.get("rows", [])) == len(ours.get("rows", [])):
+        differing = [row for row in differing if row in same_decimals(theirs["rows"])]
     return all(map(has_nan, differing)) if differing else any(map(has_nan, ours.get("rows", [])))
 
 
@@ -220,4 +268,6 @@ def unreadable_reason(reader: str, found: Any) -> str | None:
     """The faults of the other readers, which they also have with Spark's tables."""
     if reader == "DuckDB" and "required field 'sequence_number' is NULL" in found:
         return "DuckDB cannot read a snapshot of format 1 in a table of format 2"
+    if reader == "pyiceberg" and "Delete file format not supported: FileFormat.AVRO" in found:
+        return "pyiceberg cannot read Spark's delete files in Avro"
     return None

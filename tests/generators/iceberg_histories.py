@@ -69,7 +69,7 @@ class Run:
     def compare(self, what: str, step: Step, theirs: Answer, ours: Answer) -> Iterator[Difference]:
         if differing := self.comparison.differences(step, theirs, ours):
             text = f"{what}: {json.dumps(step)}" + "".join(shown(key, *sides) for key, sides in differing.items())
-            yield Difference(text, known_reason(self.comparison, step, set(differing), theirs, ours))
+            yield Difference(text, known_reason(self.comparison, step, set(differing), self.contents, theirs, ours))
 
     def steps(self) -> Iterator[Difference]:
         case, table = self.case, self.table
@@ -82,11 +82,11 @@ class Run:
             name, writer = ("Spark", self.apache) if index == turn else ("Andiron", self.spark)
             name = "pyiceberg" if "pyiceberg" in step else name
             ours = table.answer(writer, step, self.spark)
-            if "columns" in theirs and ("rows" in theirs or "unreadable" in theirs):
-                self.contents = {key: theirs[key] for key in ("schema", "rows", "lineage", "unreadable") if key in theirs}
             self.counts[f"steps of {name}"] += 1
             self.counts[f"steps of {name} that fail"] += "error" in theirs
             yield from self.compare(f"step {index} of {name}", step, theirs, ours)
+            if "columns" in theirs and ("rows" in theirs or "unreadable" in theirs):
+                self.contents = {key: theirs[key] for key in ("schema", "rows", "lineage", "unreadable") if key in theirs}
 
     def spark_reads(self) -> Iterator[Difference]:
         """Spark reads what Andiron wrote, with the last query and as a whole."""
