@@ -1,6 +1,7 @@
 """Tables with a history that other programs have given them: rollbacks, shared files, Avro delete files, and format 3."""
 import json
 import pathlib
+import random
 import re
 import shutil
 import uuid
@@ -347,6 +348,21 @@ def test_the_default_of_a_float_keeps_its_value_as_a_double(lake):
     lake.edit(lambda found: found["schemas"][-1]["fields"][1].update({"initial-default": 0.1, "write-default": 0.1}))
     lake.sql("ALTER TABLE ice.db.t ALTER COLUMN f TYPE DOUBLE", "INSERT INTO ice.db.t (id) VALUES (1)")
     assert lake.ids(where="f = double(0.1F)") == [1, 9]
+
+
+def test_the_default_of_a_double_keeps_its_last_digit(lake):
+    values = [random.Random(seed).random() for seed in range(40)]
+    fields = [{"id": at, "name": f"d{at}", "required": False, "type": "double", "initial-default": value} for at, value in enumerate(values, 2)]
+    lake.create(3)
+    lake.sql(INSERT)
+    lake.edit(lambda found: found["schemas"][0]["fields"].extend(fields))
+    assert lake.sql("SELECT * FROM ice.db.t") == [(9, *values)]
+
+
+def test_a_small_decimal_partition_is_printed_with_an_exponent(lake):
+    lake.sql("CREATE TABLE ice.db.t (id INT, d DECIMAL(38, 10)) USING iceberg PARTITIONED BY (d)", "INSERT INTO ice.db.t VALUES (1, 0), (2, -0.0000000001)")
+    assert lake.sql("SELECT inline(partition_summaries) FROM ice.db.t.manifests") == [(False, False, "-1E-10", "0E-10")]
+    assert sorted(folder.name for folder in (lake.path / "data").iterdir()) == ["d=-1E-10", "d=0E-10"]
 
 
 def test_variants_are_written_at_every_depth(lake):

@@ -58,6 +58,18 @@ impl DataFile {
         self.format == PUFFIN
     }
 
+    /// One of its maps of counts, or none where Iceberg has null. That leaves out the counts of position deletes, and writes
+    /// the maps of other files even if they are empty.
+    pub fn stored_counts<'a>(&self, counts: &'a BTreeMap<i32, i64>) -> Option<&'a BTreeMap<i32, i64>> {
+        let is_counted = self.content != Content::PositionDeletes || !self.value_counts.is_empty();
+        (is_counted || !counts.is_empty()).then_some(counts)
+    }
+
+    /// The same for its bounds.
+    pub fn stored_bounds<'a>(&self, bounds: &'a BTreeMap<i32, Vec<u8>>) -> Option<&'a BTreeMap<i32, Vec<u8>>> {
+        (self.content != Content::PositionDeletes || !bounds.is_empty()).then_some(bounds)
+    }
+
     /// Tells it from the other files of a snapshot. Several deletion vectors can have one path.
     pub fn key(&self) -> (&str, Option<u64>) {
         (&self.path, self.content_offset)

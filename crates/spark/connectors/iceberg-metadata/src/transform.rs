@@ -5,6 +5,7 @@ use std::fmt;
 use andiron_java::date::civil;
 use andiron_java::number;
 use andiron_values::datetime::{self, DAY_US, SECOND_US};
+use andiron_values::number::write_java_decimal;
 use base64::Engine as _;
 use serde::{Deserialize, Serialize};
 
@@ -157,10 +158,8 @@ impl Transform {
                 datetime::write_local_timestamp(&mut out, *time);
                 return out.replace(' ', "T") + if *result == Type::TimestampTz { "+00:00" } else { "" };
             }
-            (_, Value::Decimal(unscaled), Type::Decimal { scale: scale @ 1.., .. }) => {
-                out = format!("{:01$}", unscaled.unsigned_abs(), usize::from(*scale) + 1);
-                out.insert(out.len() - usize::from(*scale), '.');
-                out.insert_str(0, if *unscaled < 0 { "-" } else { "" });
+            (_, Value::Decimal(unscaled), Type::Decimal { scale: scale @ 1..=38, .. }) => {
+                write_java_decimal(&mut out, *unscaled, scale.cast_signed());
             }
             (_, Value::Bytes(bytes), Type::Uuid) if let Ok(id) = uuid::Uuid::from_slice(bytes) => {
                 return id.to_string();

@@ -63,8 +63,8 @@ fn put_list<T>(items: Option<impl ExactSizeIterator<Item = T>>, out: &mut Vec<u8
     });
 }
 
-fn put_by_id<T>(values: &BTreeMap<i32, T>, out: &mut Vec<u8>, put: fn(&T, &mut Vec<u8>)) {
-    put_list(Some(values.iter()), out, |(id, value), out| {
+fn put_by_id<T>(values: Option<&BTreeMap<i32, T>>, out: &mut Vec<u8>, put: fn(&T, &mut Vec<u8>)) {
+    put_list(values.map(BTreeMap::iter), out, |(id, value), out| {
         put_long((*id).into(), out);
         put(value, out);
     });
@@ -197,10 +197,10 @@ fn put_file(file: &DataFile, version: u8, types: &[Type], out: &mut Vec<u8>) {
         put_long(BLOCK_SIZE, out);
     }
     for counts in [&file.column_sizes, &file.value_counts, &file.null_value_counts, &file.nan_value_counts] {
-        put_by_id(counts, out, |count, out| put_long(*count, out));
+        put_by_id(file.stored_counts(counts), out, |count, out| put_long(*count, out));
     }
     for bounds in [&file.lower_bounds, &file.upper_bounds] {
-        put_by_id(bounds, out, |bound, out| put_bytes(bound, out));
+        put_by_id(file.stored_bounds(bounds), out, |bound, out| put_bytes(bound, out));
     }
     put_optional(file.key_metadata.as_deref(), out, put_bytes);
     put_list(unless_empty(file.split_offsets.iter().copied()), out, put_long);

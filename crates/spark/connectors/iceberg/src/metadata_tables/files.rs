@@ -49,16 +49,14 @@ fn tuple(metadata: &TableMetadata, fields: &[Field], file: &DataFile) -> Tuple {
 }
 
 fn file_columns(metadata: &Arc<TableMetadata>) -> Result<Vec<Column<Entry>>, SparkError> {
-    // Iceberg writes the maps of a data file even if they are empty, and leaves out the counts of position deletes.
     let counts = |name, map: fn(&DataFile) -> &BTreeMap<i32, i64>| {
         optional(name, map_of(Type::Int, Type::Long), move |Entry { file, .. }: &Entry| {
-            let is_known = file.content != Content::PositionDeletes || !file.value_counts.is_empty();
-            (is_known || !map(file).is_empty()).then(|| Cell::map(map(file)))
+            file.stored_counts(map(file)).map(Cell::map)
         })
     };
     let bounds = |name, map: fn(&DataFile) -> &BTreeMap<i32, Vec<u8>>| {
         optional(name, map_of(Type::Int, Type::Binary), move |Entry { file, .. }: &Entry| {
-            (file.content != Content::PositionDeletes || !map(file).is_empty()).then(|| Cell::map(map(file)))
+            file.stored_bounds(map(file)).map(Cell::map)
         })
     };
     fn list<T: Into<Cell> + Copy>(items: &[T]) -> Option<Cell> {
