@@ -134,6 +134,18 @@ def test_a_topic_whose_replica_did_not_open_can_be_created_again(new_cluster):
     wait_for("the replica", lambda: node.log_bytes("orders", 0) == cluster.nodes[2].log_bytes("orders", 0))
 
 
+def test_the_follower_of_a_quiet_topic_drops_what_its_leaders_retention_deleted(new_cluster):
+    intervals = {"log.retention.check.interval.ms": 100, "log.flush.start.offset.checkpoint.interval.ms": 100}
+    cluster = new_cluster(roles=["controller", "broker", "broker"], settings=intervals)
+    follower = cluster.nodes[3]
+    follower.properties["log.initial.task.delay.ms"] = 3_600_000
+    cluster.nodes[2].properties["log.initial.task.delay.ms"] = 0
+    cluster.start().create("orders", replica_assignment=[[2, 3]], config={"retention.ms": "2000"})
+    assert not write(cluster.bootstrap, "orders", [b"x"])
+    starts = follower.log_dir / "log-start-offset-checkpoint"
+    wait_for("the leader's log start offset", lambda: starts.exists() and "orders 0 1" in starts.read_text())
+
+
 def test_a_corrupt_metadata_log_is_fetched_again(new_cluster):
     cluster = new_cluster().start()
     cluster.create("orders")

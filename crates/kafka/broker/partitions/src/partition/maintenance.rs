@@ -47,6 +47,10 @@ impl Partition {
         let (deleted, held) = outcome?;
         core.held.from_retention = HeldBytes::new(held, readers);
         drop(core);
+        if deleted.is_some() {
+            // The session of a follower at the log end reads the new log start offset only if it is told.
+            self.update(now, |core, deferred| deferred.followers.clone_from(&core.followers));
+        }
         if deleted.is_some() && held.exceeded_to.is_some() {
             self.report_overrun("retention", log_start_offset, readers);
         }
