@@ -72,6 +72,9 @@ class Caller:
         session._origin = Origin(options_of(self.own))
         # The finalizer calls this. PySpark's own would also shut down a pool of threads that the program's calls are using.
         session.client.close = session.client._channel.close
+        # The server keeps a copy beyond its query only if a client has used it. Otherwise a function that outlasts `stop()` would get
+        # a new session with the default settings. This fails if the query has ended already.
+        _ = session._create_remote_dataframe(relation).isStreaming
         self.own.sparkContext._jsc.hadoopConfiguration().attach(session)
         return session
 

@@ -111,6 +111,15 @@ def module_of_a_udf_reads_a_file(spark, sc):
     return in_udf(spark, __import__("rates").read)
 
 
+def session_of_a_batch_outlasts_its_query(spark, sc):
+    sessions = []
+    spark.conf.set("spark.t.d", "kept")
+    query = stream(spark, "for_session").foreachBatch(lambda batch, _: sessions.append(batch.sparkSession)).start()
+    query.processAllAvailable()
+    query.stop()
+    return sessions[0].conf.get("spark.t.d", None)
+
+
 def settings_are_read_back(spark, sc):
     sc._conf.set("spark.t.a", "set")
     sc.setCheckpointDir("points")
