@@ -3,15 +3,17 @@ from __future__ import annotations
 
 import copy
 import pickle
+import random
 from functools import wraps
 from typing import Any, Callable
 
 import pyarrow as pa
 from pyspark.serializers import CloudPickleSerializer
-from pyspark.sql.connect import expressions, group, plan, udf, udtf
+from pyspark.sql.connect import expressions, functions, group, plan, udf, udtf
 from pyspark.sql.types import ArrayType, MapType, StructType
 
 from andiron_run.context import SparkFiles, load_in_worker
+from andiron_run.patching import IS_3, around
 
 
 class Pickled:
@@ -63,7 +65,19 @@ def with_copies(init: Callable[..., None]) -> Callable[..., None]:
     return inits
 
 
+def adapt_seeds() -> None:
+    """A column of random values gets its seed when it is made, and `random.seed` of the program does not decide it."""
+    seeds = random.SystemRandom()
+    if IS_3:
+        around(functions, "rand randn")(lambda original, seed=None: original(seeds.getrandbits(63) if seed is None else seed))
+        return
+    # The releases import the module under different names.
+    names = vars(functions.builtin)
+    names.update({name: seeds for name, value in names.items() if value is random})
+
+
 def adapt() -> None:
+    adapt_seeds()
     for kind, name in [(udf.UserDefinedFunction, "_build_common_inline_user_defined_function"),
                        (udtf.UserDefinedTableFunction, "_build_common_inline_user_defined_table_function")]:
         setattr(kind, name, pickled_at_first_use(getattr(kind, name)))

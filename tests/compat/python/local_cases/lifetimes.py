@@ -2,6 +2,7 @@
 import contextlib
 import os
 import pathlib
+import random
 import sys
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -118,6 +119,15 @@ def session_of_a_batch_outlasts_its_query(spark, sc):
     query.processAllAvailable()
     query.stop()
     return sessions[0].conf.get("spark.t.d", None)
+
+
+def random_column_has_one_seed_of_its_own(spark, sc):
+    rows = spark.range(99)
+    random.seed(1)
+    drawn = F.rand()
+    random.seed(1)
+    other = F.rand()
+    return rows.where(drawn < 0.5).union(rows.where(drawn >= 0.5)).distinct().count(), rows.where(drawn == other).count()
 
 
 def settings_are_read_back(spark, sc):
