@@ -15,7 +15,7 @@ from pyspark.sql.connect import expressions
 from pyspark.sql.connect.column import Column
 from pyspark.sql.connect.dataframe import DataFrame
 from pyspark.sql.connect.group import GroupedData
-from pyspark.sql.connect.readwriter import DataFrameReader, DataFrameWriter
+from pyspark.sql.connect.readwriter import DataFrameReader, DataFrameWriter, DataFrameWriterV2
 from pyspark.sql.connect.streaming.readwriter import DataStreamReader, DataStreamWriter
 from pyspark.sql.connect.udtf import UserDefinedTableFunction
 from pyspark.sql.utils import to_str
@@ -151,11 +151,21 @@ def pivot(original: Method, self: Any, pivot_col: str, values: Any = None) -> An
     return grouped
 
 
+def remove_option(options: Any, key: str) -> None:
+    """The last of several spellings counts, and the protocol does not keep their order."""
+    for name in [name for name in options if name.lower() == key.lower()]:
+        del options[name]
+
+
 def option(options: Callable[[Any], Any], original: Method, self: Any, key: str, value: Any) -> Any:
-    if value is None:
-        options(self).pop(key, None)
-        return self
-    return original(self, key, to_str(value))
+    remove_option(options(self), key)
+    return self if value is None else original(self, key, to_str(value))
+
+
+def write_option(original: Method, self: Any, key: str, value: Any) -> Any:
+    if value is not None:
+        remove_option(self._write.options, key)
+    return original(self, key, value)
 
 
 def mode(original: Method, self: Any, saveMode: Any) -> Any:
@@ -226,6 +236,8 @@ def adapt() -> None:
     for reader in (DataFrameReader, DataStreamReader):
         around(reader, "option")(partial(option, lambda self: self._options))
     around(DataFrameReader, "text")(lambda original, self, paths, *others, **options: original(self, listed(paths), *others, **options))
+    for writer in (DataFrameWriter, DataFrameWriterV2):
+        around(writer, "option")(write_option)
     around(DataFrameWriter, "mode")(mode)
     around(DataFrameWriter, "save")(save)
     around(DataStreamWriter, "start")(start)

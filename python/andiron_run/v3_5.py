@@ -20,6 +20,7 @@ from pyspark.sql.connect.column import Column
 from pyspark.sql.connect.dataframe import DataFrame
 from pyspark.sql.connect.expressions import LiteralExpression, UnresolvedExtractValue, UnresolvedFunction
 from pyspark.sql.connect.group import GroupedData, PandasCogroupedOps
+from pyspark.sql.connect.readwriter import DataFrameReader, DataFrameWriter, DataFrameWriterV2
 from pyspark.sql.connect.session import SparkSession
 from pyspark.sql.connect.streaming.query import StreamingQuery, StreamingQueryManager
 from pyspark.sql.pandas.functions import pandas_udf
@@ -161,6 +162,11 @@ def arrays_zip(original: Method, *cols: Any) -> Any:
     return original(*(c.alias(str(i)) if isinstance(c, Column) and isinstance(c._expr, UnresolvedExtractValue) else c for i, c in enumerate(cols)))
 
 
+def write_parquet(original: Method, self: Any, path: str, mode: str | None = None, partitionBy: Any = None, compression: str | None = None) -> None:
+    # Without the argument, the client would remove the option.
+    original(self, path, mode, partitionBy, compression or self._write.options.get("compression"))
+
+
 def with_num(method: Method) -> Method:
     return lambda self, num=None, n=None: method(self, n if num is None else num)
 
@@ -198,6 +204,10 @@ def adapt() -> None:
     SparkConnectGrpcException.getSqlState = lambda self: vars(self).get("_sql_state")
     # The message begins with the error's class.
     SparkConnectGrpcException.__str__ = lambda self: self.message
+
+    around(DataFrameWriter, "parquet")(write_parquet)
+    # The reader's method calls `option` for each.
+    DataFrameWriter.options = DataFrameWriterV2.options = DataFrameReader.options
 
     for kind, names in RETURN_NUMPY.items():
         for name in names:

@@ -130,6 +130,14 @@ def random_column_has_one_seed_of_its_own(spark, sc):
     return rows.where(drawn < 0.5).union(rows.where(drawn >= 0.5)).distinct().count(), rows.where(drawn == other).count()
 
 
+def options_are_set_again(spark, sc):
+    one = spark.range(1)
+    one.write.option("header", False).options(HEADER=True).csv("with_header")
+    one.write.option("compression", "gzip").parquet("compressed")
+    names = spark.read.option("header", False).option("Header", True).csv("with_header").columns
+    return names, {file.suffixes[-2] for file in pathlib.Path("compressed").glob("*.parquet")}
+
+
 def settings_are_read_back(spark, sc):
     sc._conf.set("spark.t.a", "set")
     sc.setCheckpointDir("points")
