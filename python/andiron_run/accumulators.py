@@ -28,6 +28,8 @@ class Accumulator(accumulators.Accumulator):
             raise TypeError(f"No default accumulator param for type {type(value)}")
         self.aid, self._value = next(IDS), value
         self.has_local_workers, self.lock = has_local_workers, threading.Lock()
+        # Taken before the first task of a function: a parameter may derive its zero from the value, to which each task adds.
+        self.zero_of_tasks: Pickled | None = None
         ALL[self.aid] = self
 
     @property
@@ -42,23 +44,25 @@ class Accumulator(accumulators.Accumulator):
             raise RuntimeError(NOT_IN_TASKS)
         self._value = value
 
-    def zero(self) -> Any:
-        return Pickled(self.accum_param.zero(self._value)).load()
+    def zero(self) -> Pickled:
+        return Pickled(self.accum_param.zero(self._value))
 
     def add(self, term: Any) -> None:
         if thread.task:
-            thread.sums[self] = self.accum_param.addInPlace(thread.sums[self] if self in thread.sums else self.zero(), term)
+            earlier = thread.sums[self] if self in thread.sums else (self.zero_of_tasks or self.zero()).load()
+            thread.sums[self] = self.accum_param.addInPlace(earlier, term)
             return
         with self.lock:
             self._value = self.accum_param.addInPlace(self._value, term)
 
     def _in_tasks(self) -> Accumulator:
+        self.zero_of_tasks = self.zero()
         return self
 
     def __reduce__(self) -> tuple[Any, ...]:
         if not self.has_local_workers:
             raise refused("An accumulator in a UDF with --remote", "use df.observe(...) or df.agg(...)")
-        return in_workers(), (self.aid, self.accum_param, self.zero())
+        return in_workers(), (self.aid, self.accum_param, self.zero().load())
 
 
 def add_sums(connection: Connection) -> None:

@@ -17,7 +17,7 @@ from pyspark.sql.pandas.types import _check_series_convert_timestamps_internal
 
 from andiron_run import columnar
 from andiron_run.patching import IS_3
-from andiron_run.rdd import RDD
+from andiron_run.rdd import RDD, collect_as_yielded
 from andiron_run.values import Converted
 
 # The settings behind the parameters of PySpark's inference, with the value that turns each on.
@@ -211,7 +211,7 @@ def create(session: Any, connect: Callable[..., Any], data: Any, schema: Any, sa
 
     is_rdd = isinstance(data, RDD)
     if not isinstance(data, pandas.DataFrame):
-        data = data.collect() if is_rdd else list(data)
+        data = collect_as_yielded(data) if is_rdd else list(data)
     if not len(data):
         return connect([], as_struct(schema) if isinstance(schema, T.DataType) else None)
     if isinstance(data, pandas.DataFrame):

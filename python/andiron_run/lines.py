@@ -11,6 +11,8 @@ from pyspark.sql import types as T
 from pyspark.sql.connect import plan, proto
 from pyspark.sql.connect.types import pyspark_types_to_proto_types
 
+from andiron_run.rdd import collect_as_yielded
+
 # The server separates the strings of a DataFrame by this character.
 SEPARATOR = "\x1e"
 
@@ -51,7 +53,7 @@ def without_later_headers(lines: list[str], comment: str | None) -> list[str]:
 
 def parse(elements: Any, read: Callable[[list[str]], Any]) -> Any:
     """`read` makes the DataFrame of some files."""
-    lines = [element if isinstance(element, str) else str(element) for element in elements.collect()]
+    lines = [element if isinstance(element, str) else str(element) for element in collect_as_yielded(elements)]
     frame = read([])
     options = {name.lower(): value for name, value in frame._plan._options.items()}
     if frame._plan._format == "csv" and options.get("header", "").lower() == "true":

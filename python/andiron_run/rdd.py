@@ -1,6 +1,7 @@
 """The RDDs that programs make on their way to or from a DataFrame: local rows, or the rows of a DataFrame."""
 from __future__ import annotations
 
+import copy
 import functools
 import itertools
 import math
@@ -177,6 +178,13 @@ class Computed(RDD[Any]):
     def cache(self) -> RDD[Any]:
         _ = self._pickled
         return super().cache()
+
+
+def collect_as_yielded(rows: RDD[Any]) -> list[Any]:
+    """The rows for a DataFrame. Spark converts each before it computes the next, so a function may change a row and yield it again."""
+    if isinstance(rows, Computed):
+        rows = rows.map(lambda row: row if isinstance(row, tuple) else copy.copy(row))
+    return rows.collect()
 
 
 def chained(first: Function, second: Function) -> Function:

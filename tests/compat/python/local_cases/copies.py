@@ -132,6 +132,24 @@ def accumulator_without_a_parameter(spark, sc):
     return sc.accumulator("text")
 
 
+def function_yields_one_row_again(spark, sc):
+    rows = sc.parallelize([{"price": 0}], 1).flatMap(lambda order: (raised(order) for _ in range(3)))
+    return [[row.price for row in frame.collect()] for frame in (rows.toDF(), spark.read.json(rows))]
+
+
+def zero_of_an_accumulator_is_its_value(spark, sc):
+    class Lists(AccumulatorParam):
+        def zero(self, value):
+            return value
+
+        def addInPlace(self, first, second):
+            return first + second
+
+    ids = sc.accumulator([], Lists())
+    sc.parallelize(range(3), 3).foreach(lambda n: ids.add([n]))
+    return sorted(ids.value)
+
+
 def context_of_a_task(spark, sc):
     def described(rows):
         task = TaskContext.get()
