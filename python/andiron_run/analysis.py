@@ -156,7 +156,9 @@ def analyzing(method: Method) -> Method:
         if isinstance(result, dataframe.DataFrame) and is_own(result._session):
             # PySpark makes frames on the way to an action too. The functions of `pyspark.sql.utils` only pass on the program's call.
             module = next((name for name in map(module_of, callers()) if name != "pyspark.sql.utils"), "")
-            (note if is_internal(module) else analyze)(result)
+            # The frames of `pyspark.pandas.read_csv` and the like keep their files too.
+            keeps_files = module == "pyspark.pandas.namespace" and isinstance(result._plan, plan.DataSource)
+            (note if is_internal(module) and not keeps_files else analyze)(result)
         return result
 
     return analyzes

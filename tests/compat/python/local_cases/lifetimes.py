@@ -138,6 +138,16 @@ def options_are_set_again(spark, sc):
     return names, {file.suffixes[-2] for file in pathlib.Path("compressed").glob("*.parquet")}
 
 
+def pandas_api_keeps_its_files(spark, sc):
+    import pyspark.pandas
+
+    writer = spark.range(1).write.mode("append")
+    writer.parquet("growing")
+    frame = pyspark.pandas.read_parquet("growing", index_col="id")
+    writer.parquet("growing")
+    return len(frame)
+
+
 def settings_are_read_back(spark, sc):
     sc._conf.set("spark.t.a", "set")
     sc.setCheckpointDir("points")
