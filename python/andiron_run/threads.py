@@ -2,11 +2,13 @@
 from __future__ import annotations
 
 import functools
+import sys
 import threading
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
 from andiron_run import tasks
-from andiron_run.patching import Method, replace
+from andiron_run.patching import IS_3, Method, replace
 
 
 def inheriting(function: Method, session: Any = None) -> Method:
@@ -41,6 +43,21 @@ class InheritableThread(threading.Thread):
         super().start()
 
 
+class ReleasePool(ThreadPoolExecutor):
+    """Releases the results of actions. Python's pools end with the main thread, while other threads and `atexit` still use Spark."""
+
+    def submit(self, function: Method, /, *arguments: Any, **keywords: Any) -> Future[Any]:
+        try:
+            return super().submit(function, *arguments, **keywords)
+        except RuntimeError:
+            done: Future[Any] = Future()
+            # gRPC's threads no longer run once Python finalizes.
+            done.set_result(None if sys.is_finalizing() else function(*arguments, **keywords))
+            return done
+
+
 def adapt() -> None:
+    if not IS_3:
+        replace("pyspark.sql.connect.client.reattach", ThreadPoolExecutor=ReleasePool)
     for module in ("pyspark", "pyspark.util"):
         replace(module, InheritableThread=InheritableThread, inheritable_thread_target=inheritable_thread_target)

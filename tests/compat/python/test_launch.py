@@ -10,7 +10,7 @@ import pyspark
 import pytest
 from bucket import Bucket
 from job_commands import Jobs
-from pyspark_programs import run
+from pyspark_programs import run, since
 from samples import sample
 
 pytestmark = pytest.mark.spark
@@ -260,6 +260,17 @@ threading.Thread(target=lambda: query.processAllAvailable() or os.kill(os.getppi
 print(query.awaitTermination(), query.isActive)
 ''')
     assert done.stdout == "None False\n"
+
+
+@since(4, 0)
+def test_actions_run_after_the_main_thread_has_ended(binary, tmp_path):
+    done = output_of(binary, tmp_path, '''
+import atexit
+spark = SparkSession.builder.getOrCreate()
+atexit.register(lambda: print(spark.range(2).count()))
+threading.Thread(target=lambda: threading.main_thread().join() or print(spark.range(1).count())).start()
+''')
+    assert done.stdout == "1\n2\n", done.stderr
 
 
 def test_star_imports_give_the_classes_that_the_program_gets(binary, tmp_path):
