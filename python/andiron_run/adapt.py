@@ -16,6 +16,7 @@ def adapt(pyspark: ModuleType) -> None:
     # From the first line of the program on: functions and UDFs are made for the session that will be.
     os.environ["SPARK_CONNECT_MODE_ENABLED"] = "1"
     import_connect()
+    stay_remote()
     from pyspark import cloudpickle
     from pyspark.sql.connect import dataframe
     from pyspark.sql.connect.streaming import readwriter as streaming
@@ -107,6 +108,16 @@ def import_connect() -> None:
     finally:
         if not has_file:
             del main["__file__"]
+
+
+def stay_remote() -> None:
+    """PySpark's `is_remote` reads a variable, which the program may remove."""
+    utils = sys.modules["pyspark.sql.utils"]
+    original = utils.is_remote
+    around(utils, "is_remote")(lambda _: True)
+    for name, module in list(sys.modules.items()):
+        if name.startswith("pyspark.") and vars(module).get("is_remote") is original:
+            replace(name, is_remote=utils.is_remote)
 
 
 def adapt_earlier_imports() -> None:

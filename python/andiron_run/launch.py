@@ -9,6 +9,7 @@ import os
 import shutil
 import socket
 import sys
+from collections import ChainMap
 from typing import Any, NamedTuple
 
 from andiron_run import INHERITED, launcher
@@ -17,6 +18,8 @@ from andiron_run.launcher import Jvm, Texts
 # Has what the command or the node tells the program about its engine, as JSON.
 VARIABLE = "ANDIRON_RUN_LAUNCH"
 STORE_VARIABLES = ("AWS_", "AZURE_", "GOOGLE_")
+# For the variables of the run, which a program may remove, as tests do with `patch.dict(os.environ, clear=True)`.
+ENVIRONMENT = ChainMap(os.environ, INHERITED)
 
 
 class Launch(NamedTuple):
@@ -27,10 +30,18 @@ class Launch(NamedTuple):
 
 # By the URL of their server.
 LAUNCHES: dict[str, Launch] = {}
+# The URL of a launch's engine, by the SPARK_REMOTE that it has replaced.
+ENGINES: Texts = {}
+
+
+def remote() -> str:
+    """The URL of the process's engine, also if the program has cleared its environment or restored an earlier one."""
+    named = os.environ.get("SPARK_REMOTE") or next(reversed(LAUNCHES), INHERITED.get("SPARK_REMOTE", ""))
+    return ENGINES.get(named, named)
 
 
 def current() -> Launch | None:
-    return LAUNCHES.get(os.environ.get("SPARK_REMOTE", ""))
+    return LAUNCHES.get(remote())
 
 
 def directory() -> str:
@@ -43,22 +54,23 @@ def ensure(of_builder: Texts, submitted: Texts) -> Launch:
     """Launches unless this process has done so. SPARK_REMOTE then names its engine."""
     if launch := current():
         return launch
-    given = json.loads(os.environ.get(VARIABLE, "{}"))
+    given = json.loads(ENVIRONMENT.get(VARIABLE, "{}"))
     jvm = launcher.resolve(of_builder, submitted, given.get("skips_defaults", False))
     jvm.settings.setdefault("spark.app.name", given.get("name") or "pyspark-shell")
 
-    if "ANDIRON_RUN_REMOTE" in os.environ:
+    if "ANDIRON_RUN_REMOTE" in ENVIRONMENT:
         launch = on_other_server(jvm, given)
-    elif given.get("port") and given["remote"] == os.environ["SPARK_REMOTE"]:
+    elif given.get("port") and given["remote"] == remote():
         variables = engine_variables(jvm)
         given["remote"] = start_engine(given["port"], [given["key"], jvm.directory, *map("=".join, variables.items())])
+        ENGINES[remote()] = given["remote"]
         os.environ.update({"SPARK_REMOTE": given["remote"], VARIABLE: json.dumps(given)})
         # -Duser.timezone does not reach Python.
         own_zone = jvm.variables.get("TZ")
         launch = Launch(jvm, {} if variables.get("TZ") == own_zone else {"TZ": own_zone or ":/etc/localtime"})
     else:
         launch = on_node(jvm, given, submitted)
-    LAUNCHES[os.environ["SPARK_REMOTE"]] = launch
+    LAUNCHES[remote()] = launch
     return launch
 
 

@@ -20,7 +20,7 @@ from andiron_run.context import SparkContext, default_parallelism
 from andiron_run.patching import Method, around
 
 # The settings of the command line.
-SUBMITTED: dict[str, str] = json.loads(os.environ.get("ANDIRON_RUN_CONF", "{}"))
+SUBMITTED: dict[str, str] = json.loads(launch.ENVIRONMENT.get("ANDIRON_RUN_CONF", "{}"))
 # By this the server divides ranges and local rows; see crates/spark/sql/analyzer/src/resolve/slices.rs.
 PARALLELISM = "spark.andiron.defaultParallelism"
 # The addresses for which a job gets the sessions of its run. Other sessions would outlive it.
@@ -70,15 +70,15 @@ class Builder(connect.SparkSession.Builder):
 
     def create(self) -> Any:
         asked = {**SUBMITTED, **self._options}.get("spark.remote", "local")
-        is_given = asked == os.environ.get("SPARK_REMOTE")
-        if "ANDIRON_JOB" in os.environ and (self._channel_builder or not (OWN_SERVER.match(asked) or is_given)):
+        is_given = asked == launch.remote()
+        if "ANDIRON_JOB" in launch.ENVIRONMENT and (self._channel_builder or not (OWN_SERVER.match(asked) or is_given)):
             raise ValueError("a job runs in the Spark of its node; remove the address of another server from the script")
         is_restart = launch.current() is not None and connect.SparkSession._default_session is None
         if self._channel_builder is None:
-            if asked.startswith("local") or is_given or "ANDIRON_JOB" in os.environ:
+            if asked.startswith("local") or is_given or "ANDIRON_JOB" in launch.ENVIRONMENT:
                 passed = {key: value for key, value in self._options.items() if key.startswith("spark.") and value is not None}
                 launch.ensure(passed, SUBMITTED)
-                asked = os.environ["SPARK_REMOTE"]
+                asked = launch.remote()
             self._options["spark.remote"] = asked
         session = super().create()
         if is_restart and is_own(session):
@@ -113,7 +113,7 @@ class Builder(connect.SparkSession.Builder):
 
 def begin(session: Any, of_builder: dict[str, str]) -> None:
     """Gives a new session the settings of the launch, and over them those of its builder."""
-    remote = os.environ.get("SPARK_REMOTE", "")
+    remote = launch.remote()
     launched = launch.current() if of_builder.get("spark.remote", remote) == remote else None
     options = {**(launched.jvm.settings if launched else SUBMITTED), **of_builder}
     session._origin = Origin(options)
@@ -185,10 +185,13 @@ def options_of(session: Any) -> dict[str, str]:
     return origin_of(session).options
 
 
+def remote_of(session: Any) -> str:
+    return options_of(session).get("spark.remote", launch.remote())
+
+
 def is_own(session: Any) -> bool:
     """Whether the session's server is the one of this `andiron run`, on this machine."""
-    remote = os.environ.get("SPARK_REMOTE")
-    return options_of(session).get("spark.remote", remote) == remote and "ANDIRON_RUN_REMOTE" not in os.environ
+    return remote_of(session) in (launch.remote(), *launch.LAUNCHES) and "ANDIRON_RUN_REMOTE" not in launch.ENVIRONMENT
 
 
 def share_environment(session: Any) -> None:
@@ -222,7 +225,7 @@ def adapt() -> None:
             original(self, connection, *arguments, **options)
 
     def new_session(self: Any) -> Any:
-        session = original_new_session(self) if original_new_session else cls(connection=os.environ["SPARK_REMOTE"])
+        session = original_new_session(self) if original_new_session else cls(connection=remote_of(self))
         # As in Spark, it starts with the builder's settings and has the same warehouse.
         settings = {**options_of(self), **origin_of(self).of_builder, warehouse.KEY: self.conf.get(warehouse.OF_BUILDER, None)}
         Builder().config(map=settings)._apply_options(session)

@@ -273,6 +273,19 @@ threading.Thread(target=lambda: threading.main_thread().join() or print(spark.ra
     assert done.stdout == "1\n2\n", done.stderr
 
 
+def test_a_process_keeps_its_engine_if_its_environment_is_cleared_or_restored(binary, tmp_path):
+    done = output_of(binary, tmp_path, '''
+from unittest.mock import patch
+with patch.dict(os.environ, clear=not sys.argv[1:]):
+    spark = SparkSession.builder.getOrCreate()
+    spark.range(len(sys.argv)).select(F.col("id")).createGlobalTempView("own")
+print(spark.newSession().table("global_temp.own").count())
+if not sys.argv[1:]:
+    subprocess.run([sys.executable, "program.py", "child"], check=True)
+''')
+    assert done.stdout == "1\n2\n"
+
+
 def test_star_imports_give_the_classes_that_the_program_gets(binary, tmp_path):
     done = output_of(binary, tmp_path, '''
 from pyspark import *
