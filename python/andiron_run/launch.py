@@ -50,10 +50,20 @@ def directory() -> str:
     return launch.jvm.directory if launch else os.getcwd()
 
 
+def avoid_proxy() -> None:
+    """gRPC sends even connections to this machine through the environment's proxy. A JVM is reached without one."""
+    hosts = os.environ.get("no_grpc_proxy", os.environ.get("no_proxy", "")).split(",")
+    missing = [host for host in ("localhost", "127.0.0.1") if host not in hosts]
+    if missing and any(map(os.environ.get, ("grpc_proxy", "https_proxy", "http_proxy"))):
+        os.environ["no_grpc_proxy"] = ",".join(filter(None, hosts + missing))
+
+
 def ensure(of_builder: Texts, submitted: Texts) -> Launch:
     """Launches unless this process has done so. SPARK_REMOTE then names its engine."""
     if launch := current():
         return launch
+    # Workers connect to the engine too.
+    avoid_proxy()
     given = json.loads(ENVIRONMENT.get(VARIABLE, "{}"))
     jvm = launcher.resolve(of_builder, submitted, given.get("skips_defaults", False))
     jvm.settings.setdefault("spark.app.name", given.get("name") or "pyspark-shell")

@@ -208,6 +208,11 @@ def init_conf(original: Method, self: Any, loadDefaults: bool = True, *arguments
         self.setAll(list(launched.jvm.settings.items()))
 
 
+def init_client(original: Method, *arguments: Any, **keywords: Any) -> None:
+    launch.avoid_proxy()
+    original(*arguments, **keywords)
+
+
 def adapt() -> None:
     """Gives the class of sessions what a local session has."""
     cls = connect.SparkSession
@@ -247,6 +252,7 @@ def adapt() -> None:
             original_finalize(self)
 
     around(SparkConf, "__init__")(init_conf)
+    around(connect.SparkConnectClient, "__init__")(init_client)
     cls.__del__ = finalize
     cls.__new__ = new
     cls.__init__ = init

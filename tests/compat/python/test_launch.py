@@ -286,6 +286,17 @@ if not sys.argv[1:]:
     assert done.stdout == "1\n2\n"
 
 
+def test_the_engine_is_reached_without_the_proxy_of_the_environment(binary, tmp_path):
+    done = output_of(binary, tmp_path, '''
+import socket
+proxy = socket.create_server(("127.0.0.1", 0))
+threading.Thread(target=lambda: proxy.accept() and os._exit(1), daemon=True).start()
+os.environ.update(https_proxy=f"http://127.0.0.1:{proxy.getsockname()[1]}", no_proxy="")
+print(SparkSession.builder.getOrCreate().range(2).count())
+''')
+    assert done.stdout == "2\n"
+
+
 def test_star_imports_give_the_classes_that_the_program_gets(binary, tmp_path):
     done = output_of(binary, tmp_path, '''
 from pyspark import *
