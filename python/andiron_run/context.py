@@ -150,6 +150,7 @@ class SparkContext:
         self._attach(builder.getOrCreate())
         # In Spark there is no session yet, so the first builder may still name the warehouse.
         self._session._origin.maker = "context"
+        self._session._origin.of_context = dict(self._options)
         for path in pyFiles or []:
             self.addPyFile(path)
 
@@ -164,7 +165,8 @@ class SparkContext:
         self.environment = Environment(session, self._options)
         self._checkpoint_dir: str | None = None
         self.pythonVer = f"{sys.version_info[0]}.{sys.version_info[1]}"
-        SparkContext._active_spark_context = self
+        if not session.is_stopped:
+            SparkContext._active_spark_context = self
 
     @property
     def _jsc(self) -> jvm.Java | None:
@@ -184,14 +186,21 @@ class SparkContext:
         """`session.sparkContext`"""
         with cls._lock:
             active = cls._active()
-            if active is None:
+            if active is None or session.is_stopped:
                 active = cls.__new__(cls)
                 active._attach(session)
             return active
 
     @classmethod
     def getOrCreate(cls, conf: SparkConf | None = None) -> SparkContext:
+        from pyspark.sql import SparkSession
+
+        from andiron_run.session import origin_of
+
         with cls._lock:
+            running = SparkSession._default_session
+            if running is not None and origin_of(running).maker != "start":
+                return cls._of(running)
             return cls._active() or cls(conf=conf)
 
     def __enter__(self) -> SparkContext:
@@ -208,7 +217,8 @@ class SparkContext:
 
     def stop(self) -> None:
         self._session.stop()
-        SparkContext._active_spark_context = None
+        if SparkContext._active() is None:
+            SparkContext._active_spark_context = None
 
     @property
     def master(self) -> str:

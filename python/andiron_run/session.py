@@ -43,6 +43,8 @@ class Origin:
     maker: Literal["context", "start"] | None = None
     # The settings of that builder.
     of_builder: dict[str, str] = field(default_factory=dict)
+    # The settings with which that context began.
+    of_context: dict[str, str] = field(default_factory=dict)
 
 
 class Builder(connect.SparkSession.Builder):
@@ -67,6 +69,13 @@ class Builder(connect.SparkSession.Builder):
     def enableHiveSupport(self) -> Builder:
         """Unless a setting names a metastore, tables are kept as they are without Hive."""
         return self.config("spark.sql.catalogImplementation", "hive")
+
+    def getOrCreate(self) -> Any:
+        # `stop()` resets the active session only in its own thread.
+        active = getattr(connect.SparkSession._active_session, "session", None)
+        if active is not None and active.is_stopped:
+            connect.SparkSession._active_session.session = None
+        return super().getOrCreate()
 
     def create(self) -> Any:
         asked = {**SUBMITTED, **self._options}.get("spark.remote", "local")
@@ -100,6 +109,9 @@ class Builder(connect.SparkSession.Builder):
         if origin.maker == "start":
             origin.options.update(self._options)
             session.conf.set(PARALLELISM, default_parallelism(origin.options))
+        if origin.maker == "context":
+            # The program may have changed them through `sc._conf`.
+            set_all(session, dict(origin.options.items() - origin.of_context.items()))
         if is_first:
             origin.maker = None
             origin.of_builder = dict(self._options)
@@ -228,6 +240,8 @@ def adapt() -> None:
         # `SparkSession(sc)` is the context's own session.
         if not isinstance(connection or options.get("sparkContext"), SparkContext):
             original(self, connection, *arguments, **options)
+        elif origin_of(self).maker == "context" or "options" in options:
+            Builder().config(map=options.get("options", {}))._apply_options(self)
 
     def new_session(self: Any) -> Any:
         session = original_new_session(self) if original_new_session else cls(connection=remote_of(self))

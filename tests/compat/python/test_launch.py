@@ -297,6 +297,26 @@ print(SparkSession.builder.getOrCreate().range(2).count())
     assert done.stdout == "2\n"
 
 
+def test_a_session_begins_and_ends_with_its_own_context(binary, tmp_path):
+    done = output_of(binary, tmp_path, '''
+from pyspark import SparkConf, SparkContext
+first = SparkSession.builder.config("spark.t.a", "builder").getOrCreate()
+SparkContext.getOrCreate(SparkConf().set("spark.t.a", "ignored"))
+print(first.conf.get("spark.t.a"))
+stopping = threading.Thread(target=first.stop)
+stopping.start()
+stopping.join()
+for session_of in SparkSession, lambda _: SparkSession.builder.getOrCreate():
+    with SparkContext() as context:
+        context._conf.set("spark.t.a", "context")
+        spark = session_of(context)
+        print(spark.conf.get("spark.t.a"), first.sparkContext._jsc)
+        first.sparkContext.stop()
+        print(spark.range(1).count())
+''')
+    assert done.stdout == "builder\n" + "context None\n1\n" * 2
+
+
 def test_star_imports_give_the_classes_that_the_program_gets(binary, tmp_path):
     done = output_of(binary, tmp_path, '''
 from pyspark import *
