@@ -86,10 +86,9 @@ class Server:
         andiron_run.install()
         # Its import adapts it, which must come before that of our modules.
         import pyspark  # noqa: F401
-        from andiron_run.session import SUBMITTED
+        from andiron_run.instantiated import follow_server
 
-        SUBMITTED.clear()
-        SUBMITTED.update(json.loads(self._variables["ANDIRON_RUN_CONF"]))
+        follow_server()
         self._session = local_session()
         # The launch gets another port if a client has used the first.
         self._variables = {name: os.environ[name] for name in self._variables}
@@ -101,7 +100,7 @@ class Server:
         atexit.unregister(self.stop)
         try:
             if self._session is not None and self.is_running:
-                self._session.stop()
+                self._stop_sessions()
         finally:
             self._process.terminate()
             self._process.wait()
@@ -110,7 +109,20 @@ class Server:
             for name, value in self._replaced.items():
                 os.environ.pop(name, None)
                 os.environ.update({} if value is None else {name: value})
+            if self._session is not None:
+                from andiron_run.instantiated import leave_server
+
+                leave_server(self.spark_remote)
             self._session, self._replaced = None, {}
+
+    def _stop_sessions(self) -> None:
+        """The program may have stopped the first session and made another."""
+        from andiron_run.session import remote_of
+
+        self._session.stop()
+        later = self._session.getActiveSession()
+        if later is not None and remote_of(later) == self.spark_remote:
+            later.stop()
 
     def __enter__(self) -> Server:
         return self

@@ -40,6 +40,13 @@ def remote() -> str:
     return ENGINES.get(named, named)
 
 
+def forget(url: str) -> None:
+    """For an engine that has ended. Another may get its port."""
+    LAUNCHES.pop(url, None)
+    for named in [named for named, engine in ENGINES.items() if engine == url]:
+        del ENGINES[named]
+
+
 def current() -> Launch | None:
     return LAUNCHES.get(remote())
 
@@ -62,6 +69,8 @@ def ensure(of_builder: Texts, submitted: Texts) -> Launch:
     """Launches unless this process has done so. SPARK_REMOTE then names its engine."""
     if launch := current():
         return launch
+    if not remote():
+        raise RuntimeError("no server is running; call `andiron.start()`")
     # Workers connect to the engine too.
     avoid_proxy()
     given = json.loads(ENVIRONMENT.get(VARIABLE, "{}"))

@@ -99,6 +99,21 @@ for _ in range(2):
     assert run(sys.executable, "script.py", script=script).stdout == "1 1\n1 1\n"
 
 
+def test_a_server_beside_another_has_its_own_session(run):
+    script = '''
+import andiron
+from pyspark.sql import SparkSession
+outer = andiron.start(fresh=True)
+outer.range(1).write.saveAsTable("t")
+with andiron.Server(fresh=True) as server:
+    assert not server.spark().catalog.tableExists("t")
+    server.spark().stop()
+    later = SparkSession.builder.getOrCreate()
+print(later.is_stopped, SparkSession.builder.getOrCreate() is outer, outer.table("t").count())
+'''
+    assert run(sys.executable, "script.py", script=script).stdout == "True True 1\n"
+
+
 @pytest.mark.parametrize("times", [1, pytest.param(2, marks=pytest.mark.wide)])
 def test_the_example_suite_passes_on_two_workers(run, tmp_path, times):
     shutil.copytree(ROOT / "examples/pytest-suite", tmp_path / "work", dirs_exist_ok=True)
