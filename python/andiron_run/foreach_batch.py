@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import os
 import threading
 import traceback
 from multiprocessing.connection import Connection
@@ -59,14 +58,14 @@ class Caller:
         """The query's copy of the program's session; see crates/spark/service/engine/src/query/sink/foreach_batch.rs."""
         from pyspark.sql.connect.session import SparkSession
 
-        from andiron_run.session import Origin, options_of
+        from andiron_run.session import Origin, options_of, remote_of
 
         # As in classic PySpark, `getActiveSession` and the builder still give the program's session.
         SparkSession._active_session.session = self.own
         session_id, has_copy, _ = relation.partition("/")
         if not has_copy:
             return self.own
-        address, *parameters = options_of(self.own).get("spark.remote", os.environ["SPARK_REMOTE"]).split(";")
+        address, *parameters = remote_of(self.own).split(";")
         url = ";".join([address.rstrip("/") + "/", *parameters, f"session_id={session_id}"])
         session = SparkSession(connection=url, userId=self.own._client._user_id)
         session._origin = Origin(options_of(self.own))

@@ -286,6 +286,18 @@ if not sys.argv[1:]:
     assert done.stdout == "1\n2\n"
 
 
+def test_a_child_with_its_own_python_path_has_its_own_engine(binary, tmp_path):
+    done = output_of(binary, tmp_path, '''
+spark = SparkSession.builder.getOrCreate()
+spark.range(len(sys.argv)).write.mode("overwrite").parquet("out")
+if not sys.argv[1:]:
+    os.mkdir("other")
+    subprocess.run([sys.executable, "../program.py", "child"], cwd="other", env={**os.environ, "PYTHONPATH": "src"}, check=True)
+    print(spark.read.parquet("out").count(), os.listdir("other"))
+''')
+    assert done.stdout == "1 ['out']\n"
+
+
 def test_the_engine_is_reached_without_the_proxy_of_the_environment(binary, tmp_path):
     done = output_of(binary, tmp_path, '''
 import socket
