@@ -7,7 +7,7 @@ import time
 
 import pytest
 from cluster_records import VALUES, read, refusal, write
-from confluent_kafka import KafkaError
+from confluent_kafka import KafkaError, Producer
 from load import create
 from nodes import wait_for
 from peers import tool
@@ -91,6 +91,31 @@ def test_acks_all_is_refused_below_the_minimum_and_a_new_disk_is_filled(new_clus
     cluster.tool("kafka-leader-election", "--election-type", "preferred", "--all-topic-partitions")
     wait_for("the preferred leader", lambda: cluster.partitions("orders")[0].leader == 2)
     assert read(cluster.bootstrap, "orders") == VALUES
+
+
+def with_segments(new_cluster, partitions=1, **settings):
+    """A cluster whose node 1 has five segments of `orders`, each with two records of 5 kB and so with an index entry."""
+    cluster = new_cluster(settings=settings).start()
+    cluster.create("orders", partitions, replica_assignment=[[1, 2, 3]] * partitions, config={"segment.ms": "15", "retention.ms": "-1"})
+    producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True})
+    for number in range(10):
+        for partition in range(partitions):
+            producer.produce("orders", bytes(5000), partition=partition, timestamp=1000 + 10 * number)
+        assert producer.flush(60) == 0
+    return cluster
+
+
+def test_replicas_whose_segments_were_deleted_keep_the_records_that_they_have_copied(new_cluster):
+    partitions = 32
+    cluster = with_segments(new_cluster, partitions)
+    node = cluster.nodes[1]
+    node.stop()
+    whole = [node.log_bytes("orders", partition) for partition in range(partitions)]
+    for path in list(node.log_dir.glob(f"orders-*/{0:020}.*")):
+        path.unlink()
+    cluster.start()
+    node.stop()
+    assert [partition for partition in range(partitions) if node.log_bytes("orders", partition) != whole[partition]] == []
 
 
 def test_one_of_two_log_directories_fails_and_is_replaced(new_cluster):

@@ -21,6 +21,8 @@ pub struct Following {
 pub(crate) enum Truncation {
     /// Remove the records from this offset on.
     To(i64),
+    /// Remove the records from this offset on, if the log still lacks the one at this offset.
+    AtGap(i64),
     /// Remove all records and continue at this offset.
     RestartAt(i64),
     /// Remove all local records and continue after a tiered segment.
@@ -29,7 +31,10 @@ pub(crate) enum Truncation {
 
 impl Truncation {
     pub(crate) fn offset(&self) -> i64 {
-        let (Self::To(offset) | Self::RestartAt(offset) | Self::RestartBehind(TieredState { offset, .. })) = self;
+        let (Self::To(offset)
+        | Self::AtGap(offset)
+        | Self::RestartAt(offset)
+        | Self::RestartBehind(TieredState { offset, .. })) = self;
         *offset
     }
 }
@@ -143,7 +148,7 @@ impl Partition {
         let core = self.core.lock();
         let (leader_epoch, offset) = (core.following?.leader_epoch, core.log.as_ref()?.missing_from()?);
         drop(core);
-        Some((self.fetch_position(leader_epoch)?, Truncation::To(offset)))
+        Some((self.fetch_position(leader_epoch)?, Truncation::AtGap(offset)))
     }
 
     /// Whether the log ends in uncommitted records of an earlier epoch that a leader with this log start offset cannot
@@ -166,8 +171,8 @@ impl Partition {
     pub(crate) fn truncate(&self, from: FetchPosition, truncation: &Truncation, now: i64) -> bool {
         // The cleaner reads committed records without the partition's lock.
         let maintenance = self.try_lock_maintenance();
-        let allowed =
-            maintenance.is_some() || matches!(truncation, Truncation::To(offset) if *offset >= self.committed());
+        let allowed = maintenance.is_some()
+            || matches!(truncation, Truncation::To(offset) | Truncation::AtGap(offset) if *offset >= self.committed());
         let done =
             allowed && self.without_journal_entries(now, || self.truncate_log(from, truncation, now)) == Some(true);
         let mut core = self.core.lock();
@@ -180,7 +185,11 @@ impl Partition {
     fn truncate_log(&self, from: FetchPosition, truncation: &Truncation, now: i64) -> bool {
         self.update(now, |core, deferred| {
             let Some(log) = core.log_at(from) else { return false };
-            if let Truncation::To(offset) = *truncation {
+            // After another job's cut, the log may have been copied up to the same end, and be in the ISR.
+            if matches!(truncation, Truncation::AtGap(offset) if log.missing_from() != Some(*offset)) {
+                return false;
+            }
+            if let Truncation::To(offset) | Truncation::AtGap(offset) = *truncation {
                 let Ok(corrupt) = log.corrupt_offset_at_cut(offset) else { return false };
                 if let Some(corrupt) = corrupt {
                     self.start_repair(core, corrupt);
@@ -192,7 +201,7 @@ impl Partition {
             }
 
             let result = match truncation {
-                Truncation::To(offset) => log.truncate_to(*offset, self.wall_clock.at(now)),
+                Truncation::To(offset) | Truncation::AtGap(offset) => log.truncate_to(*offset, self.wall_clock.at(now)),
                 Truncation::RestartAt(offset) => log.truncate_fully_and_start_at(*offset, self.wall_clock.at(now)),
                 Truncation::RestartBehind(state) => match log.restart_behind_tier(state, self.wall_clock.at(now)) {
                     Err(LogError::NoSpace(_)) => return false,

@@ -180,11 +180,11 @@ impl FetchState {
         while let Some(id) = self.changed.pop_first() {
             let Some(followed) = self.partitions.get_mut(&id) else { continue };
             let disk_full = followed.progress == Progress::DiskFull && marked < DISK_FULL_PARTITIONS_MAX;
+            // Before the position is read, so that the end of a log with a gap is not sent after that log was cut.
+            let must_wait = is_held_back(&followed.partition, followed.progress);
             match followed.partition.fetch_position(followed.leader_epoch).map(|at| FetchPosition { disk_full, ..at }) {
                 None => self.remove(id),
-                Some(_) if is_held_back(&followed.partition, followed.progress) => {
-                    self.delay(id, now + REPLICATION_RETRY_MS)
-                }
+                Some(_) if must_wait => self.delay(id, now + REPLICATION_RETRY_MS),
                 Some(position) if followed.sent == Some(position) => {}
                 Some(position) => {
                     followed.sent = Some(position);
