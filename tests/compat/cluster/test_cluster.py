@@ -2,6 +2,7 @@
 import os
 import re
 import shutil
+import struct
 import subprocess
 import time
 
@@ -116,6 +117,22 @@ def test_replicas_whose_segments_were_deleted_keep_the_records_that_they_have_co
     cluster.start()
     node.stop()
     assert [partition for partition in range(partitions) if node.log_bytes("orders", partition) != whole[partition]] == []
+
+
+def test_an_emptied_segment_is_copied_again_without_its_old_index_entries(new_cluster):
+    cluster = with_segments(new_cluster)
+    node = cluster.nodes[1]
+    node.stop()
+    whole = node.log_bytes("orders", 0)
+    segment = node.log_dir / f"orders-0/{2:020}.log"
+    os.truncate(segment, 0)
+    # As if the segment had had an aborted transaction of the producer 7.
+    aborts = segment.with_suffix(".txnindex")
+    aborts.write_bytes(struct.pack(">hqqqq", 0, 7, 2, 3, 4))
+    cluster.start()
+    node.stop()
+    assert node.log_bytes("orders", 0) == whole
+    assert aborts.read_bytes() == b""
 
 
 def test_one_of_two_log_directories_fails_and_is_replaced(new_cluster):

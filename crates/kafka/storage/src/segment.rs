@@ -448,13 +448,13 @@ impl Segment {
 
     /// Truncates the segment at the start of the batch that contains `offset`. Returns the number of bytes removed.
     pub fn truncate(&mut self, offset: i64, config: &LogConfig) -> io::Result<u32> {
-        let Some((position, _)) = self.find(offset)? else {
-            return self.activate(config).map(|()| 0);
-        };
-        let position = position as u32;
+        // The indexes of a segment that was emptied by hand have entries beyond its end.
+        let position = self.find(offset)?.map_or(self.size, |(position, _)| position as u32);
         let cut = self.size - position;
-        self.version = Arc::new(());
-        self.log()?.set_len(u64::from(position))?;
+        if cut > 0 {
+            self.version = Arc::new(());
+            self.log()?.set_len(u64::from(position))?;
+        }
         self.size = position;
         self.synced = self.synced.min(position);
         let target = offset - self.base;
