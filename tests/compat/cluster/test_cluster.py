@@ -8,7 +8,7 @@ import time
 
 import pytest
 from cluster_records import VALUES, read, refusal, write
-from confluent_kafka import KafkaError, Producer
+from confluent_kafka import KafkaError, Producer, TopicPartition
 from load import create
 from nodes import wait_for
 from peers import tool
@@ -133,6 +133,21 @@ def test_an_emptied_segment_is_copied_again_without_its_old_index_entries(new_cl
     node.stop()
     assert node.log_bytes("orders", 0) == whole
     assert aborts.read_bytes() == b""
+
+
+def test_a_deleted_segment_is_missed_beside_the_files_that_retention_has_left(new_cluster):
+    cluster = with_segments(new_cluster, **{"log.retention.check.interval.ms": 100, "log.initial.task.delay.ms": 0})
+    node = cluster.nodes[1]
+    admin = cluster.admin()
+    for deleted in admin.delete_records([TopicPartition("orders", 0, 2)]).values():
+        deleted.result()
+    wait_for("the retention", (node.log_dir / f"orders-0/{0:020}.log.deleted").exists)
+    node.stop()
+    whole = node.log_bytes("orders", 0)
+    (node.log_dir / f"orders-0/{2:020}.log").unlink()
+    cluster.start()
+    node.stop()
+    assert node.log_bytes("orders", 0) == whole
 
 
 def test_one_of_two_log_directories_fails_and_is_replaced(new_cluster):

@@ -50,6 +50,7 @@ struct SegmentFiles {
     logs: BTreeMap<i64, u64>,
     snapshots: BTreeSet<i64>,
     /// The base offsets of the segments that retention or compaction has replaced, and whose files were still there.
+    /// Empty after a clean shutdown, which interrupts no deletion and writes the log start offset.
     deleted: BTreeSet<i64>,
     /// The base offsets of other indexes without a segment.
     orphans: Vec<i64>,
@@ -98,7 +99,7 @@ impl Log {
                 pending.dir(parent);
             }
         }
-        let found = take_stock(&*disk, &dir).map_err(at("reading", &dir))?;
+        let found = take_stock(&*disk, &dir, open.clean_shutdown).map_err(at("reading", &dir))?;
         let (epochs, epochs_whole) = LeaderEpochs::open(&*disk, &dir).map_err(at("reading", &dir))?;
         let signs = found.signs(&*disk, &open, &epochs);
         let mut log = Log {
@@ -257,7 +258,7 @@ fn parse_partition_metadata(text: &str) -> Option<Uuid> {
 }
 
 /// Lists the directory, removes leftover temporary files and completes any interrupted segment swap.
-fn take_stock(disk: &dyn Disk, dir: &Path) -> io::Result<SegmentFiles> {
+fn take_stock(disk: &dyn Disk, dir: &Path, clean_shutdown: bool) -> io::Result<SegmentFiles> {
     let mut found = SegmentFiles::default();
     let mut others = Vec::new();
     let (mut swaps, mut cleaned) = (Vec::new(), Vec::new());
@@ -265,9 +266,9 @@ fn take_stock(disk: &dyn Disk, dir: &Path) -> io::Result<SegmentFiles> {
         let name = entry.name.as_str();
         if name.ends_with(DELETED) || name.ends_with(".tmp") {
             disk.remove_file(&dir.join(name))?;
-            found
-                .deleted
-                .extend(parse_file_name(name).filter(|(_, suffix)| *suffix == "log.deleted").map(|(base, _)| base));
+            if !clean_shutdown && let Some((base, "log.deleted")) = parse_file_name(name) {
+                found.deleted.insert(base);
+            }
             continue;
         }
         if name == missing::FILE {
