@@ -205,6 +205,23 @@ def test_an_empty_segment_in_the_tier_does_not_hide_the_greatest_timestamp(serve
     assert topic.offset(GREATEST_TIMESTAMP) == 2
 
 
+def test_each_segment_is_copied_once_after_the_leader_epochs_were_deleted(server, store):
+    topic = Topic(server)
+    topic.add_segments(*[{b"k": b""}] * 2)
+    topic.await_offset(EARLIEST_LOCAL, 1)
+    server.stop()
+    epochs = server.log_dir / f"{TOPIC}-0/leader-epoch-checkpoint"
+    epochs.unlink()
+    server.start()
+    topic.await_offset(LATEST, 2)
+    assert epochs.exists()
+
+    topic.add_segments({b"k": b""})
+    topic.await_offset(EARLIEST_LOCAL, 2)
+    assert len(list(store.rglob("*.log"))) == 2
+    assert len(topic.read()) == 3
+
+
 def test_a_start_goes_on_from_a_snapshot_and_needs_none(server):
     topic = Topic(server)
     topic.add_segments(*[{b"k": b""}] * 40)

@@ -175,7 +175,8 @@ impl Log {
             log.sync_names()?;
         }
         log.epochs.truncate_from_end(log.end);
-        if !open.clean_shutdown {
+        // An operator may have deleted the checkpoint.
+        if !open.clean_shutdown || stored_epochs.entries().is_empty() {
             log.restore_first_epochs()?;
         }
         log.epochs.truncate_from_start(log.start);
