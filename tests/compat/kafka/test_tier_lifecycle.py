@@ -125,6 +125,22 @@ def test_a_recovery_without_checkpoints_keeps_the_records_after_a_gap_of_compact
     assert topic.read() == kept
 
 
+def test_the_records_that_follow_a_cut_below_the_cleaner_checkpoint_are_compacted(server):
+    topic, _ = formerly_compacted(server)
+    checkpoint = server.log_dir / "cleaner-offset-checkpoint"
+    wait_for("the checkpoint", lambda: f"{TOPIC} 0 2" in checkpoint.read_text())
+    server.stop()
+    for segment in list(server.log_dir.glob(f"{TOPIC}-0/*.log")):
+        segment.unlink()
+    server.start()
+    topic.await_offset(LATEST, 0)
+    assert f"{TOPIC} 0 0" in checkpoint.read_text()
+
+    topic.add_segments({b"k": b"old"}, {b"k": b"new"}, {b"end": b""})
+    topic.alter({"cleanup.policy": "compact"})
+    wait_for("the compaction", lambda: topic.read() == [(b"k", b"new"), (b"end", b"")])
+
+
 @pytest.mark.parametrize("config", [{"retention.bytes": "1"}, {"remote.storage.enable": "true"}], ids=["total", "local"])
 def test_retention_by_size_passes_a_segment_that_compaction_has_emptied(server, config):
     topic, _ = formerly_compacted(server)

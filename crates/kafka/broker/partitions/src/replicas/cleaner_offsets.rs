@@ -63,6 +63,16 @@ impl ReplicaManager {
         }
     }
 
+    /// Lowers an entry that is beyond the end of its log. The cleaner would take the next records for compacted.
+    pub(super) fn limit_cleaned(&self, dir: usize, name: &TopicPartition, log_end: i64) {
+        let mut all = self.cleaner_offsets.lock();
+        let Some(offsets) = all.get_mut(dir) else { return };
+        if offsets.get(name).is_some_and(|cleaned| *cleaned > log_end) {
+            offsets.insert(name.clone(), log_end);
+            self.write_cleaner_offsets(dir, offsets);
+        }
+    }
+
     /// Writes `cleaner-offset-checkpoint` of a log directory.
     fn write_cleaner_offsets(&self, dir: usize, offsets: &BTreeMap<TopicPartition, i64>) {
         if let Some(dir) = self.dirs.get(dir) {

@@ -317,6 +317,7 @@ impl ReplicaManager {
 
         let (mut log, recovered) = opened?;
         log.set_free_space(space);
+        self.limit_cleaned(home, partition, log.log_end_offset());
         self.maintenance.lock().checkpoints.too_high |= log.log_end_offset() < recovery_point;
         // A corrupt batch shortens a log too, but leaves what an unclean recovery compares.
         let is_short = log.log_end_offset() < recovery_point && (clean || recovered.truncated_bytes == 0);
