@@ -360,7 +360,8 @@ def test_the_default_of_a_double_keeps_its_last_digit(lake):
 
 
 def test_a_small_decimal_partition_is_printed_with_an_exponent(lake):
-    lake.sql("CREATE TABLE ice.db.t (id INT, d DECIMAL(38, 10)) USING iceberg PARTITIONED BY (d)", "INSERT INTO ice.db.t VALUES (1, 0), (2, -0.0000000001)")
+    lake.sql("CREATE TABLE ice.db.t (id INT, d DECIMAL(38, 10)) USING iceberg PARTITIONED BY (d)",
+             "INSERT INTO ice.db.t VALUES (1, 0), (2, -0.0000000001)")
     assert lake.sql("SELECT inline(partition_summaries) FROM ice.db.t.manifests") == [(False, False, "-1E-10", "0E-10")]
     assert sorted(folder.name for folder in (lake.path / "data").iterdir()) == ["d=-1E-10", "d=0E-10"]
 
