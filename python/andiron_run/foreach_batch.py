@@ -45,17 +45,20 @@ class Caller:
                     if agent.startswith(JOB_AGENT):
                         adapt_user_agent()
                         THREAD.agent = agent
-                    session = session or self.session_of(relation)
-                    self.function(session._create_remote_dataframe(relation), batch_id)
+                    batch = session._create_remote_dataframe(relation) if session else self.first_batch(relation)
+                    session = batch._session
+                    self.function(batch, batch_id)
                     failure = None
                 except BaseException as error:
                     # Without the frame of this method.
                     trace = error.__traceback__ and error.__traceback__.tb_next
                     failure = "".join(traceback.format_exception(type(error), error, trace))
+                # PySpark 4 releases the relation together with any frame that was made from its id.
+                batch = None
                 connection.send(failure)
 
-    def session_of(self, relation: str) -> Any:
-        """The query's copy of the program's session; see crates/spark/service/engine/src/query/sink/foreach_batch.rs."""
+    def first_batch(self, relation: str) -> Any:
+        """A frame in the query's copy of the program's session; see crates/spark/service/engine/src/query/sink/foreach_batch.rs."""
         from pyspark.sql.connect.session import SparkSession
 
         from andiron_run.session import Origin, options_of, remote_of
@@ -64,7 +67,7 @@ class Caller:
         SparkSession._active_session.session = self.own
         session_id, has_copy, _ = relation.partition("/")
         if not has_copy:
-            return self.own
+            return self.own._create_remote_dataframe(relation)
         address, *parameters = remote_of(self.own).split(";")
         url = ";".join([address.rstrip("/") + "/", *parameters, f"session_id={session_id}"])
         session = SparkSession(connection=url, userId=self.own._client._user_id)
@@ -73,9 +76,10 @@ class Caller:
         session.client.close = session.client._channel.close
         # The server keeps a copy beyond its query only if a client has used it. Otherwise a function that outlasts `stop()` would get
         # a new session with the default settings. This fails if the query has ended already.
-        _ = session._create_remote_dataframe(relation).isStreaming
+        batch = session._create_remote_dataframe(relation)
+        _ = batch.isStreaming
         self.own.sparkContext._jsc.hadoopConfiguration().attach(session)
-        return session
+        return batch
 
 
 def in_program(session: Any, function: Function) -> Function:
