@@ -15,6 +15,7 @@ from busy_groups import SETTINGS, SHARE, STREAMS, busy_groups
 from certificates import Authority
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from differential.wire import CLOSED, Connection
 from fetch import debian_packages
 from monitoring import LISTENERS, ODD_GROUP, SHIPPED, commit, get, new_url, scrape, subscribe, with_http
 from nodes import wait_for
@@ -67,6 +68,9 @@ def test_traffic_is_counted_until_its_topic_is_deleted(node):
     for name, expected in traffic.items():
         assert values(f"kafka_server_brokertopicmetrics_{name}_total", topic="orders") == [expected], name
     assert sum(values("kafka_log_log_size", topic="orders")) == size
+    assert [values(f"kafka_log_log_log{end}offset", topic="orders") for end in ("start", "end")] == [[0] * 4, [3] * 4]
+    applied = values("kafka_server_brokermetadatametrics_last_applied_record_offset")
+    assert applied == values("kafka_controller_kafkacontroller_lastappliedrecordoffset") > [0]
     assert values("andiron_request_duration_seconds_count", request="CreateTopics") == [1]
     assert (values("kafka_consumergroup_members"), values("kafka_consumergroup_lag_sum")) == ([1], [0])
 
@@ -144,6 +148,29 @@ def test_status_shows_a_secured_node_as_far_as_the_user_may_see_it(binary, start
     assert "Invalid username or password" in status("admin", "wrong").stderr
     for outcome in "successful", "failed":
         assert scrape(url)(f"kafka_server_socket_server_metrics_{outcome}_authentication_total", listener="SASL") > [0]
+
+
+def test_renewed_and_expired_sessions_are_counted_apart_from_logins(start):
+    url, secured = new_url(), f"127.0.0.1:{free_port()}"
+    start(overrides=[
+        f"{LISTENERS}={url}", f"listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0,SASL://{secured}", "sasl.enabled.mechanisms=PLAIN",
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL:SASL_PLAINTEXT", "connections.max.reauth.ms=200",
+        'listener.name.sasl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_ann="right";'])
+
+    def logged_in(*passwords):
+        connection = Connection(secured)
+        for password in passwords:
+            connection.call("SaslHandshake", 1, {"Mechanism": "PLAIN"})
+            connection.call("SaslAuthenticate", 2, {"AuthBytes": f"\0ann\0{password}".encode()})
+        return contextlib.closing(connection)
+
+    with logged_in("right", "right"), logged_in("right", "wrong"), logged_in("right") as unrenewed:
+        wait_for("the end of the session", lambda: unrenewed.call("Metadata", 12, {"Topics": []}) == CLOSED)
+
+    expected = {"successful_authentication_total": [3], "failed_authentication_total": [0], "successful_reauthentication_total": [1],
+                "failed_reauthentication_total": [1], "expired_connections_killed_count": [1]}
+    prefix = "kafka_server_socket_server_metrics_"
+    wait_for("the counts", lambda: all(scrape(url)(prefix + name, listener="SASL") == count for name, count in expected.items()))
 
 
 def test_a_port_in_use_stops_the_start_only_if_it_was_chosen(new_cluster, start):

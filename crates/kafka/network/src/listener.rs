@@ -26,6 +26,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use andiron_broker::config::{BrokerConfig, Listener};
+use andiron_broker::metrics::Authentication;
 use andiron_broker::{Admission, ListenerType, Node, Principal, Reply, ResponseFrame, Session};
 use andiron_protocol::frame;
 use andiron_protocol::messages::ApiKey;
@@ -189,8 +190,8 @@ fn log_close(ended: CloseReason, peer: SocketAddr, context: &Context) {
         CloseReason::ByPeer | CloseReason::NotJoined | CloseReason::Draining => {}
         CloseReason::Idle => tracing::debug!(%peer, %listener, "closing an idle connection"),
         CloseReason::Broken(reason) => tracing::warn!(%peer, %listener, "closing the connection: {reason}"),
-        CloseReason::Unauthenticated(reason) => {
-            context.node.metrics().record_authentication(listener, false);
+        CloseReason::Unauthenticated(outcome, reason) => {
+            context.node.metrics().record_authentication(listener, outcome);
             tracing::info!(%peer, %listener, "failed authentication: {reason}");
         }
     }
@@ -222,7 +223,7 @@ async fn exchange(
     // What was asked before the end is still answered; the writer ends with the last of it.
     match ended {
         CloseReason::Draining => _ = (&mut writer).await,
-        CloseReason::Unauthenticated(_) => _ = tokio::time::timeout(LOGIN_TIME_MAX, &mut writer).await,
+        CloseReason::Unauthenticated(..) => _ = tokio::time::timeout(LOGIN_TIME_MAX, &mut writer).await,
         _ => {}
     }
     writer.abort();
@@ -243,7 +244,7 @@ async fn handshake(
         _ = draining.wait_for(|draining| *draining) => return Err(CloseReason::Draining),
     };
     let (reader, writer, user) = opened.map_err(|error| match error.kind() {
-        io::ErrorKind::InvalidData => CloseReason::Unauthenticated(format!(
+        io::ErrorKind::InvalidData => CloseReason::failed_login(format!(
             "SSL handshake failed: {}",
             andiron_security::tls::describe_refusal(&error)
         )),
@@ -254,7 +255,7 @@ async fn handshake(
         session.principal = Principal::user(&user);
     }
     if security.tls.is_some() && security.sasl.is_none() {
-        context.node.metrics().record_authentication(&session.listener, true);
+        context.node.metrics().record_authentication(&session.listener, Authentication::Succeeded);
     }
     Ok((reader, writer))
 }
@@ -275,12 +276,16 @@ enum CloseReason {
     Idle,
     Draining,
     Broken(String),
-    Unauthenticated(String),
+    Unauthenticated(Authentication, String),
 }
 
 impl CloseReason {
+    fn failed_login(reason: String) -> CloseReason {
+        CloseReason::Unauthenticated(Authentication::Failed, reason)
+    }
+
     fn login_timeout() -> CloseReason {
-        CloseReason::Unauthenticated(format!("no login within {} seconds", LOGIN_TIME_MAX.as_secs()))
+        CloseReason::failed_login(format!("no login within {} seconds", LOGIN_TIME_MAX.as_secs()))
     }
 }
 

@@ -77,11 +77,13 @@ pub struct Failure {
     pub response: Option<Bytes>,
     /// For the log.
     pub reason: String,
+    /// The client has sent a request after the end of its session.
+    pub has_expired: bool,
 }
 
 impl From<String> for Failure {
     fn from(reason: String) -> Self {
-        Failure { response: None, reason }
+        Failure { response: None, reason, has_expired: false }
     }
 }
 
@@ -203,7 +205,8 @@ impl<'a> Authenticator<'a> {
                     self.frames = 0;
                 }
                 Some(expiry) if now.monotonic >= expiry => {
-                    return Err(format!("the session of {} has expired", shown(&login.user)).into());
+                    let reason = format!("the session of {} has expired", shown(&login.user));
+                    return Err(Failure { has_expired: true, ..reason.into() });
                 }
                 _ => return Ok(Step::Pass),
             }
@@ -231,10 +234,8 @@ impl<'a> Authenticator<'a> {
         let response = SaslHandshakeResponse::default().with_mechanisms(names.collect());
         let Some(mechanism) = self.mechanisms.iter().find(|mechanism| mechanism.name() == &*request.mechanism) else {
             let response = encode(&header, &response.with_error_code(ErrorCode::UnsupportedSaslMechanism.code())).ok();
-            return Err(Failure {
-                response,
-                reason: format!("Unsupported SASL mechanism {}", shown(&request.mechanism)),
-            });
+            let reason = format!("Unsupported SASL mechanism {}", shown(&request.mechanism));
+            return Err(Failure { response, ..reason.into() });
         };
 
         let exchange =
@@ -305,7 +306,7 @@ impl<'a> Authenticator<'a> {
             .with_error_message(Some(StrBytes::from_string(message)));
         Failure {
             response: header.and_then(|header| encode(header, &response).ok()),
-            reason: format!("{name}: {}", rejection.reason),
+            ..format!("{name}: {}", rejection.reason).into()
         }
     }
 }
@@ -320,7 +321,7 @@ fn unwrap_message(frame: &Bytes) -> Result<(Option<Header>, Bytes), Failure> {
             Ok(ApiKey::ApiVersions) => encode(&header, &ApiVersionsResponse::default().with_error_code(code)).ok(),
             _ => None,
         };
-        Failure { response, reason }
+        Failure { response, ..reason.into() }
     })?;
     Ok((Some(header), request.auth_bytes))
 }

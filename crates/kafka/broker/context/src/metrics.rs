@@ -28,12 +28,27 @@ pub struct Metrics {
     shutdown_begun: AtomicBool,
 }
 
+/// How a login or its session has ended.
+#[derive(Clone, Copy)]
+pub enum Authentication {
+    Succeeded,
+    Failed,
+    Renewed,
+    RenewalFailed,
+    Expired,
+}
+
 /// The authentications on one listener.
 #[derive(Default)]
 pub struct ListenerCounters {
     pub name: String,
-    pub authenticated: Counter,
-    pub rejected: Counter,
+    counters: [Counter; 5],
+}
+
+impl ListenerCounters {
+    pub fn of(&self, outcome: Authentication) -> &Counter {
+        &self.counters[outcome as usize]
+    }
 }
 
 impl Metrics {
@@ -44,9 +59,9 @@ impl Metrics {
     }
 
     /// Counts an authentication, by TLS or SASL, on one of the node's Kafka listeners.
-    pub fn record_authentication(&self, listener: &str, succeeded: bool) {
+    pub fn record_authentication(&self, listener: &str, outcome: Authentication) {
         if let Some(counters) = self.listeners.iter().find(|counters| counters.name == listener) {
-            if succeeded { counters.authenticated.add(1) } else { counters.rejected.add(1) }
+            counters.of(outcome).add(1);
         }
     }
 

@@ -15,7 +15,7 @@ use andiron_registry::{SchemaType, TOPIC as SCHEMAS_TOPIC};
 
 use crate::node::Node;
 
-pub use andiron_broker_context::metrics::{Exposition, Family, Labels, Metrics};
+pub use andiron_broker_context::metrics::{Authentication, Exposition, Family, Labels, Metrics};
 
 /// The phases of a node, with the numbers of Kafka's `BrokerState`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,6 +68,8 @@ impl Node {
 
         let state = self.broker_state();
         out.gauge("kafka_server_kafkaserver_brokerstate", "Phase of the broker; 3 is running.").value(state as u8);
+        out.gauge("kafka_server_brokermetadatametrics_last_applied_record_offset", "Offset of the metadata in use.")
+            .value(snapshot.image.offset());
         write_log_dirs(&self.replicas, out);
         topics::write(&snapshot, out);
         jobs::write_holds(&snapshot, out);
@@ -88,10 +90,17 @@ fn write_listeners(node: &Node, out: &mut Exposition) {
 
     out.gauge("kafka_server_socket_server_metrics_connection_count", "Open connections.")
         .series(listeners().map(|(labels, listener)| (labels, connections(&listener.name))));
-    out.counter("kafka_server_socket_server_metrics_successful_authentication_total", "Successful authentications.")
-        .series(listeners().map(|(labels, listener)| (labels, listener.authenticated.get())));
-    out.counter("kafka_server_socket_server_metrics_failed_authentication_total", "Failed authentications.")
-        .series(listeners().map(|(labels, listener)| (labels, listener.rejected.get())));
+    for (name, help, outcome) in [
+        ("successful_authentication_total", "Successful authentications.", Authentication::Succeeded),
+        ("failed_authentication_total", "Failed authentications.", Authentication::Failed),
+        ("successful_reauthentication_total", "Successful re-authentications.", Authentication::Renewed),
+        ("failed_reauthentication_total", "Failed re-authentications.", Authentication::RenewalFailed),
+    ] {
+        out.counter(&format!("kafka_server_socket_server_metrics_{name}"), help)
+            .series(listeners().map(|(labels, listener)| (labels, listener.of(outcome).get())));
+    }
+    out.gauge("kafka_server_socket_server_metrics_expired_connections_killed_count", "Sessions that were not renewed.")
+        .series(listeners().map(|(labels, listener)| (labels, listener.of(Authentication::Expired).get())));
 }
 
 fn write_log_dirs(replicas: &ReplicaManager, out: &mut Exposition) {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use andiron_broker::metrics::Authentication;
 use andiron_broker::{Principal, Reply, ResponseFrame, Session};
 use andiron_security::sasl::{Authenticator, Now, Step};
 
@@ -28,17 +29,18 @@ impl<'a> Login<'a> {
         })
     }
 
+    fn failure(&self, reason: String) -> CloseReason {
+        let outcome = if self.has_user { Authentication::RenewalFailed } else { Authentication::Failed };
+        CloseReason::Unauthenticated(outcome, reason)
+    }
+
     /// The length of the next frame, if it is part of a login. It may be shorter than any request.
     pub(super) fn frame_length(&self, prefix: [u8; 4]) -> Option<Result<usize, CloseReason>> {
         let (length, max) = (u32::from_be_bytes(prefix) as usize, self.listener.frame_bytes_max);
         self.authenticator.is_logging_in().then(|| match prefix {
             _ if length <= max => Ok(length),
-            [0x16, 0x03, ..] => {
-                Err(CloseReason::Unauthenticated("the client speaks TLS (security.protocol)".to_owned()))
-            }
-            _ => Err(CloseReason::Unauthenticated(format!(
-                "a frame of {length} bytes exceeds sasl.server.max.receive.size={max}"
-            ))),
+            [0x16, 0x03, ..] => Err(self.failure("the client speaks TLS (security.protocol)".to_owned())),
+            _ => Err(self.failure(format!("a frame of {length} bytes exceeds sasl.server.max.receive.size={max}"))),
         })
     }
 
@@ -55,7 +57,7 @@ impl<'a> Login<'a> {
             && !Box::pin(keys.has_keys()).await
         {
             // A client tries again after a closed connection, and gives up after a refused token.
-            return Err(CloseReason::Unauthenticated("the keys of OAUTHBEARER are not available".to_owned()));
+            return Err(self.failure("the keys of OAUTHBEARER are not available".to_owned()));
         }
 
         let node = &self.context.node;
@@ -70,16 +72,20 @@ impl<'a> Login<'a> {
                     }
                 }
                 Ok(Step::LoggedIn { user, response }) => {
+                    let outcome = if self.has_user { Authentication::Renewed } else { Authentication::Succeeded };
+                    node.metrics().record_authentication(&session.listener, outcome);
                     if !std::mem::replace(&mut self.has_user, true) {
                         session.principal = Principal::user(&user);
-                        node.metrics().record_authentication(&session.listener, true);
                     }
                     break response;
                 }
                 Err(failure) => {
                     tokio::time::sleep(self.context.security.failure_delay).await;
                     reply.send(failure.response.map_or(ResponseFrame::Silent, ResponseFrame::bytes));
-                    return Err(CloseReason::Unauthenticated(failure.reason));
+                    return Err(match failure.has_expired {
+                        true => CloseReason::Unauthenticated(Authentication::Expired, failure.reason),
+                        false => self.failure(failure.reason),
+                    });
                 }
             }
         };

@@ -17,6 +17,8 @@ pub(super) fn write(quorum: &Quorum, image: &Image, out: &mut Exposition) {
         .value(u8::from(is_active));
     out.counter("kafka_controller_controllerstats_uncleanleaderelections_total", "Leaders elected outside the ISR.")
         .value(metrics.unclean_elections.get());
+    out.gauge("kafka_controller_kafkacontroller_lastappliedrecordoffset", "Offset of the metadata in use.")
+        .value(image.offset());
     if !is_active {
         return;
     }

@@ -56,7 +56,7 @@ fn write_exporter_series(rows: &[Row<'_>], out: &mut Exposition) {
     out.gauge("kafka_topic_partition_current_offset", "High watermark.")
         .series(reported().filter_map(|row| Some((&row.labels, row.leader()?.high_watermark))));
     out.gauge("kafka_topic_partition_oldest_offset", "Log start offset.")
-        .series(reported().filter_map(|row| Some((&row.labels, row.leader()?.log_start))));
+        .series(reported().filter_map(|row| Some((&row.labels, row.leader().and(row.replica.as_ref())?.log_start))));
 
     let mut family = |name: &str, help: &str, value: fn(&image::Partition) -> i64| {
         out.gauge(name, help).series(reported().map(|row| (&row.labels, value(row.registration))));
@@ -73,8 +73,13 @@ fn write_exporter_series(rows: &[Row<'_>], out: &mut Exposition) {
 }
 
 fn write_replicas(rows: &[Row<'_>], out: &mut Exposition) {
+    let replicas = || rows.iter().filter_map(|row| Some((&row.labels, row.replica.as_ref()?)));
     out.gauge("kafka_log_log_size", "Bytes of this replica.")
-        .series(rows.iter().filter_map(|row| Some((&row.labels, row.replica.as_ref()?.size))));
+        .series(replicas().map(|(labels, replica)| (labels, replica.size)));
+    out.gauge("kafka_log_log_logstartoffset", "Log start offset of this replica.")
+        .series(replicas().map(|(labels, replica)| (labels, replica.log_start)));
+    out.gauge("kafka_log_log_logendoffset", "Log end offset of this replica.")
+        .series(replicas().map(|(labels, replica)| (labels, replica.log_end)));
 
     let mut family = |name: &str, help: &str, value: fn(&Row<'_>, &LeaderGauges) -> usize| {
         let series = rows.iter().map(|row| (&row.labels, row.leader().map_or(0, |leader| value(row, leader))));

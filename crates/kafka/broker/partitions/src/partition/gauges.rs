@@ -10,13 +10,14 @@ use crate::limits::{TIMESTAMP_BATCHES_MAX, TIMESTAMP_READ_BYTES_MAX, TIMESTAMP_R
 
 pub struct ReplicaGauges {
     pub size: u64,
+    pub log_start: i64,
+    pub log_end: i64,
     /// The records below the leader's high watermark that this follower lacks.
     pub lag: i64,
     pub leader: Option<LeaderGauges>,
 }
 
 pub struct LeaderGauges {
-    pub log_start: i64,
     pub high_watermark: i64,
     pub isr: usize,
     pub min_isr: usize,
@@ -68,17 +69,14 @@ impl Partition {
     pub fn gauges(&self) -> Option<ReplicaGauges> {
         let core = self.core.lock();
         let log = core.log.as_ref()?;
-        let (log_start, high_watermark) = (log.log_start_offset(), core.replica.high_watermark());
+        let high_watermark = core.replica.high_watermark();
 
         Some(ReplicaGauges {
             size: log.size(),
+            log_start: log.log_start_offset(),
+            log_end: log.log_end_offset(),
             lag: core.following.map_or(0, |_| (core.leader_high_watermark - log.log_end_offset()).max(0)),
-            leader: core.replica.isr_sizes().map(|(isr, min_isr)| LeaderGauges {
-                log_start,
-                high_watermark,
-                isr,
-                min_isr,
-            }),
+            leader: core.replica.isr_sizes().map(|(isr, min_isr)| LeaderGauges { high_watermark, isr, min_isr }),
         })
     }
 
