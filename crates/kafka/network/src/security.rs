@@ -101,12 +101,26 @@ impl NodeSecurity {
         };
 
         if config.has_peers() {
-            let to_brokers = config.is_broker.then(|| config.inter_broker_listener());
-            for listener in to_brokers.into_iter().chain([config.quorum_listener()]) {
-                security.connector(&listener, config.protocol(&listener))?;
+            if config.is_broker {
+                security.check_login_to_brokers()?;
             }
+            let listener = config.quorum_listener();
+            security.connector(&listener, config.protocol(&listener))?;
         }
         Ok(Arc::new(security))
+    }
+
+    /// As in Kafka, a module of OAUTHBEARER without options only validates tokens, which is enough for the only broker.
+    fn check_login_to_brokers(&self) -> Result<(), String> {
+        let listener = self.config.inter_broker_listener();
+        let protocol = self.config.protocol(&listener);
+        let Err(reason) = self.connector(&listener, protocol) else { return Ok(()) };
+        let module = sasl::login_module(self.scope(&listener), self.jaas.as_ref());
+        if !protocol.has_sasl() || !module.is_ok_and(|(_, module)| module.options.is_empty()) {
+            return Err(reason);
+        }
+        tracing::warn!("this broker cannot connect to other brokers: {reason}");
+        Ok(())
     }
 
     fn scope<'a>(&'a self, listener: &'a str) -> Scope<'a> {
