@@ -18,6 +18,9 @@ use crate::mutation_quota::{OVER_QUOTA, take_over_quota};
 /// The first version that may name topics by id.
 const TOPIC_STATES_FROM: i16 = 6;
 
+/// The first version whose clients know TOPIC_DELETION_DISABLED.
+const DELETION_DISABLED_FROM: i16 = 3;
+
 /// The first version whose clients retry THROTTLING_QUOTA_EXCEEDED.
 const STRICT_QUOTA_FROM: i16 = 5;
 
@@ -110,6 +113,9 @@ fn failure((name, id): (Option<TopicName>, Uuid), error: ErrorCode, message: Opt
 /// Sends the fields that the request's version has.
 fn respond(mut response: DeleteTopicsResponse, responder: Responder) {
     for topic in &mut response.responses {
+        if responder.version < DELETION_DISABLED_FROM && topic.error_code == ErrorCode::TopicDeletionDisabled.code() {
+            topic.error_code = ErrorCode::InvalidRequest.code();
+        }
         if responder.version < TOPIC_STATES_FROM {
             topic.topic_id = Uuid::nil();
         }

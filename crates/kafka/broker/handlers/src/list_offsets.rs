@@ -10,7 +10,7 @@ use andiron_broker_context::authorize::{Operation, Resource};
 use andiron_broker_context::gather::Gather;
 use andiron_broker_context::network::DEBUGGING_REPLICA;
 use andiron_broker_context::response::Responder;
-use andiron_broker_partitions::partition::{LogOffsetSnapshot, Partition, PendingAppend, check_epoch};
+use andiron_broker_partitions::partition::{LogOffsetSnapshot, Partition, PendingAppend};
 use andiron_broker_partitions::tier::retry_while_loading;
 use andiron_broker_partitions::topics::MetadataCache;
 use andiron_broker_partitions::{errors, lag};
@@ -250,14 +250,12 @@ impl Search {
     }
 
     fn bounds(&self, partition: &Partition) -> Result<LogOffsetSnapshot, ErrorCode> {
-        let bounds = match partition.served_bounds() {
+        match partition.served_bounds_in((self.version >= 4).then_some(self.requested.current_leader_epoch)) {
             Err(error @ ErrorCode::NotLeaderOrFollower) if self.end == End::Local => {
-                partition.local_bounds().ok_or(error)?
+                partition.local_bounds().ok_or(error)
             }
-            served => served?,
-        };
-        check_epoch(bounds.leader_epoch, (self.version >= 4).then_some(self.requested.current_leader_epoch))?;
-        Ok(bounds)
+            served => served,
+        }
     }
 
     fn find(&mut self, partition: &Partition) -> Result<OffsetResult, ErrorCode> {

@@ -2,7 +2,7 @@
 
 use andiron_broker_context::authorize::{Operation, Resource};
 use andiron_broker_context::response::Responder;
-use andiron_broker_partitions::partition::{Partition, check_epoch};
+use andiron_broker_partitions::partition::Partition;
 use andiron_broker_partitions::topics::TopicEntry;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
@@ -49,8 +49,7 @@ fn end_of(entry: Option<&TopicEntry>, requested: &OffsetForLeaderPartition) -> R
 
 /// Returns the last epoch up to `epoch` and its end offset, for a client that takes `current_epoch` for the leader's.
 pub(crate) fn epoch_end(partition: &Partition, current_epoch: i32, epoch: i32) -> Result<(i32, i64), ErrorCode> {
-    let bounds = partition.served_bounds()?;
-    check_epoch(bounds.leader_epoch, Some(current_epoch))?;
+    let bounds = partition.served_bounds_in(Some(current_epoch))?;
     let (ours, end) = (bounds.leader_epoch, bounds.log_end);
     if epoch < 0 || epoch > ours {
         return Ok(UNDEFINED);

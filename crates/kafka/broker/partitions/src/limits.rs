@@ -189,3 +189,6 @@ pub(crate) const TIER_SNAPSHOT_RECORDS_MIN: usize = 64;
 
 /// How often the same failure of a partition is logged, and how long a failed read is reported.
 pub(crate) const TIER_REPORT_MS: i64 = 60_000;
+
+/// How many directories of future replicas a broker remembers from AlterReplicaLogDirs.
+pub(crate) const PREFERRED_DIRS_MAX: usize = 100_000;

@@ -349,8 +349,17 @@ impl State {
             high_watermark,
             last_stable: log.last_stable_offset(high_watermark),
             log_end: log.log_end_offset(),
-            leader_epoch: self.replica.leader_epoch().or(self.following.map(|role| role.leader_epoch)).unwrap_or(-1),
+            leader_epoch: self.known_epoch().unwrap_or(-1),
         })
+    }
+
+    fn known_epoch(&self) -> Option<i32> {
+        self.replica.leader_epoch().or(self.following.map(|role| role.leader_epoch))
+    }
+
+    /// As in Kafka, a follower checks a client's leader epoch before it says that it does not lead.
+    fn check_client_epoch(&self, epoch: Option<i32>) -> Result<(), ErrorCode> {
+        self.known_epoch().map_or(Ok(()), |ours| check_epoch(ours, epoch))
     }
 }
 
@@ -496,8 +505,14 @@ impl Partition {
 
     /// Returns the partition's offsets, or the error code for a client.
     pub fn served_bounds(&self) -> Result<LogOffsetSnapshot, ErrorCode> {
+        self.served_bounds_in(None)
+    }
+
+    /// The same for a client that names the leader epoch which it knows.
+    pub fn served_bounds_in(&self, client_epoch: Option<i32>) -> Result<LogOffsetSnapshot, ErrorCode> {
         let core = self.core.lock();
         core.online().map_err(|error| crate::errors::log(&error))?;
+        core.check_client_epoch(client_epoch)?;
         core.bounds().ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
@@ -576,7 +591,7 @@ impl SyncedLog for Partition {
 }
 
 /// Kafka's fencing of readers by leader epoch.
-pub fn check_epoch(ours: i32, theirs: Option<i32>) -> Result<(), ErrorCode> {
+fn check_epoch(ours: i32, theirs: Option<i32>) -> Result<(), ErrorCode> {
     match theirs {
         Some(theirs) if theirs >= 0 && theirs < ours => Err(ErrorCode::FencedLeaderEpoch),
         Some(theirs) if theirs > ours => Err(ErrorCode::UnknownLeaderEpoch),

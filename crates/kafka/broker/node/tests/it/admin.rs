@@ -198,6 +198,28 @@ pub(crate) fn move_to(f: &Fixture, path: &std::path::Path) -> i16 {
 }
 
 #[test]
+fn a_replica_is_created_in_the_directory_that_was_chosen_for_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let dirs = [folder.path().join("one"), folder.path().join("two")];
+    let f = Fixture::with(&[("log.dirs", &format!("{},{}", dirs[0].display(), dirs[1].display()))]);
+
+    assert_eq!(move_to(&f, &dirs[1]), UNKNOWN_TOPIC);
+    f.metadata(&["orders"]);
+
+    assert_eq!(dirs.map(|dir| dir.join("orders-0").exists()), [false, true]);
+}
+
+#[test]
+fn old_clients_get_an_error_that_they_know_if_topics_cannot_be_deleted() {
+    let f = Fixture::with(&[("delete.topic.enable", "false")]);
+    let request = DeleteTopicsRequest::default().with_topic_names(vec![name_of("orders")]);
+
+    let errors = [2, 3].map(|version| f.ask(version, &request).responses[0].error_code);
+
+    assert_eq!(errors, [ErrorCode::InvalidRequest.code(), ErrorCode::TopicDeletionDisabled.code()]);
+}
+
+#[test]
 fn a_partition_moves_to_another_directory_with_its_records_and_stays_there() {
     let folder = tempfile::tempdir().unwrap();
     let dirs = [folder.path().join("one"), folder.path().join("two")];

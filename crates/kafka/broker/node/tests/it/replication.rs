@@ -530,3 +530,28 @@ fn a_transactional_producer_is_refused_only_by_a_coordinator_that_is_known_to_be
     brokers.nodes.remove(&0).unwrap().stop();
     assert_eq!(brokers.write(1, &request), Err(ErrorCode::NotEnoughReplicas));
 }
+
+#[test]
+fn a_follower_checks_the_epoch_of_a_client_before_it_says_that_it_does_not_lead() {
+    use andiron_protocol::messages::OffsetForLeaderEpochRequest;
+    use andiron_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+
+    let mut brokers = with_orders("", &[1, 2], &[]);
+    for (epoch, expected) in [(0, ErrorCode::NotLeaderOrFollower), (1, ErrorCode::UnknownLeaderEpoch)] {
+        let mut fetch = crate::produce_and_fetch::fetch_request(0, 0, (0, -1));
+        fetch.topics[0].partitions[0].current_leader_epoch = epoch;
+        let partition = ListOffsetsPartition::default().with_timestamp(-1).with_current_leader_epoch(epoch);
+        let topic = ListOffsetsTopic::default().with_name(name_of("orders")).with_partitions(vec![partition]);
+        let list = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
+        let partition = OffsetForLeaderPartition::default().with_current_leader_epoch(epoch);
+        let topic = OffsetForLeaderTopic::default().with_topic(name_of("orders")).with_partitions(vec![partition]);
+        let epoch_end = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
+
+        let errors = [
+            brokers.ask(2, 12, &fetch).responses[0].partitions[0].error_code,
+            brokers.ask(2, 7, &list).topics[0].partitions[0].error_code,
+            brokers.ask(2, 4, &epoch_end).topics[0].partitions[0].error_code,
+        ];
+        assert_eq!(errors, [expected.code(); 3]);
+    }
+}

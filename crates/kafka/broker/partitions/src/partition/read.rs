@@ -10,7 +10,7 @@ use andiron_protocol::batch::Batches;
 use andiron_storage::{FileRange, LogError, TimestampAndOffset, VerifiedRead};
 use andiron_tier::read::ReadRequest;
 
-use super::{Isolation, LogRead, Partition, ReadListener, State, check_epoch};
+use super::{Isolation, LogRead, Partition, ReadListener, State};
 use crate::errors::PartitionReadError;
 use crate::limits::FETCH_WAITERS_MAX;
 
@@ -45,6 +45,7 @@ impl Partition {
     ) -> Result<LogRead, PartitionReadError> {
         let mut core = self.core.lock();
         core.online()?;
+        core.check_client_epoch(reader_epoch).map_err(PartitionReadError::Epoch)?;
         let bounds = match core.following {
             // Only the leader can tell that an offset is out of range.
             Some(role) if any_replica && role.in_sync => {
@@ -53,7 +54,6 @@ impl Partition {
             _ => core.bounds(),
         };
         let bounds = bounds.ok_or(PartitionReadError::NotLeader)?;
-        check_epoch(bounds.leader_epoch, reader_epoch).map_err(PartitionReadError::Epoch)?;
 
         if bounds.is_tiered(offset) {
             drop(core);

@@ -94,10 +94,12 @@ impl ReplicaManager {
         if self.cordoned_dirs(&snapshot.image).contains(&to) {
             return Err(ErrorCode::InvalidReplicaAssignment);
         }
-        let partition = snapshot.topic(topic).and_then(|topic| topic.partition(index));
-        let partition = partition.ok_or(ErrorCode::ReplicaNotAvailable)?;
-        let name = TopicPartition::new(&partition.topic, partition.index);
+        let name = TopicPartition::new(topic, index);
         let mut maintenance = self.maintenance.lock();
+        if snapshot.topic(topic).and_then(|topic| topic.partition(index)).is_none() {
+            maintenance.homes.prefer(name, to);
+            return Err(ErrorCode::ReplicaNotAvailable);
+        }
         if maintenance.homes.get(&name) == Some(&to) {
             maintenance.moves.remove(&name);
         } else {

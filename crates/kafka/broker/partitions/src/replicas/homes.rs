@@ -4,11 +4,15 @@ use std::collections::{BTreeMap, HashMap};
 
 use andiron_storage::TopicPartition;
 
+use crate::limits::PREFERRED_DIRS_MAX;
+
 /// The index of each partition's log directory, and the number of partitions in each.
 #[derive(Default)]
 pub(super) struct Homes {
     by_partition: HashMap<TopicPartition, usize>,
     counts: BTreeMap<usize, usize>,
+    /// The directories that an operator has chosen for replicas which this broker does not have yet.
+    preferred: BTreeMap<TopicPartition, usize>,
 }
 
 impl Homes {
@@ -22,6 +26,17 @@ impl Homes {
 
     pub(super) fn count(&self, dir: usize) -> usize {
         self.counts.get(&dir).copied().unwrap_or(0)
+    }
+
+    pub(super) fn prefer(&mut self, partition: TopicPartition, dir: usize) {
+        if self.preferred.len() >= PREFERRED_DIRS_MAX {
+            self.preferred.pop_first();
+        }
+        self.preferred.insert(partition, dir);
+    }
+
+    pub(super) fn take_preferred(&mut self, partition: &TopicPartition) -> Option<usize> {
+        self.preferred.remove(partition)
     }
 
     pub(super) fn insert(&mut self, partition: TopicPartition, dir: usize) {

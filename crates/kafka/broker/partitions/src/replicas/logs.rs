@@ -352,17 +352,19 @@ impl ReplicaManager {
         self.maintenance.lock().checkpoints.high_watermarks.remove(&name).unwrap_or(0)
     }
 
-    /// The partition's log directory. A new partition gets the one with the fewest, and a cordoned one only if there is
-    /// no other.
+    /// The partition's log directory. A new partition gets the one that an operator has chosen, or else the one with the
+    /// fewest, and a cordoned one only if there is no other.
     fn dir_of(&self, image: &Image, partition: &TopicPartition) -> (usize, &Arc<LogDir>) {
         let mut maintenance = self.maintenance.lock();
         let home = maintenance.homes.get(partition).copied();
         if let Some((at, dir)) = home.and_then(|at| Some((at, self.dirs.get(at)?))) {
             return (at, dir);
         }
+        let preferred = maintenance.homes.take_preferred(partition);
         let usable = (0..self.config().log_dirs.len()).filter(|at| !maintenance.failed_dirs.contains(at));
         let cordoned = self.cordoned_dirs(image);
-        let at = usable.min_by_key(|at| (cordoned.contains(at), maintenance.homes.count(*at))).unwrap_or(0);
+        let rank = |at: &usize| (cordoned.contains(at), preferred != Some(*at), maintenance.homes.count(*at));
+        let at = usable.min_by_key(rank).unwrap_or(0);
         maintenance.homes.insert(partition.clone(), at);
         (at, &self.dirs[at])
     }
