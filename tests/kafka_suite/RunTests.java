@@ -2,8 +2,10 @@ import java.io.PrintStream;
 import java.io.PrintWriter;
 import java.io.StringWriter;
 import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
 import java.util.Arrays;
 import java.util.List;
+import kafka.server.QuorumTestHarness;
 import org.junit.platform.commons.support.HierarchyTraversalMode;
 import org.junit.platform.commons.support.ReflectionSupport;
 import org.junit.platform.engine.TestExecutionResult;
@@ -19,7 +21,8 @@ import org.junit.platform.launcher.core.LauncherFactory;
  * cluster that a test has run on: the test, a tab, and its error with tabs for line ends, or nothing.
  */
 public class RunTests {
-    private static final List<String> ANNOTATIONS = List.of("ClusterTest", "ClusterTests", "ClusterTemplate");
+    private static final List<String> OF_THE_TEST_KIT = List.of("ClusterTest", "ClusterTests", "ClusterTemplate");
+    private static final List<String> OF_JUNIT = List.of("Test", "ParameterizedTest");
 
     public static void main(String[] arguments) throws Exception {
         List<String> names = Arrays.asList(arguments).subList(2, arguments.length);
@@ -39,8 +42,10 @@ public class RunTests {
     }
 
     private static List<Method> tests(Class<?> type) {
+        if (Modifier.isAbstract(type.getModifiers())) return List.of();
+        List<String> annotations = QuorumTestHarness.class.isAssignableFrom(type) ? OF_JUNIT : OF_THE_TEST_KIT;
         return ReflectionSupport.findMethods(type, method -> Arrays.stream(method.getAnnotations())
-            .anyMatch(annotation -> ANNOTATIONS.contains(annotation.annotationType().getSimpleName())), HierarchyTraversalMode.TOP_DOWN);
+            .anyMatch(annotation -> annotations.contains(annotation.annotationType().getSimpleName())), HierarchyTraversalMode.TOP_DOWN);
     }
 
     private static void run(Class<?> type, List<String> methods, PrintStream out) {
@@ -50,6 +55,11 @@ public class RunTests {
             .configurationParameter("junit.jupiter.extensions.autodetection.enabled", "true")
             .configurationParameter("junit.jupiter.execution.timeout.default", "5 m").build();
         LauncherFactory.create().execute(request, new TestExecutionListener() {
+            @Override
+            public void executionStarted(TestIdentifier test) {
+                if (test.getSource().orElse(null) instanceof MethodSource source) System.setProperty("andiron.test", source.getMethodName());
+            }
+
             @Override
             public void executionSkipped(TestIdentifier test, String reason) {
                 report(test, "skipped: " + reason);

@@ -7,7 +7,6 @@ import concurrent.futures
 import itertools
 import os
 import pathlib
-import queue
 import sys
 import tempfile
 
@@ -15,30 +14,22 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path += [str(ROOT / "tests"), str(ROOT / "tests/peers"), str(ROOT / "examples")]
 
 from pyspark_suite import listing  # noqa: E402
-from server import free_port  # noqa: E402
 
-from kafka_suite.running import LIST, PORT_COUNT, all_tests, run_class  # noqa: E402
+from kafka_suite.running import LIST, all_tests, run_class  # noqa: E402
 
 NOT_RUN = "not run yet"
 
 
 def run(binary: str | None, tests: list[str], folder: pathlib.Path, jobs: int) -> listing.Results:
-    free: queue.Queue[list[int]] = queue.Queue()
-    for _ in range(jobs):
-        free.put([free_port() for _ in range(PORT_COUNT)])
-
     def run_one(name: str, own: list[str]) -> listing.Results:
-        ports = free.get()
-        try:
-            results = run_class(binary, own, folder / name, ports)
-        finally:
-            free.put(ports)
+        results = run_class(binary, own, folder / name)
         print(f"{list(results.values()).count(None):4} of {len(results):3} {name}", flush=True)
         return results
 
     classes = {name: list(own) for name, own in itertools.groupby(sorted(tests), lambda test: test.rpartition(".")[0])}
+    longest_first = sorted(classes, key=lambda name: -len(classes[name]))
     with concurrent.futures.ThreadPoolExecutor(jobs) as pool:
-        return {test: error for results in pool.map(run_one, classes, classes.values()) for test, error in results.items()}
+        return {test: error for results in pool.map(lambda name: run_one(name, classes[name]), longest_first) for test, error in results.items()}
 
 
 def main() -> None:

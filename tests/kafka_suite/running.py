@@ -6,6 +6,7 @@ import contextlib
 import hashlib
 import os
 import pathlib
+import re
 import signal
 import subprocess
 import tempfile
@@ -18,10 +19,10 @@ from peers import jars
 HERE = pathlib.Path(__file__).resolve().parent
 LIST = HERE / "kafka-4.3.txt"
 JARS_WITH_TESTS = "kafka-clients-integration-tests-*-test.jar", "kafka_2.13-*-test.jar"
-ANNOTATION = b"Lorg/apache/kafka/common/test/api/ClusterTe"
-JAVA = ["java", "-Xmx1g", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
-# One for each listener of the largest cluster.
-PORT_COUNT = 12
+# Its subject is Kafka's own class of the authorizer, which it calls without a request.
+LEFT_OUT = "kafka.security.authorizer.AuthorizerTest"
+# Most classes have few tests, so the start of the JVM counts.
+JAVA = ["java", "-Xmx1g", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"]
 
 
 def compiled(sources: Sequence[pathlib.Path]) -> pathlib.Path:
@@ -43,18 +44,19 @@ def all_tests() -> list[str]:
     for pattern in JARS_WITH_TESTS:
         [path] = (jars("kafka-suite") / "jars").glob(pattern)
         with zipfile.ZipFile(path) as jar:
-            names = [name for name in jar.namelist() if name.endswith(".class") and ANNOTATION in jar.read(name)]
+            names = [name for name in jar.namelist() if re.search(r"Test(\$With\w+)?\.class$", name)]
         classes += [name.removesuffix(".class").replace("/", ".") for name in names]
+    classes.remove(LEFT_OUT)
 
     with tempfile.NamedTemporaryFile("r") as found:
         subprocess.run([*JAVA, "-cp", class_path(), "RunTests", "list", found.name, *classes], check=True)
         return found.read().split()
 
 
-def run_class(binary: str | None, tests: Sequence[str], folder: pathlib.Path, ports: Sequence[int]) -> dict[str, str | None]:
+def run_class(binary: str | None, tests: Sequence[str], folder: pathlib.Path) -> dict[str, str | None]:
     """The first error of each test, or None if it has passed on all its clusters. Without a binary these are Apache Kafka's."""
     folder.mkdir(parents=True)
-    properties = {"andiron.binary": binary, "andiron.folder": folder, "andiron.ports": ",".join(map(str, ports)), "java.io.tmpdir": folder}
+    properties = {"andiron.binary": binary, "java.io.tmpdir": folder}
     command = [*JAVA, *(f"-D{key}={value}" for key, value in properties.items()), "-cp", class_path(with_adapter=binary is not None)]
     command += ["RunTests", "run", "results", tests[0].rpartition(".")[0], *(test.rpartition(".")[2] for test in tests)]
     with open(folder / "java.log", "w") as log:

@@ -1,7 +1,6 @@
 """A few of Apache Kafka's own integration tests. `cargo xtask kafka` runs them all."""
 import pytest
-from kafka_suite.running import PORT_COUNT, run_class
-from server import free_port
+from kafka_suite.running import run_class
 
 pytestmark = pytest.mark.kafka
 
@@ -12,5 +11,5 @@ TESTS = {"kafka.server.WriteTxnMarkersRequestTest": ["testDelayedWriteTxnMarkers
 @pytest.mark.parametrize("name", TESTS)
 def test_kafkas_own_tests_pass(binary, tmp_path, name):
     tests = [f"{name}.{method}" for method in TESTS[name]]
-    results = run_class(str(binary), tests, tmp_path / "run", [free_port() for _ in range(PORT_COUNT)])
+    results = run_class(str(binary), tests, tmp_path / "run")
     assert results == dict.fromkeys(tests)
