@@ -23,6 +23,9 @@ impl Timers {
     pub(super) fn run_due(&self, now: i64) {
         let due = {
             let mut tasks = self.0.lock();
+            if tasks.first_key_value().is_none_or(|(at, _)| now < *at) {
+                return;
+            }
             let later = tasks.split_off(&now.saturating_add(1));
             std::mem::replace(&mut *tasks, later)
         };
