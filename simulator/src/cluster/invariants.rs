@@ -23,8 +23,9 @@ mod stored_acknowledgements;
 mod tiered_records;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use andiron_broker::{Node, ReplicaStatus};
+use andiron_broker::{MetadataCache, Node, Partition, ReplicaStatus};
 use andiron_jobs::heartbeat::RunId;
 use andiron_metadata::Image;
 use andiron_protocol::Uuid;
@@ -130,6 +131,12 @@ pub(super) struct Corruption {
     pub(super) end: i64,
 }
 
+/// The replicas in one metadata cache of a node, each with its state at the last check. Comparing them needs no look-up.
+struct Watched {
+    cache: Arc<MetadataCache>,
+    replicas: Vec<(Arc<Partition>, Option<ReplicaStatus>)>,
+}
+
 #[derive(Default)]
 pub(super) struct Invariants {
     pub(super) corruption: Option<Corruption>,
@@ -137,6 +144,7 @@ pub(super) struct Invariants {
     deleted_corruptions: Vec<Corruption>,
     /// The state of each running node's replicas when they were last checked.
     replicas: BTreeMap<(i32, PartitionId), ReplicaStatus>,
+    watched: BTreeMap<i32, Watched>,
     /// The high watermarks that replicas have not committed yet. A restart lowers a high watermark, but syncs nothing.
     unsynced: BTreeMap<(i32, PartitionId), i64>,
     histories: BTreeMap<PartitionId, History>,
@@ -178,41 +186,55 @@ impl Invariants {
     /// Makes the next check of a node read its logs from their start.
     pub(super) fn forget_node(&mut self, id: i32) {
         self.replicas.retain(|(node, _), _| *node != id);
+        self.watched.remove(&id);
         self.metadata.forget_node(id);
         self.deliveries.loads.remove(&id);
     }
 
     pub(super) fn check_node(&mut self, node: &Node, now: i64) -> Result<()> {
-        let (id, quorum, image) = (node.config().node_id, node.quorum_status(), node.image());
+        let id = node.config().node_id;
+        let quorum = node.quorum_status();
+        let cache = node.metadata_cache();
         if quorum.is_leader {
             self.leaders.check(METADATA, quorum.epoch, id).context("single_leader: the quorum")?;
         }
-        self.metadata.check(id, quorum, &image).with_context(|| format!("single_metadata_log: node{id}"))?;
+        self.metadata.check(id, quorum, &cache.image).with_context(|| format!("single_metadata_log: node{id}"))?;
         self.deliveries.note_loads(id, node.share_state_loads(), now);
-        self.ended_copies.note_image(id, &image);
-        for topic in image.topics() {
-            for index in 0..topic.partitions.len() as i32 {
-                let partition = (topic.id, index);
-                let Some(status) = node.replica_status(&topic.name, index) else {
-                    self.replicas.remove(&(id, partition));
-                    continue;
-                };
-                let before = self.replicas.insert((id, partition), status);
-                if before != Some(status) {
-                    trace!("node{id} {}-{index} {status:?}", topic.name);
-                    self.check_replica(node, &topic.name, partition, before, status, now)
-                        .with_context(|| format!("{}-{index} on node{id}", topic.name))?;
-                }
-                let is_deposed = || status.leader_epoch.is_some_and(|epoch| self.leaders.is_deposed(partition, epoch));
-                match &*topic.name {
-                    OFFSETS if is_deposed() => self.offsets.note_deposed(id, now),
-                    SCHEMAS if is_deposed() => self.schemas.note_deposed(now),
-                    ORDERS | BALANCES if is_deposed() => self.deliveries.note_deposed(id, partition, now),
-                    _ => {}
-                }
+        let current = self.watched.remove(&id).filter(|watched| Arc::ptr_eq(&watched.cache, &cache));
+        let mut watched = current.unwrap_or_else(|| self.watch(id, cache));
+        for (replica, last) in &mut watched.replicas {
+            let partition = replica.id();
+            let before = std::mem::replace(last, replica.status());
+            let Some(status) = *last else {
+                self.replicas.remove(&(id, partition));
+                continue;
+            };
+            if before != Some(status) {
+                trace!("node{id} {}-{} {status:?}", replica.topic, replica.index);
+                self.replicas.insert((id, partition), status);
+                self.check_replica(node, &replica.topic, partition, before, status, now)
+                    .with_context(|| format!("{}-{} on node{id}", replica.topic, replica.index))?;
+            }
+            let Some(epoch) = status.leader_epoch else { continue };
+            let is_deposed = || self.leaders.is_deposed(partition, epoch);
+            match &*replica.topic {
+                OFFSETS if is_deposed() => self.offsets.note_deposed(id, now),
+                SCHEMAS if is_deposed() => self.schemas.note_deposed(now),
+                ORDERS | BALANCES if is_deposed() => self.deliveries.note_deposed(id, partition, now),
+                _ => {}
             }
         }
+        self.watched.insert(id, watched);
         Ok(())
+    }
+
+    /// Takes a node's new metadata cache, and forgets the replicas that the node no longer has.
+    fn watch(&mut self, id: i32, cache: Arc<MetadataCache>) -> Watched {
+        self.ended_copies.note_image(id, &cache.image);
+        self.replicas.retain(|(node, partition), _| *node != id || cache.partition(*partition).is_some());
+        let last = |replica: &Partition| self.replicas.get(&(id, replica.id())).copied();
+        let replicas = cache.partitions().map(|replica| (Arc::clone(replica), last(replica))).collect();
+        Watched { cache, replicas }
     }
 
     fn check_replica(

@@ -22,6 +22,7 @@ use andiron_broker_partitions::partition::RetentionHold;
 use andiron_broker_partitions::replicas::{ReplicaManager, ReplicaStatus};
 use andiron_broker_partitions::replication::{Fetchers, FollowerSessions, Scrub};
 use andiron_broker_partitions::tier::{Tier, TierFailure};
+use andiron_broker_partitions::topics::MetadataCache;
 use andiron_broker_quorum::Quorum;
 use andiron_broker_quorum::alter_partition::IsrProposals;
 use andiron_broker_quorum::status::{NodeStatus, QuorumStatus};
@@ -132,6 +133,11 @@ impl Node {
     /// The committed metadata that is in force on this node.
     pub fn image(&self) -> Image {
         self.replicas.image()
+    }
+
+    /// [`Node::image`] with this node's replicas. It is replaced whenever either changes.
+    pub fn metadata_cache(&self) -> Arc<MetadataCache> {
+        self.replicas.snapshot()
     }
 
     /// Calls `listener` with [`Node::image`], and with each later one. It must not block.

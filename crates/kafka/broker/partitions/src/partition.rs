@@ -31,6 +31,7 @@ use andiron_storage::{AppendOrigin, Log, LogError, SyncTicket, Tail, Unsynced};
 
 use crate::holds::HoldsCallback;
 use crate::journal::{DirJournal, JournalMark, JournaledLog};
+use crate::replicas::ReplicaStatus;
 use crate::sync::{SyncMark, SyncQueue, SyncedLog};
 use crate::traffic::TopicCounters;
 
@@ -514,6 +515,21 @@ impl Partition {
         core.online().map_err(|error| crate::errors::log(&error))?;
         core.check_client_epoch(client_epoch)?;
         core.bounds().ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// The role and offsets at one instant; `None` without a log.
+    pub fn status(&self) -> Option<ReplicaStatus> {
+        let core = self.core.lock();
+        let bounds = core.local_bounds()?;
+        Some(ReplicaStatus {
+            leader_epoch: core.replica.leader_epoch(),
+            log_start: bounds.log_start,
+            local_start: bounds.local_start,
+            committed: core.replica.committed(),
+            high_watermark: bounds.high_watermark,
+            last_stable: bounds.last_stable,
+            log_end: bounds.log_end,
+        })
     }
 
     /// The offset below which all records are committed.

@@ -172,18 +172,7 @@ impl ReplicaManager {
 
     /// The state of this node's replica of a partition.
     pub fn replica_status(&self, topic: &str, partition: i32) -> Option<ReplicaStatus> {
-        let snapshot = self.snapshot();
-        let partition = snapshot.topic(topic)?.partition(partition)?;
-        let bounds = partition.local_bounds()?;
-        Some(ReplicaStatus {
-            leader_epoch: partition.bounds().map(|bounds| bounds.leader_epoch),
-            log_start: bounds.log_start,
-            local_start: bounds.local_start,
-            committed: partition.committed(),
-            high_watermark: bounds.high_watermark,
-            last_stable: bounds.last_stable,
-            log_end: bounds.log_end,
-        })
+        self.snapshot().topic(topic)?.partition(partition)?.status()
     }
 
     /// Tells the leaders of the brokers that were active in `before` and are not now, or have registered again.
