@@ -11,7 +11,7 @@ use andiron_protocol::messages::create_partitions_response::CreatePartitionsTopi
 use andiron_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
 
 use crate::forward::log_unexpected_response;
-use crate::mutation_quota::{OVER_QUOTA, take_over_quota};
+use crate::mutation_quota::{OVER_QUOTA, forwarded_client, take_over_quota};
 
 /// The first version whose clients retry THROTTLING_QUOTA_EXCEEDED.
 const STRICT_QUOTA_FROM: i16 = 3;
@@ -46,7 +46,8 @@ pub(crate) fn handle(call: &Call<'_>, mut request: CreatePartitionsRequest, resp
         response.throttle_time_ms = response.throttle_time_ms.max(throttle_ms);
         responder.send(&response);
     };
-    call.services.quorum.forward_to_controller(call.client(), Request::CreatePartitions(request), Box::new(respond));
+    let client = forwarded_client(call, STRICT_QUOTA_FROM);
+    call.services.quorum.forward_to_controller(client, Request::CreatePartitions(request), Box::new(respond));
 }
 
 fn failure(name: TopicName, error: ErrorCode, message: Option<&'static str>) -> CreatePartitionsTopicResult {

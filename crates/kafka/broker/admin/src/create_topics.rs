@@ -14,7 +14,7 @@ use andiron_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, Topi
 use andiron_protocol::{ErrorCode, Uuid};
 
 use crate::forward::log_unexpected_response;
-use crate::mutation_quota::{OVER_QUOTA, take_over_quota};
+use crate::mutation_quota::{OVER_QUOTA, forwarded_client, take_over_quota};
 
 /// The first version whose clients retry THROTTLING_QUOTA_EXCEEDED.
 const STRICT_QUOTA_FROM: i16 = 6;
@@ -56,11 +56,8 @@ pub(crate) fn handle(call: &Call<'_>, mut request: CreateTopicsRequest, responde
         response.throttle_time_ms = response.throttle_time_ms.max(throttle_ms);
         responder.send(&for_version(response, version));
     };
-    call.services.quorum.forward_to_controller(
-        call.client(),
-        Request::CreateTopics { request, ids },
-        Box::new(respond),
-    );
+    let client = forwarded_client(call, STRICT_QUOTA_FROM);
+    call.services.quorum.forward_to_controller(client, Request::CreateTopics { request, ids }, Box::new(respond));
 }
 
 /// Removes the topics that only a node creates. Its request does not come through a broker's listener.

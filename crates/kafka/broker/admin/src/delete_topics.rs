@@ -13,7 +13,7 @@ use andiron_protocol::topic::JOBS_TOPIC;
 use andiron_protocol::{ErrorCode, Uuid};
 
 use crate::forward::log_unexpected_response;
-use crate::mutation_quota::{OVER_QUOTA, take_over_quota};
+use crate::mutation_quota::{OVER_QUOTA, forwarded_client, take_over_quota};
 
 /// The first version that may name topics by id.
 const TOPIC_STATES_FROM: i16 = 6;
@@ -57,7 +57,8 @@ pub(crate) fn handle(call: &Call<'_>, mut request: DeleteTopicsRequest, responde
         response.throttle_time_ms = response.throttle_time_ms.max(throttle_ms);
         respond(response, responder);
     };
-    call.services.quorum.forward_to_controller(call.client(), Request::DeleteTopics(request), Box::new(waiter));
+    let client = forwarded_client(call, STRICT_QUOTA_FROM);
+    call.services.quorum.forward_to_controller(client, Request::DeleteTopics(request), Box::new(waiter));
 }
 
 /// Removes the topics that the client may not delete and returns their results. Only a client that may describe a topic

@@ -1,5 +1,6 @@
 //! `controller_mutation_rate` (KIP-599): the quota of partitions that a client creates and deletes.
 
+use andiron_broker_context::session::Client;
 use andiron_broker_handlers::call::Call;
 use andiron_broker_partitions::topics::MetadataCache;
 
@@ -26,4 +27,9 @@ pub(crate) fn take_over_quota<T>(
     });
     let refused = refused.collect();
     (refused, call.throttle(throttle_ms))
+}
+
+/// The client of a request that is forwarded, whose quota the controller applies too.
+pub(crate) fn forwarded_client(call: &Call<'_>, strict_from: i16) -> Client {
+    Client { has_strict_quota: call.version >= strict_from, ..call.client() }
 }

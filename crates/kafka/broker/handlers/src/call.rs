@@ -125,7 +125,12 @@ impl Call<'_> {
     }
 
     pub fn client(&self) -> Client {
-        Client { principal: self.session.principal.clone(), address: self.session.ip, id: self.client_id.clone() }
+        Client {
+            principal: self.session.principal.clone(),
+            address: self.session.ip,
+            id: self.client_id.clone(),
+            has_strict_quota: true,
+        }
     }
 
     /// Records usage against the client's quota, and throttles the client if it is exceeded. Returns the throttle time

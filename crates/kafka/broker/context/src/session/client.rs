@@ -34,6 +34,8 @@ pub struct Client {
     pub address: IpAddr,
     /// Its `client.id`.
     pub id: StrBytes,
+    /// Whether its request's version lets a controller refuse it with THROTTLING_QUOTA_EXCEEDED.
+    pub has_strict_quota: bool,
 }
 
 impl Client {

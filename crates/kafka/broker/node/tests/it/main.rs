@@ -7,6 +7,7 @@ mod cleaning;
 mod coordinators;
 mod corrupt_metadata;
 mod deposed;
+mod forwarded_quotas;
 mod full_disk;
 mod growth;
 mod idle_partitions;

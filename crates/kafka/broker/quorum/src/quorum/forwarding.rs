@@ -10,7 +10,8 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::{Request as Rpc, StrBytes};
 use andiron_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use andiron_protocol::messages::{
-    CreateTopicsResponse, DescribeQuorumRequest, DescribeQuorumResponse, EnvelopeResponse, UpdateFeaturesRequest,
+    CreateTopicsResponse, DeleteTopicsRequest, DescribeQuorumRequest, DescribeQuorumResponse, EnvelopeResponse,
+    UpdateFeaturesRequest,
 };
 use andiron_replication::machine::Ticket;
 use andiron_replication::quorum::wire;
@@ -69,6 +70,8 @@ impl Attempt<'_> {
     }
 
     fn send_to_controller(self, request: &Request) {
+        // The request of an old client keeps a version in which its quota only throttles it.
+        let is_permissive = self.client.as_ref().is_some_and(|client| !client.has_strict_quota);
         match request {
             Request::RegisterController(request) => {
                 self.direct(0, request, |r| (r.error_code, Response::RegisterController(r)))
@@ -89,6 +92,11 @@ impl Attempt<'_> {
             Request::AssignReplicasToDirs(request) => {
                 self.direct(0, request, |r| (r.error_code, Response::AssignReplicasToDirs(r)))
             }
+            Request::CreateTopics { request, .. } if is_permissive => self.rpc(5, request, Box::new(created)),
+            Request::DeleteTopics(request) if is_permissive => {
+                self.admin(4, &by_names(request), Response::DeleteTopics)
+            }
+            Request::CreatePartitions(request) if is_permissive => self.admin(2, request, Response::CreatePartitions),
             Request::CreateTopics { request, .. } => self.rpc(7, request, Box::new(created)),
             Request::DeleteTopics(request) => self.admin(6, request, Response::DeleteTopics),
             Request::CreatePartitions(request) => self.admin(3, request, Response::CreatePartitions),
@@ -212,6 +220,12 @@ fn failed(error: NetworkError) -> Answer {
 /// Only version 0 has `allow_downgrade`, and version 2 lacks the results that older clients expect.
 fn version_of(request: &UpdateFeaturesRequest) -> i16 {
     i16::from(!request.feature_updates.iter().any(|update| update.allow_downgrade))
+}
+
+/// The form of the versions before 6.
+fn by_names(request: &DeleteTopicsRequest) -> DeleteTopicsRequest {
+    let names = request.topics.iter().filter_map(|topic| topic.name.clone());
+    DeleteTopicsRequest::default().with_topic_names(names.collect()).with_timeout_ms(request.timeout_ms)
 }
 
 /// Without an Envelope, a controller of Apache Kafka that is not active says so for each topic.
