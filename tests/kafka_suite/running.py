@@ -22,7 +22,9 @@ JARS_WITH_TESTS = "kafka-clients-integration-tests-*-test.jar", "kafka_2.13-*-te
 # Its subject is Kafka's own class of the authorizer, which it calls without a request.
 LEFT_OUT = "kafka.security.authorizer.AuthorizerTest"
 # Most classes have few tests, so the start of the JVM counts.
-JAVA = ["java", "-Xmx1g", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"]
+JAVA = ["java", "-Xmx1g", "-XX:+UseSerialGC", "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"]
+# These generate RSA keys, which takes minutes without the optimising compiler.
+WITH_TLS = "Ssl|EndToEnd|MultipleListeners|MultiMechanism|BrokerReconfiguration"
 
 
 def compiled(sources: Sequence[pathlib.Path]) -> pathlib.Path:
@@ -57,8 +59,9 @@ def run_class(binary: str | None, tests: Sequence[str], folder: pathlib.Path) ->
     """The first error of each test, or None if it has passed on all its clusters. Without a binary these are Apache Kafka's."""
     folder.mkdir(parents=True)
     properties = {"andiron.binary": binary, "java.io.tmpdir": folder}
-    command = [*JAVA, *(f"-D{key}={value}" for key, value in properties.items()), "-cp", class_path(with_adapter=binary is not None)]
-    command += ["RunTests", "run", "results", tests[0].rpartition(".")[0], *(test.rpartition(".")[2] for test in tests)]
+    name = tests[0].rpartition(".")[0]
+    command = [*JAVA, f"-XX:TieredStopAtLevel={4 if re.search(WITH_TLS, name) else 1}", *(f"-D{key}={value}" for key, value in properties.items())]
+    command += ["-cp", class_path(with_adapter=binary is not None), "RunTests", "run", "results", name, *(test.rpartition(".")[2] for test in tests)]
     with open(folder / "java.log", "w") as log:
         jvm = subprocess.Popen(command, cwd=folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
     try:

@@ -104,6 +104,10 @@ public final class NodeSettings {
         }
         // Such a controller has only been formatted for its metadata.
         if (!isBroker()) settings.putIfAbsent("log.dirs", config.metadataLogDir());
+        // Kafka then keeps no share state, and Andiron needs its topic even with a single broker.
+        if ("".equals(settings.get("group.share.persister.class.name"))) {
+            List.of("num.partitions", "replication.factor", "min.isr").forEach(key -> settings.putIfAbsent("share.coordinator.state.topic." + key, "1"));
+        }
         settings.put("andiron.http.listeners", "http://localhost:" + httpPort);
         settings.put("spark.connect.grpc.binding.port", "");
         settings.put("schema.registry.listeners", "");
