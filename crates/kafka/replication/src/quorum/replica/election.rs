@@ -48,10 +48,8 @@ impl<S: QuorumStorage> Replica<S> {
             self.effects.push(Effect::Fault(Fault::ConflictingLeader(leader)));
             return Ok(false);
         }
-        let is_news = match self.election.leader {
-            None => leader.is_some(),
-            known => known == leader && matches!(self.role, Role::Unattached),
-        };
+        // An epoch has one leader, so a stored one that differs is corrupt. An unattached replica has not acted on it.
+        let is_news = leader.is_some() && (self.election.leader.is_none() || matches!(self.role, Role::Unattached));
         if !(is_newer || (is_news && epoch == self.election.epoch)) {
             return Ok(false);
         }

@@ -155,6 +155,21 @@ fn a_quorum_whose_voters_have_all_lost_their_state_elects_a_leader() {
 }
 
 #[test]
+fn a_replica_whose_state_names_a_wrong_leader_follows_the_right_one() {
+    for is_dynamic in [false, true] {
+        let (mut cluster, [leader, follower, other]) = settled(1, is_dynamic);
+        let epoch = cluster.running[&leader].epoch();
+        for (id, wrong) in [(follower, other), (follower, follower), (follower, 9), (4, other)] {
+            replica(&mut cluster, id).storage.state.as_mut().unwrap().leader_id = wrong;
+            cluster.start(id);
+            cluster.run(2_000).assert_converged();
+            let stored = replica(&mut cluster, id).storage.state.clone().unwrap();
+            assert_eq!((stored.leader_id, stored.leader_epoch), (leader, epoch));
+        }
+    }
+}
+
+#[test]
 fn an_isolated_leader_resigns_and_loses_its_uncommitted_records_and_voters() {
     let (mut cluster, [leader, follower, _]) = settled(1, true);
     cluster.isolate(leader);
