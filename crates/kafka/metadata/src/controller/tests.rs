@@ -4,6 +4,7 @@ mod balancer;
 mod metadata_versions;
 mod operators;
 mod replication;
+mod tier;
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::alter_configs_request;
