@@ -4,6 +4,7 @@
 mod offset_index;
 mod walk;
 
+use std::cmp::Reverse;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -312,18 +313,30 @@ impl RemoteLog<'_> {
     /// The first record with the greatest timestamp, unless that is below `at_least`. As in a local log, the whole first segment
     /// counts, also before the log start offset. `*from` is as in [`RemoteLog::search`].
     pub fn newest(&self, at_least: i64, from: &mut i64) -> Result<Option<TimestampAndOffset>, ReadError> {
-        let mut newest: Option<Piece<'_>> = None;
+        let mut pieces = Vec::new();
         let mut offset = self.lineage.start;
         while let Some(piece) = self.piece_at(offset)? {
-            let is_newer = newest.is_none_or(|newest| newest.segment.max_timestamp < piece.segment.max_timestamp);
-            // A segment that compaction has emptied has the time of its file.
-            if is_newer && piece.segment.bytes > 0 {
-                newest = Some(piece);
-            }
             offset = piece.end;
+            if piece.segment.bytes > 0 && piece.segment.max_timestamp >= at_least {
+                pieces.push(piece);
+            }
         }
-        let Some(piece) = newest.filter(|piece| piece.segment.max_timestamp >= at_least) else { return Ok(None) };
-        self.search_in(piece, piece.segment.max_timestamp, from)
+        pieces.sort_by_key(|piece| Reverse(piece.segment.max_timestamp));
+        for piece in pieces {
+            if self.has_timestamps(piece.segment)? {
+                return self.search_in(piece, piece.segment.max_timestamp, from);
+            }
+        }
+        Ok(None)
+    }
+
+    /// A segment without them has an empty time index, and the time of its file as its greatest timestamp.
+    fn has_timestamps(&self, segment: &RemoteSegment) -> Result<bool, ReadError> {
+        match segment.summary {
+            // The checksum of no bytes is 0.
+            Some(summary) => Ok(summary.checksums[Index::Time as usize] != 0),
+            None => Ok(wanted_index(segment, &self.objects.get(manifest(segment))?, Index::Time)?.is_some()),
+        }
     }
 
     /// Goes on from `bound` up to the local start offset. Any record of a segment that Apache Kafka has copied may match.

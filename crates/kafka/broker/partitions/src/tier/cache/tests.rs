@@ -18,6 +18,7 @@ const CACHE_BYTES: u64 = 64 << 20;
 const FETCH_BYTES: usize = 50 << 20;
 const PARTITION_BYTES: usize = 1 << 20;
 const LATENCY_MS: i64 = 30;
+const FILE_TIME: i64 = 9_000;
 
 /// Partitions with the same two segments, in which each batch has one record.
 struct Tier {
@@ -30,8 +31,8 @@ struct Tier {
     now: i64,
 }
 
-/// The batches, the offset index and the manifest.
-fn segment_objects(offsets: Range<i64>, value_bytes: usize) -> [(Object, Bytes); 3] {
+/// The batches, the offset and time indexes, and the manifest.
+fn segment_objects(offsets: Range<i64>, value_bytes: usize, timestamp: i64) -> [(Object, Bytes); 3] {
     let (mut log, mut index, value) = (Vec::new(), Vec::new(), vec![7; value_bytes]);
     for base_offset in offsets.clone() {
         if !log.is_empty() {
@@ -41,28 +42,39 @@ fn segment_objects(offsets: Range<i64>, value_bytes: usize) -> [(Object, Bytes);
         }
         let mut builder =
             BatchBuilder::new(BatchOptions { base_offset, partition_leader_epoch: 0, ..BatchOptions::default() });
-        builder.append(0, None, Some(&value));
+        builder.append(timestamp, None, Some(&value));
         log.extend_from_slice(&builder.build().unwrap());
     }
     let place = format!(r#"{{"position": 0, "size": {}}}"#, index.len());
-    let manifest = format!(r#"{{"version": "1", "compression": false, "segmentIndexes": {{"offset": {place}}}}}"#);
+    let times = if timestamp < 0 { Vec::new() } else { [&timestamp.to_be_bytes()[..], &[0; 4]].concat() };
+    let places =
+        format!(r#"{{"offset": {place}, "timestamp": {{"position": {}, "size": {}}}}}"#, index.len(), times.len());
+    index.extend(times);
+    let manifest = format!(r#"{{"version": "1", "compression": false, "segmentIndexes": {places}}}"#);
     [(Object::Log, log.into()), (Object::Indexes, index.into()), (Object::Manifest, manifest.into())]
 }
 
 impl Tier {
     fn new(partition_count: i32, batches: i64, value_bytes: usize) -> Tier {
-        let contents = [0..batches / 2, batches / 2..batches].map(|it| (it.clone(), segment_objects(it, value_bytes)));
+        Tier::with_timestamps(partition_count, batches, value_bytes, [0, 0])
+    }
+
+    /// All records of a segment have the same timestamp.
+    fn with_timestamps(partition_count: i32, batches: i64, value_bytes: usize, timestamps: [i64; 2]) -> Tier {
+        let contents = [(0..batches / 2, timestamps[0]), (batches / 2..batches, timestamps[1])];
+        let contents =
+            contents.map(|(it, timestamp)| (it.clone(), timestamp, segment_objects(it, value_bytes, timestamp)));
         let (mut partitions, mut objects, author) =
             (Vec::new(), BTreeMap::new(), Author { broker_id: 1, timestamp: 0 });
         for index in 0..partition_count {
             let mut segments = RemoteSegments::default();
-            for (offsets, content) in &contents {
+            for (offsets, timestamp, content) in &contents {
                 let segment = RemoteSegment {
                     id: Uuid::from_u128(offsets.end as u128),
                     topic: "t".into(),
                     partition: (Uuid::max(), index),
                     offsets: offsets.clone(),
-                    max_timestamp: 0,
+                    max_timestamp: if *timestamp < 0 { FILE_TIME } else { *timestamp },
                     epochs: vec![(0, offsets.start)],
                     bytes: content[0].1.len() as u64,
                     has_aborted: false,
@@ -196,4 +208,23 @@ fn a_truncated_segment_is_read_up_to_its_end() {
     tier.objects.iter_mut().filter(|(key, _)| key.ends_with(".log")).for_each(|(_, bytes)| bytes.truncate(5_000));
     assert_eq!(tier.seek(3).unwrap().next_offset, 4);
     assert!(matches!(tier.seek(4), Err(ReadError::Damaged { .. })));
+}
+
+#[test]
+fn the_search_for_the_greatest_timestamp_passes_a_segment_without_timestamps() {
+    for (timestamps, expected) in [([-1, 7], Some(2)), ([7, -1], Some(0)), ([7, 7], Some(0)), ([-1, -1], None)] {
+        let mut tier = Tier::with_timestamps(1, 4, 10, timestamps);
+        let mut searched = 0;
+        let found = loop {
+            let loader = Loader::new(&tier.cache, (Uuid::max(), 0), tier.now, true);
+            let log = RemoteLog { segments: &tier.partitions[0], lineage: &tier.lineage, objects: &loader };
+            let found = log.newest(0, &mut searched);
+            tier.requests.extend(loader.finish().0);
+            match found {
+                Err(ReadError::Loading) => tier.answer(),
+                found => break found.unwrap(),
+            }
+        };
+        assert_eq!(found.map(|found| found.offset), expected, "{timestamps:?}");
+    }
 }
