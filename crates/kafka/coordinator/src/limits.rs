@@ -16,6 +16,9 @@ pub const SHARE_DELIVERY_COUNTS_SHOWN: usize = 25;
 /// Members whose session may end in one call of `on_deadline`; the rest follows in the next.
 pub const DEADLINES_PER_CALL_MAX: usize = 1_000;
 
+/// The pause before the tombstones for the offsets of a deleted topic are written again, if the log has refused them.
+pub const TOMBSTONE_RETRY_MS: i64 = 1_000;
+
 /// Offsets whose expiry one call of `on_deadline` may write, so that the batch stays far below any message size limit.
 pub const EXPIRED_OFFSETS_PER_CALL_MAX: usize = 2_000;
 

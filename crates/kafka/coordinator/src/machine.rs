@@ -23,7 +23,7 @@ use crate::consumer;
 use crate::effects::{Call, Effects, Reply, Request, Response};
 use crate::error::{JoinError, SyncError, of_failed_append};
 use crate::events::{GroupEvent, RebalanceReason, RemovalReason};
-use crate::limits::{DEADLINES_PER_CALL_MAX, EXPIRED_OFFSETS_PER_CALL_MAX};
+use crate::limits::{DEADLINES_PER_CALL_MAX, EXPIRED_OFFSETS_PER_CALL_MAX, TOMBSTONE_RETRY_MS};
 use crate::modern::ModernGroup as _;
 use crate::offsets::Offsets;
 use crate::record::Record;
@@ -138,7 +138,24 @@ impl GroupCoordinator {
         for (topic, partition) in partitions {
             self.offsets.tombstones_of_partition(topic, *partition, &mut out.records);
         }
+        for record in &out.records {
+            if let Record::OffsetCommit { key, .. } = record {
+                self.offsets.mark_deleted(key);
+            }
+        }
         out
+    }
+
+    /// Repeats the tombstones of [`GroupCoordinator::partitions_deleted`] that the log has refused.
+    fn remove_marked_offsets(&mut self, now: i64, out: &mut Effects) {
+        out.records.extend(self.offsets.tombstones_of_marked(EXPIRED_OFFSETS_PER_CALL_MAX));
+        self.retry_marked_offsets(now);
+    }
+
+    fn retry_marked_offsets(&mut self, now: i64) {
+        if self.offsets.has_marked() {
+            self.timers.set_if_absent(Timer::DeletedOffsets, now.saturating_add(TOMBSTONE_RETRY_MS));
+        }
     }
 
     /// Removes a batch of the offsets whose topics were deleted while the partition had no coordinator.
@@ -193,6 +210,7 @@ impl GroupCoordinator {
     fn due(&mut self, timer: Timer, now: i64, out: &mut Effects) {
         match timer {
             Timer::Cleanup => self.clean_up(now, out),
+            Timer::DeletedOffsets => self.remove_marked_offsets(now, out),
             Timer::Patterns(group) => self.patterns_due(&group, now, out),
             Timer::MemberSession(..) | Timer::MemberRebalance(..) | Timer::MemberJoin(..) | Timer::MemberSync(..) => {
                 self.member_due(&timer, now, out);
@@ -321,6 +339,7 @@ impl StateMachine for GroupCoordinator {
 
     fn append_failed(&mut self, now: i64, effects: Effects, error: ErrorCode) -> Vec<Reply> {
         let code = of_failed_append(error);
+        self.retry_marked_offsets(now);
         let mut out = Effects::default();
         for (ticket, response) in effects.parked {
             match response {

@@ -19,6 +19,9 @@ const NO_OFFSET: i64 = -1;
 /// The leader epoch that stands for none.
 const NO_EPOCH: i32 = -1;
 
+/// In memory, the topic id of an offset whose topic was deleted. No topic has it.
+const DELETED_TOPIC: Uuid = Uuid::max();
+
 /// One committed offset.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct CommittedOffset {
@@ -64,6 +67,8 @@ pub(crate) struct Offsets {
     by_topic: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
     /// Written by producers whose transaction is open.
     open: BTreeMap<i64, BTreeMap<OffsetKey, CommittedOffset>>,
+    /// Where offsets may have [`DELETED_TOPIC`].
+    marked: BTreeSet<OffsetKey>,
 }
 
 impl Offsets {
@@ -82,6 +87,7 @@ impl Offsets {
                 let place = (key.group.as_str().into(), key.topic.as_str().into(), key.partition);
                 self.open.values_mut().for_each(|offsets| _ = offsets.remove(&place));
                 self.open.retain(|_, offsets| !offsets.is_empty());
+                self.marked.remove(&place);
             }
         }
     }
@@ -174,6 +180,40 @@ impl Offsets {
         records.extend(groups.into_iter().map(|group| Record::offset_tombstone(group, topic, partition)));
     }
 
+    /// Marks the offsets that [`Offsets::tombstones_of_partition`] removes. Until the log has accepted that, they do not count
+    /// for a new topic of the same name, even if they were committed without a topic id.
+    pub fn mark_deleted(&mut self, key: &OffsetCommitKey) {
+        let place = (key.group.as_str().into(), key.topic.as_str().into(), key.partition);
+        let topics = self.groups.get_mut(key.group.as_str());
+        let committed = topics.and_then(|topics| topics.get_mut(key.topic.as_str())?.get_mut(&key.partition));
+        let open = self.open.values_mut().filter_map(|offsets| offsets.get_mut(&place));
+        open.chain(committed).for_each(|offset| offset.topic_id = DELETED_TOPIC);
+        self.marked.insert(place);
+    }
+
+    /// Whether a marked offset may still lack its tombstone.
+    pub fn has_marked(&self) -> bool {
+        !self.marked.is_empty()
+    }
+
+    /// Removes up to `count_max` of the marked offsets that are left.
+    pub fn tombstones_of_marked(&mut self, count_max: usize) -> Vec<Record> {
+        let mut marked = std::mem::take(&mut self.marked);
+        let mut records = Vec::new();
+        marked.retain(|place @ (group, topic, partition)| {
+            let open = self.open.values().filter_map(|offsets| offsets.get(place));
+            let all = open.chain(self.get(group, topic, *partition));
+            let (old, new): (Vec<_>, Vec<_>) = all.partition(|offset| offset.topic_id == DELETED_TOPIC);
+            // A tombstone would also remove what was committed for the new topic.
+            if !old.is_empty() && new.is_empty() && records.len() < count_max {
+                records.push(Record::offset_tombstone(group, topic, *partition));
+            }
+            !old.is_empty()
+        });
+        self.marked = marked;
+        records
+    }
+
     /// Removes all that a group has, also in open transactions.
     pub fn tombstones_of_group(&self, group: &str, records: &mut Vec<Record>) {
         let open = self.open.values().flat_map(BTreeMap::keys).filter(|(owner, ..)| &**owner == group);
@@ -257,5 +297,21 @@ mod tests {
         let tombstones = offsets.tombstones_of_deleted_topics(|name| (name != "deleted").then(|| Uuid::from_u128(2)));
         let expected = ["deleted", "recreated"].map(|topic| Record::offset_tombstone("g", topic, 0));
         assert_eq!(tombstones.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn a_marked_offset_is_of_no_new_topic_and_is_removed_after_the_abort_of_its_successor() {
+        let mut offsets = Offsets::default();
+        let key = OffsetCommitKey::new("g", "t", 0);
+        offsets.replay(0, &key, Some(&OffsetCommitValue::default()));
+        offsets.mark_deleted(&key);
+        assert!(!offsets.get("g", "t", 0).unwrap().is_of(Uuid::from_u128(2)));
+
+        offsets.replay_open(1, 7, &key, &OffsetCommitValue::default());
+        assert_eq!(offsets.tombstones_of_marked(9), []);
+        offsets.end_transaction(7, false);
+        assert_eq!(offsets.tombstones_of_marked(9), [Record::offset_tombstone("g", "t", 0)]);
+        offsets.replay(2, &key, None);
+        assert!(!offsets.has_marked());
     }
 }

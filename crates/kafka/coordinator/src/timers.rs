@@ -34,6 +34,8 @@ pub(crate) enum Timer {
     StreamsInitialDelay(Arc<str>),
     /// Expired offsets and empty groups are looked for.
     Cleanup,
+    /// The tombstones for the offsets of deleted topics are written again.
+    DeletedOffsets,
 }
 
 /// All deadlines of one coordinator.

@@ -294,6 +294,8 @@ struct StoredOffset {
 struct Ledger {
     offsets: BTreeMap<OffsetKey, StoredOffset>,
     open: BTreeMap<i64, BTreeMap<OffsetKey, StoredOffset>>,
+    /// The offsets of deleted topics whose tombstones the log has refused, by their places in the log.
+    of_deleted_topics: Vec<usize>,
     read: usize,
 }
 
@@ -311,7 +313,8 @@ impl Ledger {
                 }
                 Record::OffsetCommit { key, value: None } => {
                     let place = (key.group.clone(), key.topic.clone(), key.partition);
-                    if !may_delete {
+                    let is_repeated = self.all_at(&place).all(|written| self.of_deleted_topics.contains(&written.at));
+                    if !may_delete && !is_repeated {
                         self.must_have_expired(&place, line, stage.now);
                     }
                     self.offsets.remove(&place);
@@ -333,11 +336,20 @@ impl Ledger {
             }
         }
         self.read = stage.log.len();
+        for word in line.strip_prefix("topic-deleted ").into_iter().flat_map(|rest| rest.split(' ')) {
+            let all = self.open.values().chain([&self.offsets]).flatten();
+            let left = all.filter(|((_, topic, partition), _)| format!("{topic}/{partition}") == word);
+            self.of_deleted_topics.extend(left.map(|(_, written)| written.at));
+        }
         for (asked, heard) in std::mem::take(&mut stage.heard) {
             if let RequestOutcome::Answered(answer) = heard {
                 was_kept(&asked, &answer, &stage.log[asked.log_end..]);
             }
         }
+    }
+
+    fn all_at(&self, place: &OffsetKey) -> impl Iterator<Item = &StoredOffset> {
+        self.open.values().chain([&self.offsets]).filter_map(move |offsets| offsets.get(place))
     }
 
     fn must_have_expired(&self, place: &OffsetKey, line: &str, now: i64) {
