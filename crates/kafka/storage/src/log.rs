@@ -27,6 +27,7 @@ mod missing;
 mod open;
 mod read;
 mod recover;
+mod reindex;
 mod repair;
 mod replicate;
 #[cfg(test)]
@@ -68,6 +69,8 @@ pub struct Log {
     replayed_damage: Option<i64>,
     /// The transaction indexes may have entries from such a state, or lack some, and the batch has been repaired since.
     has_stale_txn_indexes: bool,
+    /// What [`reindex::INCOMPLETE_TXN_INDEXES`] lists.
+    incomplete_txn_indexes: BTreeSet<i64>,
     /// Whether [`unsynced_roll::FILE`] exists.
     has_unsynced_roll: bool,
     /// Until [`Log::find_missing_records`] has run.

@@ -14,6 +14,7 @@ use crate::free_space::FreeSpace;
 use crate::limits::AMENDMENTS_MAX;
 use crate::types::TopicPartition;
 
+mod segment_list;
 #[cfg(test)]
 mod tests;
 

@@ -74,6 +74,11 @@ impl ProducerEntry {
         }
     }
 
+    /// A producer of which only the first offset of its open transaction is known.
+    pub(crate) fn in_transaction(first_offset: i64) -> Self {
+        ProducerEntry { current_txn_first_offset: Some(first_offset), ..ProducerEntry::new() }
+    }
+
     /// Sequence number of the last record, or -1.
     pub fn last_sequence(&self) -> i32 {
         self.batches.last().map_or(NO_SEQUENCE, |b| b.last_sequence)

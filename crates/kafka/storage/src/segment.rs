@@ -256,6 +256,25 @@ impl Segment {
         log.sync_data()
     }
 
+    /// Durably removes the bytes from `position` on, which belong to no complete batch.
+    pub fn cut_at(&mut self, position: u32) -> io::Result<()> {
+        self.size = position;
+        self.synced = position;
+        self.version = Arc::new(());
+        self.cut_failed_write()
+    }
+
+    /// Passes corrupt bytes. The next batch gets an index entry, because a search by headers may not reach it.
+    pub fn skip_to(&mut self, position: u32) {
+        self.size = position;
+        self.bytes_since_index = u32::MAX;
+    }
+
+    /// Whether an index entry can hold this offset.
+    pub fn can_index(&self, offset: i64) -> bool {
+        relative(self.base, offset).is_some()
+    }
+
     /// Updates the indexes, timestamps and size for a batch written at the end of the segment.
     pub fn note(&mut self, header: &BatchHeader, config: &LogConfig) -> io::Result<()> {
         let last = header.last_offset();

@@ -1,9 +1,10 @@
-//! Finds the segments that were deleted or emptied by hand while the broker was down. The file `andiron-missing-records` keeps
+//! Finds the segments that were deleted, emptied or shortened while the broker was down. The file `andiron-missing-records` keeps
 //! what was found, because opening the log removes most signs of it.
 
 use std::io;
 
 use super::Log;
+use super::verify::Cursor;
 use crate::disk::replace_small;
 use crate::types::LogError;
 
@@ -55,9 +56,24 @@ pub struct Removals {
     pub tiering: bool,
 }
 
+/// What the ends of the closed segments show.
+#[derive(Default)]
+struct SegmentEnds {
+    first_gap: Option<i64>,
+    /// The batches of which a file has only a part. No repair in place completes them, and no read passes them.
+    incomplete_batches: Vec<Cursor>,
+}
+
 impl Log {
+    /// The base offsets of the closed segments with records that are neither deleted nor in the tier.
+    pub fn required_segments(&self) -> Vec<i64> {
+        let closed = &self.segments[self.floor_segment(self.tiered.max(self.start))..self.segments.len() - 1];
+        closed.iter().filter(|segment| segment.size > 0).map(|segment| segment.base).collect()
+    }
+
     /// Looks for missing records below the log end, and returns the offset of the first; to be called once, after the log was opened.
-    pub fn find_missing_records(&mut self, removals: Removals) -> Result<Option<i64>, LogError> {
+    /// `listed` is what [`Log::required_segments`] returned before a clean shutdown, if no broker has had the log since.
+    pub fn find_missing_records(&mut self, removals: Removals, listed: &[i64]) -> Result<Option<i64>, LogError> {
         let signs = std::mem::take(&mut self.signs);
         if signs.gap.is_some() {
             self.gap = signs.gap;
@@ -69,11 +85,20 @@ impl Log {
         let is_lost = |base: &i64| closed.contains(base) && self.segment_end(self.floor_segment(*base)) > self.start;
         let segment = signs.segments.into_iter().filter(is_lost).min().map(|base| base.max(self.start));
         let start = signs.start.filter(|_| !removals.tiering);
-        let between = if removals.compaction { None } else { self.first_gap_between_segments()? };
+        let is_gone = |base: &i64| {
+            let found = &self.segments[self.floor_segment(*base)];
+            *base < self.end && (found.base != *base || found.size == 0)
+        };
+        let gone = listed.iter().copied().find(is_gone);
+        let ends = self.check_segment_ends(removals)?;
 
-        let first = [start, segment, between, self.missing_from()].into_iter().flatten().min();
+        let first = [start, segment, gone, ends.first_gap, self.missing_from()].into_iter().flatten().min();
         if let Some(offset) = first.filter(|_| first != self.missing_from()) {
             self.store_gap(Gap::MissingFrom(offset))?;
+        }
+        for Cursor { segment, position, .. } in ends.incomplete_batches {
+            let cut = self.segments[segment].cut_at(position as u32);
+            self.fail("truncating", cut)?;
         }
         if removals.compaction && !self.config.compact && self.gap.is_none() {
             self.accept_compacted_gaps()?;
@@ -139,21 +164,34 @@ impl Log {
         }
     }
 
-    fn first_gap_between_segments(&self) -> Result<Option<i64>, LogError> {
-        let from = match self.gap {
+    fn check_segment_ends(&self, removals: Removals) -> Result<SegmentEnds, LogError> {
+        let gapless_from = match self.gap {
+            _ if removals.compaction => i64::MAX,
             Some(Gap::AcceptedBelow(offset)) => offset.max(self.start),
             _ => self.start,
         };
-        for pair in self.segments[self.floor_segment(from)..].windows(2) {
-            let next = self.io("reading", pair[0].read_next_offset())?.0.max(from);
-            if next < pair[1].base {
-                // A corrupt header looks the same, and is repaired in place.
-                let read = self.read_verified(next, 0, pair[1].base, true)?;
-                if read.range.is_none() && read.damage.is_none() {
-                    return Ok(Some(next));
-                }
+        let mut ends = SegmentEnds::default();
+        for at in self.floor_segment(self.start)..self.segments.len() - 1 {
+            let following = self.segments[at + 1].base;
+            let (next, position) = self.io("reading", self.segments[at].read_next_offset())?;
+            if position == self.segments[at].size && next.max(gapless_from) >= following {
+                continue;
             }
+            // A corrupt header looks the same, and is repaired in place.
+            let read = self.read_verified(next.max(self.start), usize::MAX, following, true)?;
+            let gap = match read.damage {
+                None => Some(read.next_offset.max(gapless_from)).filter(|offset| *offset < following),
+                Some(damage)
+                    if damage.segment == at
+                        && self.io("reading", self.view(at).ends_inside_batch(damage.position))? =>
+                {
+                    ends.incomplete_batches.push(damage);
+                    Some(damage.offset.max(self.start))
+                }
+                Some(_) => None,
+            };
+            ends.first_gap = ends.first_gap.or(gap);
         }
-        Ok(None)
+        Ok(ends)
     }
 }

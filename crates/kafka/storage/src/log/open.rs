@@ -9,6 +9,7 @@ use base64::Engine;
 use uuid::Uuid;
 
 use super::missing::{self, Gap, Signs};
+use super::reindex::{self, INCOMPLETE_TXN_INDEXES};
 use super::repair::STALE_TXN_INDEXES;
 use super::{JournalPosition, Log, PendingSync, unsynced_roll};
 use crate::config::LogConfig;
@@ -36,7 +37,7 @@ pub struct OpenLog {
     pub recovery_point: i64,
     /// The last shutdown was clean ([`crate::LogDir::was_clean`]).
     pub clean_shutdown: bool,
-    /// Other replicas exist. A rebuild of indexes then leaves corrupt batches for [`Log::repair`] instead of truncating.
+    /// Other replicas exist. Corrupt batches are then left to [`Log::repair`] or fetched again, instead of corrected here.
     pub replicated: bool,
     /// The log directory's journal entries from the previous run.
     pub journal: Option<Arc<JournalRecovery>>,
@@ -56,6 +57,7 @@ struct SegmentFiles {
     orphans: Vec<i64>,
     gap: Option<Gap>,
     has_stale_txn_indexes: bool,
+    incomplete_txn_indexes: BTreeSet<i64>,
     has_unsynced_roll: bool,
 }
 
@@ -119,6 +121,7 @@ impl Log {
             loaded_snapshot: None,
             replayed_damage: None,
             has_stale_txn_indexes: found.has_stale_txn_indexes,
+            incomplete_txn_indexes: found.incomplete_txn_indexes,
             has_unsynced_roll: found.has_unsynced_roll,
             signs,
             gap: None,
@@ -190,6 +193,7 @@ impl Log {
         }
         log.remove_stray_snapshots()?;
         log.reload_producers(open.now, recovered.first_scanned, open.replicated)?;
+        log.complete_txn_indexes()?;
         let config = log.config.clone();
         let active = log.active_mut();
         let activated = active.activate(&config).and_then(|()| active.load_first_timestamp());
@@ -274,6 +278,10 @@ fn take_stock(disk: &dyn Disk, dir: &Path, clean_shutdown: bool) -> io::Result<S
         }
         if name == missing::FILE {
             found.gap = read_small(disk, &dir.join(name))?.and_then(|bytes| Gap::parse(&bytes));
+        }
+        if name == INCOMPLETE_TXN_INDEXES {
+            found.incomplete_txn_indexes =
+                reindex::parse_bases(&read_small(disk, &dir.join(name))?.unwrap_or_default());
         }
         found.has_stale_txn_indexes |= name == STALE_TXN_INDEXES;
         found.has_unsynced_roll |= name == unsynced_roll::FILE;

@@ -6,10 +6,11 @@ use std::io::{self, IoSlice};
 use andiron_protocol::batch::{Batch, BatchHeader, Batches, HEADER_BYTES};
 
 use super::append::{apply_batch, control_of};
+use super::verify::Cursor;
 use super::{Log, OpenLog};
 use crate::journal::JournalRecovery;
-use crate::limits::{BATCH_SEARCH_BYTES_MAX, PRODUCER_RECALL_MS, PRODUCER_RECALL_OFFSETS};
-use crate::producer_state::{ProducerState, snapshot};
+use crate::limits::{PRODUCER_RECALL_MS, PRODUCER_RECALL_OFFSETS};
+use crate::producer_state::snapshot;
 use crate::scan::{Scan, ScanError, find_header};
 use crate::txn_index::{self, AbortedTransaction};
 use crate::types::{LogError, RecoveryInfo};
@@ -48,6 +49,7 @@ impl Log {
             // It cannot rebuild the epochs of tiered records, which were synced before their segments were deleted.
             self.epochs.truncate_from_end(recovery_point.max(self.config.tier.map_or(0, |_| self.segments[0].base)));
         }
+        self.restore_first_snapshot(open.log_start_offset)?;
         self.restore_txn_indexes(first_scanned)?;
         // The end of the last batch that was read. A new epoch includes the gap that compaction left after it.
         let mut last_end = None;
@@ -60,11 +62,10 @@ impl Log {
             let sane = self.segments[at].indexes_are_sane(!clean || at == last);
             if !self.io("reading", sane)? {
                 recovered.rebuilt_indexes.push(self.segments[at].base);
-                if open.replicated && at < last {
-                    let rebuilt = self.index_valid_batches(at);
-                    self.fail("recovering", rebuilt)?;
-                } else {
+                if open.replicated && at == last {
                     self.scan_segment(at, false, 0, None, &mut None, recovered)?;
+                } else {
+                    self.rebuild_indexes(at, open, recovered)?;
                 }
                 let mut files = Vec::new();
                 let dirty = self.segments[at].dirty_files(true, &mut files);
@@ -127,43 +128,6 @@ impl Log {
         Ok(())
     }
 
-    /// Writes the transaction indexes that the first `count` segments have lost together with their offset indexes. This comes
-    /// before the rebuild of those, after which a segment looks like one without aborts.
-    fn restore_txn_indexes(&self, count: usize) -> Result<(), LogError> {
-        let lacks = |at: usize, suffix: &str| !self.disk.exists(&self.segments[at].path(suffix));
-        let lost: Vec<usize> = (0..count).filter(|at| lacks(*at, "index") && lacks(*at, "txnindex")).collect();
-        let Some((&first, &last)) = lost.first().zip(lost.last()) else { return Ok(()) };
-        let (mut state, from) = self.stored_producers(self.segments[first].base)?;
-        for at in self.floor_segment(from)..=last {
-            let aborts = self.io("reading", self.find_aborts(at, from, &mut state))?;
-            if !aborts.is_empty() && lost.binary_search(&at).is_ok() {
-                let path = self.segments[at].path("txnindex");
-                self.io("indexing", txn_index::replace(&*self.disk, &path, &aborts))?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Replays a segment from the offset `from` on into `state`, without its indexes. Returns the transactions that it aborts.
-    fn find_aborts(&self, at: usize, from: i64, state: &mut ProducerState) -> io::Result<Vec<AbortedTransaction>> {
-        let segment = &self.segments[at];
-        let is_closed = at + 1 < self.segments.len();
-        let file = segment.log()?;
-        let mut scan = Scan::new(&**file, 0, u64::from(segment.size));
-        let mut aborts = Vec::new();
-        loop {
-            let batch = match scan.next() {
-                // The active segment will be cut at a corrupt batch, and its later offsets used again.
-                Ok(Some((_, batch))) if is_closed || batch.check_crc().is_ok() => batch,
-                Ok(_) | Err(ScanError::Torn) => return Ok(aborts),
-                Err(ScanError::Io(source)) => return Err(source),
-            };
-            if batch.header.base_offset >= from {
-                aborts.extend(apply_batch(state, &batch.header, control_of(&batch)));
-            }
-        }
-    }
-
     /// Reads the epochs of records before the checkpoint's first entry. A crash can undo a deletion of records after their
     /// epochs were removed, and a follower that diverges among them would then not be told so.
     pub(super) fn restore_first_epochs(&mut self) -> Result<(), LogError> {
@@ -198,7 +162,7 @@ impl Log {
         });
         self.io("reading", walked)?;
         let next_segment =
-            if at + 1 < self.segments.len() { self.io("reading", self.header_at(at + 1, 0))? } else { None };
+            if at + 1 < self.segments.len() { self.io("reading", self.view(at + 1).header_at(0))? } else { None };
         for (index, (header, before)) in starts.iter().enumerate() {
             let start = before.map_or(Ok(first_start), |before| self.confirmed_end(at, before, header.base_offset));
             let start = self.io("reading", start)?;
@@ -218,35 +182,28 @@ impl Log {
         if following == header.next_offset() || following == start + i64::from(header.last_offset_delta) + 1 {
             return Ok(following);
         }
-        let bytes = self.bytes_at(at, position, header.size())?;
+        let bytes = self.view(at).bytes_at(position, header.size())?;
         let is_intact = bytes.is_some_and(|bytes| Batch { header, bytes: &bytes }.check_crc().is_ok());
         Ok(if is_intact { header.next_offset() } else { following })
     }
 
     /// Visits the headers of a segment, with their positions. After one with a corrupt length it goes on with the next intact batch.
     fn visit_headers(&self, at: usize, mut visit: impl FnMut(&BatchHeader, u64)) -> io::Result<()> {
-        let (base, size) = (self.segments[at].base, u64::from(self.segments[at].size));
-        let is_here = |header: &BatchHeader| u32::try_from(header.base_offset.wrapping_sub(base)).is_ok();
+        let view = self.view(at);
         let mut last = 0..0;
         loop {
-            find_header(&**self.segments[at].log()?, last.end, size, |header, position| {
-                if is_here(header) {
+            find_header(&**view.segment.log()?, last.end, view.len, |header, position| {
+                if view.can_hold(header) {
                     visit(header, position);
                     last = position..position + header.size() as u64;
                 }
-                !is_here(header)
+                !view.can_hold(header)
             })?;
-            if last.end == size {
+            if last.end == view.len {
                 return Ok(());
             }
-
-            let from = last.start + 1;
-            let bytes =
-                self.bytes_at(at, from, BATCH_SEARCH_BYTES_MAX.min((size - from) as usize))?.unwrap_or_default();
-            let is_intact = |batch: Batch<'_>| is_here(&batch.header) && batch.check_crc().is_ok();
-            let found = (0..bytes.len()).find(|skipped| Batch::first(&bytes[*skipped..]).is_ok_and(is_intact));
-            let Some(skipped) = found else { return Ok(()) };
-            last = from + skipped as u64..from + skipped as u64;
+            let Some(position) = view.intact_batch_after(last.start)? else { return Ok(()) };
+            last = position..position;
         }
     }
 
@@ -260,33 +217,6 @@ impl Log {
             .filter(|unflipped| (known..=following).contains(unflipped))
             .max()
             .unwrap_or(following)
-    }
-
-    /// Rebuilds the indexes of a closed, synced segment and leaves corrupt batches in it. Truncating there would make a gap that
-    /// no fetch fills.
-    fn index_valid_batches(&mut self, at: usize) -> io::Result<()> {
-        let (size, mut next) = (self.segments[at].size, self.segments[at].base);
-        let (file, len) = self.segments[at].restart(&self.config, false)?;
-        let mut scan = Scan::new(&*file, 0, len);
-        loop {
-            let batch = match scan.next() {
-                Ok(Some((_, batch))) => batch,
-                Ok(None) | Err(ScanError::Torn) => break,
-                Err(ScanError::Io(source)) => return Err(source),
-            };
-            let header = batch.header;
-            let in_order = header.base_offset == next
-                || (header.base_offset > next
-                    && self.is_compaction_gap(at, next, &header, self.header_after(at, &header, len)?));
-            if in_order && batch.check_crc().is_ok() {
-                self.segments[at].note(&header, &self.config)?;
-                next = header.next_offset();
-            } else {
-                self.segments[at].size += header.size() as u32;
-            }
-        }
-        self.segments[at].size = size;
-        self.segments[at].deactivate()
     }
 
     /// Validates every batch of a segment, rebuilds its indexes and truncates an invalid tail. Subsequent batches are restored
@@ -306,10 +236,12 @@ impl Log {
         let (file, len) = self.fail("recovering", restarted)?;
         let start = Scanned { next: self.segments[at].base, epoch: i32::MIN };
         let mut scanned = self.scan_batches(at, len, start, last_end)?;
-        while scanned.next < correct_below && self.correct_unscanned_batch(at, len, scanned.next..correct_below)? {
-            let corrected = scanned.next;
-            scanned = self.scan_batches(at, len, scanned, last_end)?;
-            if scanned.next == corrected {
+        while scanned.next < correct_below {
+            let damage = Cursor { segment: at, position: self.segments[at].size.into(), offset: scanned.next };
+            if self.correct_unscanned_batch(damage, len, correct_below)? {
+                scanned = self.scan_batches(at, len, scanned, last_end)?;
+            }
+            if scanned.next == damage.offset {
                 break;
             }
         }
@@ -392,10 +324,10 @@ impl Log {
     }
 
     /// The header after that of the batch which a scan of segment `at` has reached. `len` is the size of the segment's file.
-    fn header_after(&self, at: usize, header: &BatchHeader, len: u64) -> io::Result<Option<BatchHeader>> {
+    pub(super) fn header_after(&self, at: usize, header: &BatchHeader, len: u64) -> io::Result<Option<BatchHeader>> {
         let position = u64::from(self.segments[at].size) + header.size() as u64;
         if position + HEADER_BYTES as u64 > len {
-            return if at + 1 < self.segments.len() { self.header_at(at + 1, 0) } else { Ok(None) };
+            return if at + 1 < self.segments.len() { self.view(at + 1).header_at(0) } else { Ok(None) };
         }
         let mut bytes = [0; HEADER_BYTES];
         self.segments[at].log()?.read_exact_at(&mut bytes, position)?;
@@ -403,7 +335,7 @@ impl Log {
     }
 
     /// Whether compaction can have removed the offsets from `expected` up to this batch. Otherwise its base offset is corrupt.
-    fn is_compaction_gap(
+    pub(super) fn is_compaction_gap(
         &self,
         at: usize,
         expected: i64,

@@ -6,7 +6,7 @@ use std::ops::Range;
 use andiron_protocol::batch::{Batch, BatchError, BatchHeader, Batches, HEADER_BYTES};
 
 use super::Log;
-use super::verify::Cursor;
+use super::verify::{Cursor, SegmentView};
 use crate::disk::OpenMode;
 use crate::txn_index::{self, AbortedTransaction};
 use crate::types::LogError;
@@ -39,8 +39,8 @@ impl Log {
             }
         }
         let patch = match replica {
-            Some(batches) => self.matching_batches(damage, batches),
-            None => self.corrected_batch(damage),
+            Some(batches) => self.view(damage.segment).matching_batches(damage, batches),
+            None => self.view(damage.segment).corrected_batch(damage),
         };
         let Some(patch) = self.io("reading", patch)? else { return Ok(false) };
         if self.replayed_damage.is_some() && !self.has_stale_txn_indexes {
@@ -53,22 +53,16 @@ impl Log {
         Ok(true)
     }
 
-    /// Corrects a single flipped bit in the batch at which the recovery of a segment has stopped, if that batch is within the
-    /// `synced` offsets. `len` is the size of the segment's file.
+    /// Corrects a single flipped bit in the batch at which the scan of a segment has stopped. The segment's size and the log
+    /// end are not known yet, so its file's `len` and the recovery point stand for them.
     pub(super) fn correct_unscanned_batch(
         &mut self,
-        at: usize,
+        damage: Cursor,
         len: u64,
-        synced: Range<i64>,
+        recovery_point: i64,
     ) -> Result<bool, LogError> {
-        // The verification needs the ends of the segment and of the log, which the recovery has not found yet.
-        let scanned_bytes = std::mem::replace(&mut self.segments[at].size, len as u32);
-        let end = std::mem::replace(&mut self.end, synced.end);
-        let damage = Cursor { segment: at, position: scanned_bytes.into(), offset: synced.start };
-        let patch = self.corrected_batch(damage);
-        self.segments[at].size = scanned_bytes;
-        self.end = end;
-
+        let end = self.segments.get(damage.segment + 1).map_or(recovery_point, |next| next.base);
+        let patch = SegmentView { len, end, ..self.view(damage.segment) }.corrected_batch(damage);
         let Some(patch) = self.io("reading", patch)? else { return Ok(false) };
         self.write_patch(damage, &patch)?;
         tracing::warn!(partition = %self.partition, offset = damage.offset, "recovery corrected a flipped bit");
@@ -84,8 +78,12 @@ impl Log {
 
     /// Replays the producer state again if it was replayed over a corrupt batch; to be called after [`Log::repair`]. Such a
     /// header can leave a transaction that never ends, or hide a producer's last batches and the abort of their transaction.
+    /// The same holds for a transaction index that was rebuilt over it.
     pub fn reload_repaired(&mut self, now: i64) -> Result<(), LogError> {
-        if self.replayed_damage.is_some() { self.reload_producers(now, None, true) } else { Ok(()) }
+        if self.replayed_damage.is_some() {
+            self.reload_producers(now, None, true)?;
+        }
+        self.complete_txn_indexes()
     }
 
     /// Replaces the entries from the offset `from` on by those that a replay of intact batches has found.
@@ -126,8 +124,9 @@ impl Log {
     /// The header at `damage` if the next batch confirms its leader epoch against an earlier one in the checkpoint. It is then the
     /// checkpoint that is wrong.
     fn unlisted_epoch(&self, damage: Cursor) -> io::Result<Option<BatchHeader>> {
-        let Some(header) = self.header_at(damage.segment, damage.position)? else { return Ok(None) };
-        let following = self.header_at(damage.segment, damage.position + header.size() as u64)?;
+        let view = self.view(damage.segment);
+        let Some(header) = view.header_at(damage.position)? else { return Ok(None) };
+        let following = view.header_at(damage.position + header.size() as u64)?;
         let following =
             following.map(|next| next.partition_leader_epoch).or(self.epochs.epoch_for(header.next_offset()));
         let listed = self.epochs.epoch_for(header.last_offset().max(damage.offset));
@@ -140,25 +139,27 @@ impl Log {
     /// recovery has then rebuilt the checkpoint from a corrupt header.
     fn unlisted_epoch_of_copy(&self, damage: Cursor, batches: &[u8]) -> io::Result<Option<BatchHeader>> {
         let Ok(copy @ Batch { header, bytes }) = Batch::first(batches) else { return Ok(None) };
-        let local = self.bytes_at(damage.segment, damage.position, bytes.len())?;
+        let local = self.view(damage.segment).bytes_at(damage.position, bytes.len())?;
         let is_same =
             header.base_offset >= damage.offset && local.is_some_and(|local| local[CRC.start..] == bytes[CRC.start..]);
         let is_listed = self.epochs.epoch_for(header.last_offset()) == Some(header.partition_leader_epoch);
         Ok((is_same && !is_listed && copy.check_crc().is_ok()).then_some(header))
     }
+}
 
+impl SegmentView<'_> {
     /// The shortest prefix of `batches` that exactly fills the space up to a later batch. A replica that was compacted
     /// differently has none.
     fn matching_batches(&self, damage: Cursor, batches: &[u8]) -> io::Result<Option<Vec<u8>>> {
         let mut cursor = damage;
         for batch in Batches::new(batches).flatten() {
-            let Some(local) = self.bytes_at(cursor.segment, cursor.position, batch.bytes.len())? else { break };
+            let Some(local) = self.bytes_at(cursor.position, batch.bytes.len())? else { break };
             if !self.is_valid(&batch, cursor)? {
                 break;
             }
             (cursor.position, cursor.offset) = (cursor.position + local.len() as u64, batch.header.next_offset());
             let same_batch = local[CRC] == batch.bytes[CRC] || local[CRC.end..] == batch.bytes[CRC.end..];
-            let following = self.offset_at(cursor.segment, cursor.position)?;
+            let following = self.offset_at(cursor.position)?;
             if following == Some(cursor.offset) || (same_batch && following > Some(cursor.offset)) {
                 return Ok(Some(batches[..(cursor.position - damage.position) as usize].to_vec()));
             }
@@ -168,20 +169,20 @@ impl Log {
 
     /// The valid batch that differs from the corrupt one in a single bit.
     fn corrected_batch(&self, damage: Cursor) -> io::Result<Option<Vec<u8>>> {
-        let Cursor { segment, position, offset } = damage;
-        let Some(stored) = self.bytes_at(segment, position, HEADER_BYTES)? else { return Ok(None) };
+        let Cursor { position, offset, .. } = damage;
+        let Some(stored) = self.bytes_at(position, HEADER_BYTES)? else { return Ok(None) };
         // First a bit that the checksum locates, then each bit before the checksum.
         for header_bit in [None].into_iter().chain((0..CRC.start * 8).map(Some)) {
             let mut candidate = stored.clone();
             header_bit.into_iter().for_each(|bit| flip(&mut candidate, bit));
             let Ok(header) = BatchHeader::read(&candidate) else { continue };
-            let Some(following) = self.offset_at(segment, position + header.size() as u64)? else { continue };
+            let Some(following) = self.offset_at(position + header.size() as u64)? else { continue };
             // Next to an offset gap, several base offsets would be valid.
             let moved = header_bit.is_some_and(|bit| bit < 64);
             if moved && (header.base_offset != offset || header.next_offset() != following) {
                 continue;
             }
-            let Some(mut bytes) = self.bytes_at(segment, position, header.size())? else { continue };
+            let Some(mut bytes) = self.bytes_at(position, header.size())? else { continue };
             let Some(bit) = header_bit.or_else(|| flipped_bit(&Batch { header, bytes: &bytes })) else { continue };
             flip(&mut bytes, bit);
             if let Ok(batch) = Batch::first(&bytes)

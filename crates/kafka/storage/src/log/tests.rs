@@ -2,6 +2,7 @@
 
 mod copies;
 mod holds;
+mod rebuilds;
 mod replicas;
 
 use andiron_protocol::batch::{

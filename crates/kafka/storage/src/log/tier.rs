@@ -167,18 +167,23 @@ impl Log {
 
     /// The producer state of the last intact snapshot up to a segment's base offset, and the offset from which a replay goes on.
     pub(super) fn stored_producers(&self, offset: i64) -> Result<(ProducerState, i64), LogError> {
-        let mut state = ProducerState::default();
-        let mut from = self.segments[0].base;
-        for &stored in self.snapshots.range(from..=offset).rev() {
-            if let Some(entries) =
-                self.io("reading", snapshot::read(&*self.disk, &snapshot::path(&self.dir, stored)))?
-            {
-                state.load(entries, 0, i64::MAX);
-                from = stored;
-                break;
+        let first = self.segments[0].base;
+        for &stored in self.snapshots.range(first..=offset.max(first)).rev() {
+            if let Some(state) = self.producers_at(stored)? {
+                return Ok((state, stored));
             }
         }
-        Ok((state, from))
+        Ok((ProducerState::default(), first))
+    }
+
+    /// The producer state of the snapshot at an offset; `None` if that is missing or corrupt.
+    pub(super) fn producers_at(&self, offset: i64) -> Result<Option<ProducerState>, LogError> {
+        let entries = self.io("reading", snapshot::read(&*self.disk, &snapshot::path(&self.dir, offset)))?;
+        Ok(entries.map(|entries| {
+            let mut state = ProducerState::default();
+            state.load(entries, 0, i64::MAX);
+            state
+        }))
     }
 
     /// Returns the producer snapshot at a segment's base offset, and writes it if a recovery has removed it.

@@ -7,8 +7,10 @@ use andiron_protocol::batch::{Batch, BatchHeader, HEADER_BYTES};
 
 use super::Log;
 use crate::disk::FileRange;
-use crate::limits::COPIED_READ_BYTES_MAX;
+use crate::leader_epoch::LeaderEpochs;
+use crate::limits::{BATCH_SEARCH_BYTES_MAX, COPIED_READ_BYTES_MAX};
 use crate::scan::{Scan, ScanError, find_header};
+use crate::segment::Segment;
 use crate::types::LogError;
 
 /// A batch boundary.
@@ -126,15 +128,15 @@ impl Log {
     }
 
     fn scan_verified(&self, mut cursor: Cursor, request: ReadRequest) -> io::Result<VerifiedRead> {
-        let segment = &self.segments[cursor.segment];
-        let file = segment.log()?;
-        let mut scan = Scan::new(&**file, cursor.position, segment.size.into());
+        let view = self.view(cursor.segment);
+        let file = view.segment.log()?;
+        let mut scan = Scan::new(&**file, cursor.position, view.len);
         let mut read = VerifiedRead { next_offset: request.offset, ..VerifiedRead::default() };
         let mut len = 0;
         loop {
             let batch = match scan.next() {
                 Ok(None) => break,
-                Ok(Some((_, batch))) if self.is_valid(&batch, cursor)? => batch,
+                Ok(Some((_, batch))) if view.is_valid(&batch, cursor)? => batch,
                 Ok(Some(_)) | Err(ScanError::Torn) => {
                     read.damage = Some(cursor);
                     break;
@@ -161,13 +163,35 @@ impl Log {
         Ok(read)
     }
 
+    pub(super) fn segment_end(&self, at: usize) -> i64 {
+        self.segments.get(at + 1).map_or(self.end, |next| next.base)
+    }
+
+    pub(super) fn view(&self, at: usize) -> SegmentView<'_> {
+        let segment = &self.segments[at];
+        SegmentView { segment, epochs: &self.epochs, len: segment.size.into(), end: self.segment_end(at) }
+    }
+}
+
+/// A segment with the bounds against which its batches are verified.
+#[derive(Clone, Copy)]
+pub(super) struct SegmentView<'a> {
+    pub(super) segment: &'a Segment,
+    pub(super) epochs: &'a LeaderEpochs,
+    /// The position after its last batch.
+    pub(super) len: u64,
+    /// Its offsets are below this one.
+    pub(super) end: i64,
+}
+
+impl SegmentView<'_> {
     /// Whether `batch` is intact and can be the batch at `cursor`.
     pub(super) fn is_valid(&self, batch: &Batch<'_>, cursor: Cursor) -> io::Result<bool> {
         let header = &batch.header;
         // The checkpoint lists no negative epoch. Only -1 is valid, for a batch without one.
         let (epoch, listed) = (header.partition_leader_epoch, self.epochs.epoch_for(header.last_offset()));
         if header.base_offset < cursor.offset
-            || header.last_offset() >= self.segment_end(cursor.segment)
+            || header.last_offset() >= self.end
             || listed.map_or(epoch < -1, |listed| listed != epoch)
             || batch.check_crc().is_err()
         {
@@ -177,34 +201,57 @@ impl Log {
             return Ok(true);
         }
         // Compaction leaves gaps. A corrupt base offset also makes the batch overlap the next one.
-        let following = self.offset_at(cursor.segment, cursor.position + batch.bytes.len() as u64)?;
+        let following = self.offset_at(cursor.position + batch.bytes.len() as u64)?;
         Ok(following.is_none_or(|following| following >= header.next_offset() || following <= cursor.offset))
     }
 
-    pub(super) fn segment_end(&self, at: usize) -> i64 {
-        self.segments.get(at + 1).map_or(self.end, |next| next.base)
-    }
-
     /// The base offset of the batch at `position`, or the end offset of a segment that ends there.
-    pub(super) fn offset_at(&self, at: usize, position: u64) -> io::Result<Option<i64>> {
-        if position == u64::from(self.segments[at].size) {
-            return Ok(Some(self.segment_end(at)));
+    pub(super) fn offset_at(&self, position: u64) -> io::Result<Option<i64>> {
+        if position == self.len {
+            return Ok(Some(self.end));
         }
-        Ok(self.header_at(at, position)?.map(|header| header.base_offset))
+        Ok(self.header_at(position)?.map(|header| header.base_offset))
     }
 
-    pub(super) fn header_at(&self, at: usize, position: u64) -> io::Result<Option<BatchHeader>> {
-        Ok(self.bytes_at(at, position, HEADER_BYTES)?.and_then(|bytes| BatchHeader::read(&bytes).ok()))
+    pub(super) fn header_at(&self, position: u64) -> io::Result<Option<BatchHeader>> {
+        Ok(self.bytes_at(position, HEADER_BYTES)?.and_then(|bytes| BatchHeader::read(&bytes).ok()))
     }
 
     /// `None` if the range is not within the segment.
-    pub(super) fn bytes_at(&self, at: usize, position: u64, len: usize) -> io::Result<Option<Vec<u8>>> {
-        let segment = &self.segments[at];
-        if position + len as u64 > u64::from(segment.size) {
+    pub(super) fn bytes_at(&self, position: u64, len: usize) -> io::Result<Option<Vec<u8>>> {
+        if position + len as u64 > self.len {
             return Ok(None);
         }
         let mut bytes = vec![0; len];
-        segment.log()?.read_exact_at(&mut bytes, position)?;
+        self.segment.log()?.read_exact_at(&mut bytes, position)?;
         Ok(Some(bytes))
+    }
+
+    /// Whether the segment's indexes can hold the base offset of a batch.
+    pub(super) fn can_hold(&self, header: &BatchHeader) -> bool {
+        u32::try_from(header.base_offset.wrapping_sub(self.segment.base)).is_ok()
+    }
+
+    /// The position of the first batch with a valid checksum that begins after `position`, within [`BATCH_SEARCH_BYTES_MAX`].
+    pub(super) fn intact_batch_after(&self, position: u64) -> io::Result<Option<u64>> {
+        let from = position + 1;
+        let len = BATCH_SEARCH_BYTES_MAX.min(self.len.saturating_sub(from) as usize);
+        let bytes = self.bytes_at(from, len)?.unwrap_or_default();
+        let is_intact = |batch: Batch<'_>| self.can_hold(&batch.header) && batch.check_crc().is_ok();
+        let found = (0..bytes.len()).find(|skipped| Batch::first(&bytes[*skipped..]).is_ok_and(is_intact));
+        Ok(found.map(|skipped| from + skipped as u64))
+    }
+
+    /// Whether the file ends inside the batch at `position`. A corrupt length looks the same, but leaves a valid checksum: that
+    /// of a later batch, or its own.
+    pub(super) fn ends_inside_batch(&self, position: u64) -> io::Result<bool> {
+        let len = (self.len - position) as usize;
+        if len > BATCH_SEARCH_BYTES_MAX {
+            return Ok(false);
+        }
+        let Some(header) = self.header_at(position)? else { return Ok(len < HEADER_BYTES) };
+        let bytes = self.bytes_at(position, len)?.unwrap_or_default();
+        let is_incomplete = header.size() > len && Batch { header, bytes: &bytes }.check_crc().is_err();
+        Ok(is_incomplete && self.intact_batch_after(position)?.is_none())
     }
 }

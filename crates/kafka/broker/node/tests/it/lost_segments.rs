@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use andiron_protocol::batch::BatchOptions;
+use andiron_protocol::batch::{BatchOptions, Batches};
 use andiron_protocol::messages::ElectLeadersRequest;
 use andiron_storage::file_name;
 
@@ -13,18 +13,25 @@ use crate::node::START;
 use crate::produce_and_fetch::{batch, produce_request};
 
 const ALL: i16 = -1;
+const LIST: &str = "andiron-segments";
 
 type Mishap = fn(&Path);
 
-/// Each with whether it can be told from compaction.
-const MISHAPS: [(&str, Mishap, bool); 6] = [
+/// Each with whether it can be told from compaction without the list of segments.
+const MISHAPS: [(&str, Mishap, bool); 7] = [
     ("the first log", |dir| remove(dir, 0, "log"), true),
     ("all files of the first segments", |dir| (0..2).for_each(|base| remove(dir, base, "")), true),
     ("a later log", |dir| remove(dir, 2, "log"), true),
     ("all files of a later segment", |dir| remove(dir, 1, ""), false),
     ("an empty first log", |dir| fs::write(dir.join(file_name(0, "log")), "").unwrap(), true),
     ("an empty later log", |dir| fs::write(dir.join(file_name(2, "log")), "").unwrap(), true),
+    ("the end of a batch", |dir| shorten(&dir.join(file_name(1, "log"))), true),
 ];
+
+fn shorten(path: &Path) {
+    let bytes = fs::read(path).unwrap();
+    fs::write(path, &bytes[..bytes.len() - 1]).unwrap();
+}
 
 fn files(dir: &Path) -> Vec<PathBuf> {
     let mut paths: Vec<_> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
@@ -42,9 +49,11 @@ fn folder(brokers: &Brokers, id: i32) -> PathBuf {
     brokers.dir(id).join("orders-0")
 }
 
+/// The complete batches of all segments.
 fn records(brokers: &Brokers, id: i32) -> Vec<u8> {
     let is_log = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "log");
-    files(&folder(brokers, id)).into_iter().filter(is_log).flat_map(|path| fs::read(path).unwrap()).collect()
+    let logs: Vec<_> = files(&folder(brokers, id)).into_iter().filter(is_log).map(|it| fs::read(it).unwrap()).collect();
+    logs.iter().flat_map(|log| Batches::new(log).flatten()).flat_map(|batch| batch.bytes).copied().collect()
 }
 
 fn leader(brokers: &Brokers) -> i32 {
@@ -66,10 +75,20 @@ fn cluster(configs: &[(&str, &str)]) -> Brokers {
     brokers
 }
 
+/// Leaves the folder as a broker does that writes no list of segments.
+fn stop_without_list(brokers: &mut Brokers, id: i32) {
+    brokers.stop(id);
+    fs::remove_file(brokers.dir(id).join(LIST)).unwrap();
+}
+
 fn check_mishaps(policy: &str, stop: fn(&mut Brokers, i32)) {
-    let mut brokers = cluster(&[("cleanup.policy", policy)]);
+    let mishaps = MISHAPS.into_iter().filter(|(.., is_distinct)| *is_distinct || policy == "delete");
+    check(cluster(&[("cleanup.policy", policy)]), stop, mishaps.map(|(name, mishap, _)| (name, mishap)));
+}
+
+fn check(mut brokers: Brokers, stop: fn(&mut Brokers, i32), mishaps: impl IntoIterator<Item = (&'static str, Mishap)>) {
     let whole = records(&brokers, 2);
-    for (name, mishap, _) in MISHAPS.into_iter().filter(|(.., is_distinct)| *is_distinct || policy == "delete") {
+    for (name, mishap) in mishaps {
         [2, 1].into_iter().for_each(|id| stop(&mut brokers, id));
         mishap(&folder(&brokers, 1));
         let left = records(&brokers, 1);
@@ -101,7 +120,34 @@ fn missing_segments_are_found_after_a_crash() {
 
 #[test]
 fn missing_segments_are_found_in_a_compacted_log() {
-    check_mishaps("compact", Brokers::stop);
+    check_mishaps("compact", stop_without_list);
+}
+
+#[test]
+fn segments_that_leave_no_sign_are_missed_after_a_clean_shutdown() {
+    let with_epochs: Mishap = |dir| {
+        remove(dir, 0, "");
+        fs::remove_file(dir.join("leader-epoch-checkpoint")).unwrap();
+    };
+    let compacted = cluster(&[("cleanup.policy", "compact")]);
+    check(compacted, Brokers::stop, [("a later segment", MISHAPS[3].1), ("the first with the epochs", with_epochs)]);
+    let once_tiered = cluster(&[("remote.log.delete.on.disable", "true")]);
+    check(once_tiered, Brokers::stop, [("the first segments", MISHAPS[1].1)]);
+}
+
+#[test]
+fn the_list_of_segments_does_not_count_after_another_broker_has_run() {
+    let mut brokers = cluster(&[("cleanup.policy", "compact")]);
+    [2, 1].into_iter().for_each(|id| brokers.stop(id));
+    let list = fs::read(brokers.dir(1).join(LIST)).unwrap();
+    brokers.start(1);
+    brokers.until(|brokers| leader(brokers) == 1);
+    brokers.stop(1);
+    // As a broker leaves it that compacts the log and does not know the list.
+    remove(&folder(&brokers, 1), 1, "");
+    fs::write(brokers.dir(1).join(LIST), list).unwrap();
+    brokers.start(1);
+    brokers.until(|brokers| leader(brokers) == 1);
 }
 
 #[test]
@@ -134,7 +180,7 @@ fn the_gaps_of_a_topic_that_was_compacted_are_no_loss_without_the_cleaners_check
     let mut brokers = cluster(&[("cleanup.policy", "compact")]);
     assert!(alter(&mut brokers, "orders", "cleanup.policy", Some("delete")).is_none());
     brokers.run_for(100);
-    [2, 1].into_iter().for_each(|id| brokers.stop(id));
+    [2, 1].into_iter().for_each(|id| stop_without_list(&mut brokers, id));
     // As compaction leaves it.
     remove(&folder(&brokers, 1), 1, "");
     brokers.start(1);

@@ -139,6 +139,11 @@ impl Partition {
         })
     }
 
+    /// See [`Log::required_segments`].
+    pub(crate) fn required_segments(&self) -> Vec<i64> {
+        self.core.lock().log.as_ref().map(Log::required_segments).unwrap_or_default()
+    }
+
     /// Makes the log durable at a clean shutdown.
     pub(crate) fn close(&self) -> Result<(), LogError> {
         let mut core = self.core.lock();

@@ -32,6 +32,8 @@ pub(super) struct Checkpoints {
     pub(super) recovery_points: BTreeMap<TopicPartition, i64>,
     pub(super) high_watermarks: BTreeMap<TopicPartition, i64>,
     pub(super) log_starts: BTreeMap<TopicPartition, i64>,
+    /// The segments of each log at a clean shutdown, until it is opened.
+    pub(super) segments: BTreeMap<TopicPartition, Vec<i64>>,
     pub(super) clean: bool,
     /// A log ends below its recovery point. Records that are appended there must not count as synced after the next crash.
     pub(super) too_high: bool,
@@ -403,6 +405,7 @@ impl ReplicaManager {
         maintenance.checkpoints.recovery_points.remove(&name);
         maintenance.checkpoints.high_watermarks.remove(&name);
         maintenance.checkpoints.log_starts.remove(&name);
+        maintenance.checkpoints.segments.remove(&name);
     }
 
     pub(super) fn remove_later(&self, dir: PathBuf, at: i64) {

@@ -114,7 +114,8 @@ impl ReplicaManager {
                 || image.topic(&partition.topic).is_some_and(|topic| topic.tier_epoch > 0)
                 || configs.is_some_and(|all| all.keys().any(|key| key.starts_with("remote."))),
         };
-        let Some(offset) = log.find_missing_records(removals)? else { return Ok(()) };
+        let listed = self.maintenance.lock().checkpoints.segments.remove(&partition).unwrap_or_default();
+        let Some(offset) = log.find_missing_records(removals, &listed)? else { return Ok(()) };
         tracing::warn!(%partition, offset, "segments are missing or empty; the replica is copied again from this offset");
         if self.snapshot().image.offset() < 0 {
             self.maintenance.lock().lost.insert(partition);

@@ -22,11 +22,11 @@ fn replica_options(log: &Log, recovery_point: i64) -> OpenLog {
     }
 }
 
-fn recover_replica(log: &Log, recovery_point: i64) -> Log {
+pub(super) fn recover_replica(log: &Log, recovery_point: i64) -> Log {
     Log::open(log.disk.clone(), log.partition.clone(), replica_options(log, recovery_point)).unwrap().0
 }
 
-fn all_bytes(log: &Log) -> Bytes {
+pub(super) fn all_bytes(log: &Log) -> Bytes {
     log.read_batches(log.log_start_offset(), usize::MAX).unwrap()
 }
 
@@ -37,7 +37,7 @@ fn fill_epochs(log: &mut Log, epochs: impl IntoIterator<Item = i32>) {
     }
 }
 
-fn overwrite(log: &Log, position: usize, bytes: &[u8]) {
+pub(super) fn overwrite(log: &Log, position: usize, bytes: &[u8]) {
     log.segments[0].log().unwrap().write_at(&[IoSlice::new(bytes)], position as u64).unwrap();
 }
 
