@@ -4,7 +4,6 @@ mod balancer;
 mod metadata_versions;
 mod operators;
 mod replication;
-mod tier;
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::alter_configs_request;

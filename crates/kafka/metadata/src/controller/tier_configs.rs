@@ -10,15 +10,8 @@ use crate::image::{Configs, Image};
 /// `local.retention.*` follows `retention.*`.
 const AS_TOTAL: i64 = -2;
 
-pub(super) fn check(
-    effective: &Effective<'_>,
-    image: &Image,
-    topic: &str,
-    before: &Configs,
-    after: &Configs,
-) -> Result<(), Refusal> {
-    refusal(effective, image, topic, before, after)
-        .map_or(Ok(()), |message| Err((ErrorCode::InvalidConfig, Some(message))))
+pub(super) fn check(effective: &Effective<'_>, topic: &str, before: &Configs, after: &Configs) -> Result<(), Refusal> {
+    refusal(effective, topic, before, after).map_or(Ok(()), |message| Err((ErrorCode::InvalidConfig, Some(message))))
 }
 
 /// The tier epoch for the record that changes the config `name`: above every earlier image if that turns the tier on, or else 0.
@@ -27,21 +20,18 @@ pub(super) fn epoch(effective: &Effective<'_>, image: &Image, name: &str, before
     if name == ENABLE && is_on(after) && !is_on(before) { image.offset() + 1 } else { 0 }
 }
 
-fn refusal(effective: &Effective<'_>, image: &Image, topic: &str, before: &Configs, after: &Configs) -> Option<String> {
+fn refusal(effective: &Effective<'_>, topic: &str, before: &Configs, after: &Configs) -> Option<String> {
     let is_set = |configs: &Configs, name: &str| effective.topic_with(configs, name).as_deref() == Some("true");
     let long = |name: &str| effective.topic_with(after, name).and_then(|value| value.parse().ok()).unwrap_or(0);
     let (was_on, is_on) = (is_set(before, ENABLE), is_set(after, ENABLE));
-    let has_tier = effective.broker("remote.log.storage.system.enable").as_deref() == Some("true");
-    // A topic that has the setting from Apache Kafka can still be altered.
-    if is_on && !has_tier {
+    // A topic that has the setting from Apache Kafka can still be altered, and turned off.
+    if effective.broker("remote.log.storage.system.enable").as_deref() != Some("true") {
         let message = "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.";
-        return (!was_on).then(|| message.to_owned());
+        return (is_on && !was_on).then(|| message.to_owned());
     }
     if !is_on {
         let message = "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data and turn to read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to disable remote storage and delete all remote data, please set `remote.storage.enable=false,remote.log.delete.on.disable=true`.";
-        // Brokers can have a tier that this controller's settings lack. They have no copy without that topic.
-        let may_have_copies = was_on && (has_tier || image.topic(REMOTE_LOG_METADATA_TOPIC).is_some());
-        return (may_have_copies && !is_set(after, "remote.log.delete.on.disable")).then(|| message.to_owned());
+        return (was_on && !is_set(after, "remote.log.delete.on.disable")).then(|| message.to_owned());
     }
 
     if !matches!(effective.topic_with(after, "cleanup.policy").as_deref(), Some("" | "delete")) {
