@@ -31,7 +31,6 @@ use andiron_storage::{AppendOrigin, Log, LogError, SyncTicket, Tail, Unsynced};
 
 use crate::holds::HoldsCallback;
 use crate::journal::{DirJournal, JournalMark, JournaledLog};
-use crate::replicas::ReplicaStatus;
 use crate::sync::{SyncMark, SyncQueue, SyncedLog};
 use crate::traffic::TopicCounters;
 
@@ -39,7 +38,7 @@ pub(crate) use flush::FlushPolicy;
 pub use follower::Following;
 pub(crate) use follower::Truncation;
 pub(crate) use gauges::ReadBudget;
-pub use gauges::{Backlog, LeaderGauges, ReplicaGauges};
+pub use gauges::{Backlog, LeaderGauges, ReplicaGauges, ReplicaStatus};
 pub use held::RetentionHold;
 pub(crate) use leader::FollowerRead;
 pub use read::ReadLimits;
@@ -515,21 +514,6 @@ impl Partition {
         core.online().map_err(|error| crate::errors::log(&error))?;
         core.check_client_epoch(client_epoch)?;
         core.bounds().ok_or(ErrorCode::NotLeaderOrFollower)
-    }
-
-    /// The role and offsets at one instant; `None` without a log.
-    pub fn status(&self) -> Option<ReplicaStatus> {
-        let core = self.core.lock();
-        let bounds = core.local_bounds()?;
-        Some(ReplicaStatus {
-            leader_epoch: core.replica.leader_epoch(),
-            log_start: bounds.log_start,
-            local_start: bounds.local_start,
-            committed: core.replica.committed(),
-            high_watermark: bounds.high_watermark,
-            last_stable: bounds.last_stable,
-            log_end: bounds.log_end,
-        })
     }
 
     /// The offset below which all records are committed.

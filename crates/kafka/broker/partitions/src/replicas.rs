@@ -30,7 +30,7 @@ use self::checkpoints::Checkpointing;
 use self::maintenance::Maintenance;
 use crate::holds::HoldsRequest;
 use crate::journal::Journals;
-use crate::partition::{FetchPosition, Partition, ReplicaListener};
+use crate::partition::{FetchPosition, Partition, ReplicaListener, ReplicaStatus};
 use crate::sync::{Job, SyncQueue};
 use crate::topics::MetadataCache;
 use crate::traffic::Traffic;
@@ -63,25 +63,6 @@ pub struct ReplicaManager {
     pub unopened: Mutex<Option<LogError>>,
     /// By log directory.
     cleaner_offsets: Mutex<Vec<BTreeMap<TopicPartition, i64>>>,
-}
-
-/// The role and offsets of one replica.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ReplicaStatus {
-    /// The leader epoch, if this replica leads.
-    pub leader_epoch: Option<i32>,
-    /// The log start offset.
-    pub log_start: i64,
-    /// The first offset that is not only in tiered storage.
-    pub local_start: i64,
-    /// The offset up to which acks=all is acknowledged.
-    pub committed: i64,
-    /// The high watermark.
-    pub high_watermark: i64,
-    /// The last stable offset.
-    pub last_stable: i64,
-    /// The log end offset.
-    pub log_end: i64,
 }
 
 impl Component for ReplicaManager {

@@ -1,4 +1,4 @@
-//! What a scrape reads of a partition.
+//! What a scrape or a simulation reads of a partition.
 
 use std::time::Instant;
 
@@ -7,6 +7,25 @@ use andiron_storage::FileRange;
 
 use super::Partition;
 use crate::limits::{TIMESTAMP_BATCHES_MAX, TIMESTAMP_READ_BYTES_MAX, TIMESTAMP_READ_TIME_MAX, TIMESTAMPS_CACHED_MAX};
+
+/// The role and offsets of one replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReplicaStatus {
+    /// The leader epoch, if this replica leads.
+    pub leader_epoch: Option<i32>,
+    /// The log start offset.
+    pub log_start: i64,
+    /// The first offset that is not only in tiered storage.
+    pub local_start: i64,
+    /// The offset up to which acks=all is acknowledged.
+    pub committed: i64,
+    /// The high watermark.
+    pub high_watermark: i64,
+    /// The last stable offset.
+    pub last_stable: i64,
+    /// The log end offset.
+    pub log_end: i64,
+}
 
 pub struct ReplicaGauges {
     pub size: u64,
@@ -65,6 +84,21 @@ enum Timestamp {
 }
 
 impl Partition {
+    /// The role and offsets at one instant; `None` without a log.
+    pub fn status(&self) -> Option<ReplicaStatus> {
+        let core = self.core.lock();
+        let bounds = core.local_bounds()?;
+        Some(ReplicaStatus {
+            leader_epoch: core.replica.leader_epoch(),
+            log_start: bounds.log_start,
+            local_start: bounds.local_start,
+            committed: core.replica.committed(),
+            high_watermark: bounds.high_watermark,
+            last_stable: bounds.last_stable,
+            log_end: bounds.log_end,
+        })
+    }
+
     /// `None` if the replica is deleted.
     pub fn gauges(&self) -> Option<ReplicaGauges> {
         let core = self.core.lock();
