@@ -103,8 +103,9 @@ class Tenants:
         self.reader.start()
 
     def transactional_producer(self, name):
+        # The address stays, so librdkafka need not forget the broker and its partitions while it is down.
         producer = Producer({"bootstrap.servers": self.bootstrap, "transactional.id": name, "transaction.timeout.ms": 900_000,
-                             "log_level": 0})
+                             "metadata.recovery.strategy": "none", "log_level": 0})
         producer.init_transactions(60)
         return producer
 
@@ -255,7 +256,7 @@ class Folder:
 
 
 @pytest.mark.parametrize("owners, end, busy", [
-    (("andiron", "kafka", "andiron"), "stop", False),
+    pytest.param(("andiron", "kafka", "andiron"), "stop", False, marks=pytest.mark.wide),
     pytest.param(("kafka", "andiron", "kafka"), "stop", True, marks=pytest.mark.wide),
     pytest.param(("andiron", "kafka", "andiron"), "stop", True, marks=pytest.mark.wide),
     pytest.param(("kafka", "andiron", "kafka"), "kill", True, marks=pytest.mark.wide),
