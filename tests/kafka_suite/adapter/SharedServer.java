@@ -6,6 +6,7 @@ import andiron.NodeSettings;
 import andiron.StandIn;
 import java.net.InetSocketAddress;
 import java.util.Collection;
+import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import kafka.network.SocketServer;
@@ -30,11 +31,14 @@ public final class SharedServer {
     BootstrapMetadata bootstrap;
     private final MetaPropertiesEnsemble directories;
 
-    public SharedServer(KafkaConfig config, MetaPropertiesEnsemble directories, Time time, Metrics metrics,
+    public SharedServer(KafkaConfig given, MetaPropertiesEnsemble directories, Time time, Metrics metrics,
             CompletableFuture<Map<Integer, InetSocketAddress>> voters, Collection<InetSocketAddress> bootstrapServers,
             FaultHandlerFactory faultHandlers, ServerSocketFactory sockets) throws Exception {
         if (time != Time.SYSTEM) throw StandIn.looksIntoTheJvm("a clock that the test moves");
-        this.config = config;
+        // Tests choose the versions of their requests by this setting, and Andiron offers no unstable ones.
+        Map<String, Object> settings = new HashMap<>(given.originals());
+        settings.put("unstable.api.versions.enable", "false");
+        config = new KafkaConfig(settings, false);
         this.directories = directories;
         node = new AndironNode(new NodeSettings(config, voters, sockets));
         metadata = new NodeMetadata(node);
