@@ -13,7 +13,8 @@ use andiron_protocol::batch::{Batch, BatchBuilder, BatchOptions, Batches, walk_r
 use andiron_protocol::crc::crc32c;
 use andiron_simulator::{Loss, SimDisk};
 use andiron_storage::{
-    AppendOrigin, Disk, Journal, Log, LogConfig, LogDir, LogError, OpenLog, OpenMode, RecoveryInfo, TopicPartition,
+    AppendOrigin, Disk, Journal, Log, LogConfig, LogDir, LogError, OpenLog, OpenMode, ReadError, RecoveryInfo,
+    TopicPartition,
 };
 use uuid::Uuid;
 
@@ -141,6 +142,14 @@ fn ok<T, E: std::fmt::Display>(done: Result<T, E>) -> T {
     match done {
         Ok(done) => done,
         Err(error) => panic!("{error}"),
+    }
+}
+
+/// Only a log that was not verified when it was opened may have a corrupt batch.
+fn unless_corrupt<T: Default>(read: Result<T, ReadError>, strict: bool) -> T {
+    match read {
+        Err(ReadError::Corrupt { .. }) if !strict => T::default(),
+        read => ok(read),
     }
 }
 
@@ -352,6 +361,7 @@ fn look_around(log: &Log, strict: bool) {
     while at < end {
         let bytes = match log.read_batches(at, 700) {
             Ok(bytes) => bytes,
+            Err(ReadError::Corrupt { .. }) if !strict => break,
             Err(error) => panic!("offset {at} of {end} cannot be read: {error}"),
         };
         let Some(next) =
@@ -368,15 +378,15 @@ fn look_around(log: &Log, strict: bool) {
         at = next;
     }
     for (offset, below) in [(start, end), (end, end), (start, start + (end - start) / 2)] {
-        let read = ok(log.read(offset, 100, below, true));
+        let read = unless_corrupt(log.read(offset, 100, below, true), strict);
         assert_eq!(read.ranges.iter().map(|r| r.len).sum::<usize>(), read.len);
         let _ = read.to_vec();
     }
     if unfolded <= UNFOLDED_BYTES_MAX {
         for timestamp in [i64::MIN, 0, NOW, i64::MAX] {
-            ok(log.offset_for_timestamp(timestamp));
+            unless_corrupt(log.offset_for_timestamp(timestamp), strict);
         }
-        ok(log.max_timestamp());
+        unless_corrupt(log.max_timestamp(), strict);
     }
     ok(log.aborted_transactions(start, end));
     assert!(log.last_stable_offset(end) <= end);

@@ -282,6 +282,14 @@ pub enum ReadError {
         /// Log end offset.
         end: i64,
     },
+    /// A read cannot pass this batch until it is repaired.
+    #[error("the batch at offset {offset} of {partition} is corrupt")]
+    Corrupt {
+        /// The partition.
+        partition: TopicPartition,
+        /// The lowest offset that the batch can have.
+        offset: i64,
+    },
     /// KAFKA_STORAGE_ERROR
     #[error(transparent)]
     Log(#[from] LogError),
@@ -297,8 +305,6 @@ pub struct ReadOutcome {
     pub len: usize,
     /// Whether the first batch exceeded the size limit and was returned in full.
     pub first_batch_exceeds: bool,
-    /// Whether no batch was found in the offset's own segment. Compaction has removed it, or a header before it is corrupt.
-    pub has_skipped_segment: bool,
     /// The base offset of the segment, and the position in it, at which the size limit ended the read.
     pub(crate) cut: Option<(i64, u64)>,
 }

@@ -113,6 +113,8 @@ pub fn read(refused: &PartitionReadError) -> ErrorCode {
         PartitionReadError::Epoch(code) => *code,
         PartitionReadError::Corrupt => ErrorCode::CorruptMessage,
         PartitionReadError::Log(ReadError::OffsetOutOfRange { .. }) => ErrorCode::OffsetOutOfRange,
+        // Clients retry this error until the batch is repaired.
+        PartitionReadError::Log(ReadError::Corrupt { .. }) => ErrorCode::KafkaStorageError,
         PartitionReadError::Log(ReadError::Log(error)) => log(error),
         PartitionReadError::Tier(_) if refused.is_loading() => ErrorCode::ReplicaNotAvailable,
         PartitionReadError::Tier(_) => ErrorCode::KafkaStorageError,

@@ -355,8 +355,12 @@ impl State {
 
     /// The metadata has a replica in the ISR until the controller has heard that its segments are missing.
     fn is_readable_follower(&self) -> bool {
-        self.following.is_some_and(|role| role.in_sync)
-            && self.log.as_ref().is_some_and(|log| log.missing_from().is_none())
+        self.following.is_some_and(|role| role.in_sync) && self.missing_from().is_none()
+    }
+
+    /// The offset at which the log lacks segments.
+    fn missing_from(&self) -> Option<i64> {
+        self.log.as_ref()?.missing_from()
     }
 
     fn known_epoch(&self) -> Option<i32> {

@@ -29,7 +29,7 @@ impl Log {
         }
         let (bound_segment, bound_position) = self.boundary(below)?;
         let mut left = max_bytes;
-        for segment in &self.segments[self.floor_segment(offset)..] {
+        for (at, segment) in self.segments.iter().enumerate().skip(self.floor_segment(offset)) {
             let end = match segment.base.cmp(&bound_segment) {
                 Ordering::Less => segment.size,
                 Ordering::Equal => bound_position,
@@ -39,17 +39,13 @@ impl Log {
             let position = if let Some(position) = marked.filter(|at| *at < end && (end - at) as usize <= left) {
                 position
             } else if outcome.ranges.is_empty() {
-                // If compaction removed the segment's last batches, continue in the next segment.
-                let Some((position, header)) = self.io("reading", segment.find(offset))? else {
-                    outcome.has_skipped_segment = true;
-                    continue;
-                };
-                if header.size() > left {
+                let Some((position, size)) = self.locate(at, offset)? else { continue };
+                if size > left {
                     if !at_least_one {
                         return Ok(outcome);
                     }
                     outcome.first_batch_exceeds = true;
-                    left = header.size();
+                    left = size;
                 }
                 position as u32
             } else {
@@ -70,6 +66,15 @@ impl Log {
             }
         }
         Ok(outcome)
+    }
+
+    /// The position and size of a segment's first batch that ends at or after `offset`; `None` if compaction has removed them all.
+    fn locate(&self, at: usize, offset: i64) -> Result<Option<(u64, usize)>, ReadError> {
+        if let Some((position, header)) = self.io("reading", self.segments[at].find(offset))? {
+            return Ok(Some((position, header.size())));
+        }
+        // The search by headers also ends at a corrupt one, and at a corrupt index entry.
+        Ok(self.first_verified(at, offset)?.map(|range| (range.position, range.len)))
     }
 
     /// An offset above those of a read that its size limit has ended. The log must not have changed since.
@@ -134,7 +139,7 @@ impl Log {
     }
 
     /// The first record at or after the log start offset whose timestamp is at least `timestamp`.
-    pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, LogError> {
+    pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, ReadError> {
         for (at, segment) in self.segments.iter().enumerate() {
             let next = self.segments.get(at + 1).map_or(self.end, |s| s.base);
             if next <= self.start || self.io("reading", segment.max_timestamp())?.0 < timestamp {
@@ -150,7 +155,7 @@ impl Log {
 
     /// The first record with the log's max timestamp; `None` if no record has a timestamp. As in Apache Kafka, deleted records
     /// count until their segment is removed.
-    pub fn max_timestamp(&self) -> Result<Option<TimestampAndOffset>, LogError> {
+    pub fn max_timestamp(&self) -> Result<Option<TimestampAndOffset>, ReadError> {
         let mut best: Option<(usize, i64, i64)> = None;
         for (at, segment) in self.segments.iter().enumerate() {
             let (timestamp, offset) = self.io("reading", segment.max_timestamp())?;
@@ -161,10 +166,7 @@ impl Log {
         let Some((at, timestamp, offset)) = best else {
             return Ok(None);
         };
-        let from = match self.io("reading", self.segments[at].find(offset))? {
-            Some((position, _)) => position,
-            None => 0,
-        };
+        let from = self.locate(at, offset)?.map_or(0, |(position, _)| position);
         self.search(at, from, 0, |t| t == timestamp)
     }
 
@@ -175,20 +177,28 @@ impl Log {
         from: u64,
         start: i64,
         fits: impl Fn(i64) -> bool,
-    ) -> Result<Option<TimestampAndOffset>, LogError> {
+    ) -> Result<Option<TimestampAndOffset>, ReadError> {
         let segment = &self.segments[at];
         let file = self.io("reading", segment.log())?;
         let mut scan = Scan::new(&**file, from, u64::from(segment.size));
         let mut scratch = Vec::new();
+        let mut next = segment.base;
         loop {
             let batch = match scan.next() {
                 Ok(Some((_, batch))) => batch,
-                Ok(None) | Err(ScanError::Torn) => return Ok(None),
-                Err(ScanError::Io(source)) => return self.io("reading", Err(source)),
+                Ok(None) => return Ok(None),
+                // The index entry may be what is corrupt.
+                Err(ScanError::Torn) if from > 0 => return self.search(at, 0, start, fits),
+                Err(ScanError::Torn) => return self.first_verified(at, next).and(Err(self.corrupt(next))),
+                Err(ScanError::Io(source)) => return Ok(self.io("reading", Err(source))?),
             };
+            next = batch.header.next_offset();
             // Max timestamps are not monotonic, but a batch whose max timestamp does not match contains no matching record.
             if batch.header.last_offset() < start || !(fits(batch.header.max_timestamp)) {
                 continue;
+            }
+            if batch.check_crc().is_err() {
+                return Err(self.corrupt(batch.header.base_offset));
             }
             let Ok(records) = batch.records(&mut scratch) else {
                 continue;

@@ -11,7 +11,7 @@ use crate::leader_epoch::LeaderEpochs;
 use crate::limits::{BATCH_SEARCH_BYTES_MAX, COPIED_READ_BYTES_MAX};
 use crate::scan::{Scan, ScanError, find_header};
 use crate::segment::Segment;
-use crate::types::LogError;
+use crate::types::{LogError, ReadError};
 
 /// A batch boundary.
 #[derive(Clone, Copy, Debug)]
@@ -87,6 +87,21 @@ impl Log {
             }
         }
         Ok(None)
+    }
+
+    /// A segment's first batch that ends at or after `offset`. Fails if that, or a header before it, is corrupt.
+    pub(super) fn first_verified(&self, at: usize, offset: i64) -> Result<Option<FileRange>, ReadError> {
+        let request = ReadRequest { offset, max_bytes: 0, below: i64::MAX, at_least_one: true };
+        let read = self.io("reading", self.read_segment(at, request))?;
+        match read.corrupt_offset() {
+            Some(corrupt) if read.range.is_none() => Err(self.corrupt(corrupt)),
+            _ => Ok(read.range),
+        }
+    }
+
+    /// The error of a read that has met a corrupt batch at `offset`.
+    pub fn corrupt(&self, offset: i64) -> ReadError {
+        ReadError::Corrupt { partition: self.partition.clone(), offset }
     }
 
     fn read_segment(&self, at: usize, request: ReadRequest) -> io::Result<VerifiedRead> {

@@ -11,7 +11,7 @@ use andiron_storage::file_name;
 use crate::brokers::Brokers;
 use crate::internal_topics::alter;
 use crate::node::START;
-use crate::produce_and_fetch::{batch, fetch_request, produce_request};
+use crate::produce_and_fetch::{batch, fetch_request, list_offsets_request, produce_request};
 
 const ALL: i16 = -1;
 const LIST: &str = "andiron-segments";
@@ -137,7 +137,8 @@ fn a_follower_lets_no_consumer_pass_its_missing_segment() {
 #[test]
 fn a_consumer_does_not_pass_a_corrupt_header_of_the_only_replica() {
     let mut brokers = Brokers::new("");
-    brokers.create("orders", &[1], &[("segment.ms", "1")]);
+    // Each batch gets a segment of its own.
+    brokers.create("orders", &[1], &[("internal.segment.bytes", "100")]);
     for offset in 0..2 {
         let request = produce_request(ALL, batch(BatchOptions::default(), &[START + 10 * offset]));
         assert_eq!(brokers.write(1, &request), Ok(offset));
@@ -150,6 +151,8 @@ fn a_consumer_does_not_pass_a_corrupt_header_of_the_only_replica() {
     let mut error_at =
         |offset| brokers.ask(1, 12, &fetch_request(offset, 0, (0, -1))).responses[0].partitions[0].error_code;
     assert_eq!([0, 1].map(&mut error_at), [ErrorCode::CorruptMessage.code(), 0]);
+    let mut error_of_search = |time| brokers.ask(1, 9, &list_offsets_request(time)).topics[0].partitions[0].error_code;
+    assert_eq!([START, START + 10].map(&mut error_of_search), [ErrorCode::KafkaStorageError.code(), 0]);
 }
 
 #[test]

@@ -45,6 +45,12 @@ pub(crate) fn fetch_request(offset: i64, max_wait_ms: i32, session: (i32, i32)) 
         .with_topics(vec![FetchTopic::default().with_topic(name_of("orders")).with_partitions(vec![partition])])
 }
 
+pub(crate) fn list_offsets_request(timestamp: i64) -> ListOffsetsRequest {
+    let partition = ListOffsetsPartition::default().with_timestamp(timestamp).with_current_leader_epoch(-1);
+    let topic = ListOffsetsTopic::default().with_name(name_of("orders")).with_partitions(vec![partition]);
+    ListOffsetsRequest::default().with_topics(vec![topic])
+}
+
 pub(crate) fn count(answer: &FetchResponse) -> i32 {
     let records = answer.responses[0].partitions[0].records.clone().unwrap_or_default();
     Batches::new(&records).map(|batch| batch.unwrap().header.record_count).sum()
@@ -140,20 +146,13 @@ fn what_cannot_be_read_is_said_at_once() {
 fn offsets_are_found_by_time() {
     let f = Fixture::new();
     f.metadata(&["orders"]);
-    let earliest_epoch = || {
-        let partition = ListOffsetsPartition::default().with_timestamp(-2).with_current_leader_epoch(-1);
-        let topic = ListOffsetsTopic::default().with_name(name_of("orders")).with_partitions(vec![partition]);
-        let answer = f.ask(9, &ListOffsetsRequest::default().with_topics(vec![topic]));
-        answer.topics[0].partitions[0].leader_epoch
-    };
+    let earliest_epoch = || f.ask(9, &list_offsets_request(-2)).topics[0].partitions[0].leader_epoch;
     assert_eq!(earliest_epoch(), 0, "that of the record which will be the first");
     produce(&f, batch(BatchOptions::default(), &[START, START + 10, START + 5]));
     assert_eq!(earliest_epoch(), 0);
     produce(&f, batch(BatchOptions::default(), &[START + 20]));
     let offset = |timestamp: i64| {
-        let partition = ListOffsetsPartition::default().with_timestamp(timestamp).with_current_leader_epoch(-1);
-        let topic = ListOffsetsTopic::default().with_name(name_of("orders")).with_partitions(vec![partition]);
-        let answer = f.ask(9, &ListOffsetsRequest::default().with_topics(vec![topic]));
+        let answer = f.ask(9, &list_offsets_request(timestamp));
         let partition = &answer.topics[0].partitions[0];
         (partition.error_code, partition.offset, partition.timestamp)
     };
@@ -178,11 +177,7 @@ fn the_end_is_told_when_what_is_before_it_is_durable() {
     f.metadata(&["orders"]);
     produce(&f, batch(BatchOptions::default(), &[START, START + 10, START + 20]));
     f.crash(&[("andiron.fsync", "true")]);
-    let request = |timestamp: i64, isolation: i8| {
-        let partition = ListOffsetsPartition::default().with_timestamp(timestamp).with_current_leader_epoch(-1);
-        let topic = ListOffsetsTopic::default().with_name(name_of("orders")).with_partitions(vec![partition]);
-        ListOffsetsRequest::default().with_isolation_level(isolation).with_topics(vec![topic])
-    };
+    let request = |timestamp: i64, isolation: i8| list_offsets_request(timestamp).with_isolation_level(isolation);
     for (what, timestamp, offset) in
         [("the greatest timestamp", -3, 2), ("a time with a record", START + 10, 1), ("earliest", -2, 0)]
     {

@@ -140,13 +140,13 @@ impl Partition {
 
     /// Whether segments are missing. The leader must not learn the end of such a log, which would bring it into the ISR.
     pub(crate) fn has_gap(&self) -> bool {
-        self.core.lock().log.as_ref().is_some_and(|log| log.missing_from().is_some())
+        self.core.lock().missing_from().is_some()
     }
 
     /// The truncation after which a follower copies its missing segments.
     pub(crate) fn truncation_at_gap(&self) -> Option<(FetchPosition, Truncation)> {
         let core = self.core.lock();
-        let (leader_epoch, offset) = (core.following?.leader_epoch, core.log.as_ref()?.missing_from()?);
+        let (leader_epoch, offset) = (core.following?.leader_epoch, core.missing_from()?);
         drop(core);
         Some((self.fetch_position(leader_epoch)?, Truncation::AtGap(offset)))
     }

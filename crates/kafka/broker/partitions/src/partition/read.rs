@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use andiron_broker_context::response::FramePart;
 use andiron_protocol::batch::Batches;
-use andiron_storage::{FileRange, LogError, ReadError, TimestampAndOffset, VerifiedRead};
+use andiron_storage::{FileRange, ReadError, TimestampAndOffset, VerifiedRead};
 use andiron_tier::read::ReadRequest;
 
 use super::{Isolation, LogRead, Partition, ReadListener, State};
@@ -82,23 +82,29 @@ impl Partition {
     ) -> Result<(Vec<FramePart>, i64), PartitionReadError> {
         let log = core.log.as_ref().ok_or(PartitionReadError::NotLeader)?;
         if !self.is_replicated() || limits.size_only {
-            let outcome =
-                log.read(offset, limits.bytes_max, below, limits.at_least_one).map_err(PartitionReadError::Log)?;
-            // A consumer would take the records behind a corrupt header for compacted.
-            if self.is_replicated() || !outcome.has_skipped_segment {
-                let end = log.offset_after(&outcome)?.unwrap_or(below);
-                return Ok((outcome.ranges.into_iter().map(file_part).collect(), end));
-            }
+            let outcome = match log.read(offset, limits.bytes_max, below, limits.at_least_one) {
+                Ok(outcome) => outcome,
+                Err(ReadError::Corrupt { offset, .. }) if !self.is_replicated() => {
+                    self.start_repair(core, offset);
+                    return Err(PartitionReadError::Corrupt);
+                }
+                Err(error) => return Err(self.refuse(core, error)),
+            };
+            let end = log.offset_after(&outcome)?.unwrap_or(below);
+            return Ok((outcome.ranges.into_iter().map(file_part).collect(), end));
         }
         log.check_in_range(offset).map_err(PartitionReadError::Log)?;
-        let read = match self.read_verified(core, offset, limits.bytes_max, below, limits.at_least_one) {
-            Err(PartitionReadError::Log(ReadError::Log(LogError::Inconsistent { .. }))) if !self.is_replicated() => {
-                return Err(PartitionReadError::Corrupt);
-            }
-            read => read?,
-        };
+        let read = self.read_verified(core, offset, limits.bytes_max, below, limits.at_least_one)?;
         let end = read.next_offset;
         Ok((verified_part(read).into_iter().collect(), end))
+    }
+
+    /// Starts the repair of a corrupt batch at which a read has failed.
+    pub(super) fn refuse(&self, core: &mut State, error: ReadError) -> PartitionReadError {
+        if let ReadError::Corrupt { offset, .. } = error {
+            self.start_repair(core, offset);
+        }
+        PartitionReadError::Log(error)
     }
 
     /// Returns the batches before the first corrupt one, and starts the repair of that. Fails if there are none.
@@ -113,12 +119,9 @@ impl Partition {
         let log = core.log.as_ref().ok_or(PartitionReadError::NotLeader)?;
         let read = log.read_verified(offset, bytes_max, below, at_least_one)?;
         let Some(corrupt) = read.corrupt_offset() else { return Ok(read) };
-        let error = LogError::Inconsistent {
-            path: log.dir().to_path_buf(),
-            message: format!("the batch at offset {corrupt} is corrupt"),
-        };
-        self.start_repair(core, corrupt);
-        if read.range.is_some() { Ok(read) } else { Err(error.into()) }
+        let error = log.corrupt(corrupt);
+        let refused = self.refuse(core, error);
+        if read.range.is_some() { Ok(read) } else { Err(refused) }
     }
 
     /// Starts the repair of the batch at `offset`, unless that of another one is running.
@@ -142,15 +145,16 @@ impl Partition {
                 self.read_verified(&mut core, offset, bytes_max, i64::MAX, true)?.range.map_or(0, |range| range.len);
         }
         let log = core.log.as_mut().ok_or(PartitionReadError::NotLeader)?;
-        let batches = log.read_batches(offset, bytes_max).map_err(PartitionReadError::Log)?;
-        let is_intact =
-            || !batches.is_empty() && Batches::new(&batches).flatten().all(|batch| batch.check_crc().is_ok());
-        let has_skipped = || log.read(offset, 1, i64::MAX, true).is_ok_and(|read| read.has_skipped_segment);
-        if self.is_replicated() || (is_intact() && !has_skipped()) {
-            return Ok(batches);
+        let mut read = log.read_batches(offset, bytes_max);
+        let is_corrupt = || match &read {
+            Ok(batches) => batches.is_empty() || Batches::new(batches).flatten().any(|it| it.check_crc().is_err()),
+            Err(error) => matches!(error, ReadError::Corrupt { .. }),
+        };
+        if !self.is_replicated() && is_corrupt() {
+            log.correct_flipped_bits(offset, i64::MAX)?;
+            read = log.read_batches(offset, bytes_max);
         }
-        log.correct_flipped_bits(offset, i64::MAX)?;
-        log.read_batches(offset, bytes_max).map_err(PartitionReadError::Log)
+        read.map_err(PartitionReadError::Log)
     }
 
     /// Verified batches up to the log end, without starting a repair; `None` if the first one is corrupt or unreadable.
@@ -217,10 +221,12 @@ impl Partition {
         timestamp: Option<i64>,
         searched: &mut i64,
     ) -> Result<Option<TimestampAndOffset>, PartitionReadError> {
-        let core = self.core.lock();
+        let mut core = self.core.lock();
         let Some(log) = core.log.as_ref() else { return Err(PartitionReadError::NotLeader) };
-        let local = timestamp.map_or_else(|| log.max_timestamp(), |timestamp| log.offset_for_timestamp(timestamp))?;
-        if log.local_start_offset() == log.log_start_offset() {
+        let is_local = log.local_start_offset() == log.log_start_offset();
+        let local = timestamp.map_or_else(|| log.max_timestamp(), |timestamp| log.offset_for_timestamp(timestamp));
+        let local = local.map_err(|error| self.refuse(&mut core, error))?;
+        if is_local {
             return Ok(local);
         }
         drop(core);

@@ -66,10 +66,10 @@ impl Partition {
             return self.scan_tier(request, isolation);
         }
 
-        let log = log_of(&core)?;
-        let read = log.read(offset, bytes_max, below, true).map_err(PartitionReadError::Log)?;
+        let read =
+            log_of(&core)?.read(offset, bytes_max, below, true).map_err(|error| self.refuse(&mut core, error))?;
         let mut part = read.ranges.into_iter().next().map(file_part);
-        let mut batches = list(log, part.as_ref(), offsets.end)?;
+        let mut batches = list(log_of(&core)?, part.as_ref(), offsets.end)?;
         let has_gap = batches.first().is_none_or(|first| first.header.base_offset > offset)
             || batches.last().is_some_and(|last| !(offset..below).contains(&last.header.last_offset()))
             || batches.windows(2).any(|pair| pair[0].header.next_offset() != pair[1].header.base_offset);
