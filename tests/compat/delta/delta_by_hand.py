@@ -35,9 +35,9 @@ class Table:
         results = [self.spark.sql(text.replace("$t", f"delta.`{self.path}`")).collect() for text in statements]
         return sorted(map(tuple, results[-1]), key=repr)
 
-    def refuses(self, statement, error):
+    def refuses(self, statement, error, exception=PySparkException):
         commits = self.commits()
-        with pytest.raises(PySparkException, match=error):
+        with pytest.raises(exception, match=error):
             self.sql(statement)
         assert self.commits() == commits
 

@@ -6,7 +6,7 @@ import pyarrow as pa
 import pytest
 from delta_by_hand import Table, column, legacy, listing, struct
 from mirror_commands import avro, catch_up, optional, unchecked
-from pyspark.errors import PySparkException
+from pyspark.errors import AnalysisException, PySparkException, UnsupportedOperationException
 from pyspark.sql import SparkSession
 from samples import sample
 
@@ -184,7 +184,7 @@ def test_sync_identity_passes_explicit_values_up_to_the_overflow(table):
 
 def test_invalid_identity_columns_are_refused(table):
     identity = "GENERATED ALWAYS AS IDENTITY"
-    table.refuses(f"CREATE TABLE $t (id INT {identity}) USING delta", "UNSUPPORTED_DATA_TYPE")
+    table.refuses(f"CREATE TABLE $t (id INT {identity}) USING delta", "UNSUPPORTED_DATA_TYPE", UnsupportedOperationException)
     table.refuses(f"CREATE TABLE $t (id BIGINT {identity} (INCREMENT BY 0)) USING delta", "ILLEGAL_STEP")
     table.refuses(f"CREATE TABLE $t (id BIGINT {identity}, v INT) USING delta PARTITIONED BY (id)", "PARTITION_NOT_SUPPORTED")
     table.refuses(f"CREATE TABLE plain (id BIGINT {identity}) USING parquet", "identity columns")
@@ -267,6 +267,8 @@ def test_nested_and_late_clustering_columns_get_statistics(table):
               "INSERT INTO $t (late, s) VALUES (1, NULL), (2, struct(3, 4.5))", "OPTIMIZE $t")
     stats = json.loads(table.actions("add")[-1]["stats"])
     assert stats["minValues"] == {"late": 1, "s": {"a": 3, "f": 4.5}} and stats["nullCount"]["s"] == {"a": 1, "f": 1}
+    table.refuses("OPTIMIZE $t WHERE late = 1", "CLUSTERING_WITH_PARTITION_PREDICATE", UnsupportedOperationException)
+    table.refuses("OPTIMIZE $t ZORDER BY (late)", "CLUSTERING_WITH_ZORDER_BY", AnalysisException)
     table.sql("ALTER TABLE $t SET TBLPROPERTIES (delta.columnMapping.mode = 'name')", "ALTER TABLE $t RENAME COLUMN s TO `s 2`",
               "ALTER TABLE $t DROP COLUMN c0")
     assert table.actions("metaData")[-1]["configuration"]["delta.dataSkippingStatsColumns"] == "late,`s 2`.a,`s 2`.f"

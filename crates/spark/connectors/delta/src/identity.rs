@@ -47,7 +47,8 @@ impl Identity {
         if column.data_type != DataType::Long {
             let message =
                 format!("The IDENTITY column {name} must be bigint, not {}.", simple_string(&column.data_type));
-            return Err(error("UNSUPPORTED_DATA_TYPE", "428H2", message));
+            let class = "DELTA_IDENTITY_COLUMNS_UNSUPPORTED_DATA_TYPE";
+            return Err(SparkError::new(Exception::Unsupported, class, "428H2", message));
         }
         Ok(Some(identity))
     }

@@ -89,12 +89,16 @@ async fn clustering_columns(
     filters: &[Expr],
     z_order: &[NameParts],
 ) -> Result<Vec<NameParts>, SparkError> {
-    let refused = |class, state, clause| {
-        Err(SparkError::analysis(class, state, format!("OPTIMIZE of a clustered table cannot have {clause}.")))
+    let refused = |exception, class, state, clause| {
+        Err(SparkError::new(exception, class, state, format!("OPTIMIZE of a clustered table cannot have {clause}.")))
     };
     match clustering::is_supported(&plan.after) {
-        true if !filters.is_empty() => refused("DELTA_CLUSTERING_WITH_PARTITION_PREDICATE", "0A000", "WHERE"),
-        true if !z_order.is_empty() => refused("DELTA_CLUSTERING_WITH_ZORDER_BY", "42613", "ZORDER BY"),
+        true if !filters.is_empty() => {
+            refused(Exception::Unsupported, "DELTA_CLUSTERING_WITH_PARTITION_PREDICATE", "0A000", "WHERE")
+        }
+        true if !z_order.is_empty() => {
+            refused(Exception::Analysis, "DELTA_CLUSTERING_WITH_ZORDER_BY", "42613", "ZORDER BY")
+        }
         _ => clustering::columns(table, &plan.after).await,
     }
 }
