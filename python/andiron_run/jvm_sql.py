@@ -103,4 +103,5 @@ def jsession(session: Any) -> Java:
                  functionExists=lambda *names: catalog.functionExists(qualified(*names)))
     conf = Java("_jsparkSession.conf()", get=session.conf.get, set=session.conf.set, unset=session.conf.unset)
     return Java("_jsparkSession", catalog=lambda: parts, conf=lambda: conf, version=lambda: session.version, parseDataType=parse_type,
-                sql=lambda text: analyzed(session.sql(text)), table=lambda name: analyzed(session.table(name)))
+                sql=lambda text: analyzed(session.sql(text)), table=lambda name: analyzed(session.table(name)),
+                cleanupPythonWorkerLogs=lambda: None)

@@ -30,6 +30,7 @@ from andiron_run import analysis
 spark = private_calls.start()
 frame, jvm, configuration = spark.range(4), spark._jvm, spark._jsc.hadoopConfiguration()
 assert not hasattr(frame, "_jdf") and getattr(spark, "_jsparkSession", None) is None
+assert spark._jsparkSession.cleanupPythonWorkerLogs() is None
 Path = jvm.org.apache.hadoop.fs.Path
 for name, call in {
     "_jdf.queryExecution": lambda: frame._jdf.queryExecution(), "listTables": lambda: spark._jsparkSession.catalog().listTables(),
