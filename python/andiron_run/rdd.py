@@ -227,7 +227,8 @@ class Rows(RDD[Any]):
         return super().take(num) if self._is_cached else self._items(self._source.take(num))
 
     def count(self) -> int:
-        return super().count() if self._is_cached else self._source.count()
+        # The text makes the engine compute each column, with its errors and the effects of its functions.
+        return super().count() if self._is_cached else self._source.selectExpr("count(1)", "max(length(string(struct(*))))").first()[0]
 
     def toDF(self, schema: Any = None, sampleRatio: float | None = None) -> Any:
         return self._source if schema is None else super().toDF(schema, sampleRatio)
@@ -268,7 +269,7 @@ def to_json(frame: Any, use_unicode: bool = True) -> RDD[Any]:
 
 def of_frame(frame: Any) -> RDD[Any]:
     """`df.rdd`"""
-    return Rows(frame.sparkSession, frame)
+    return vars(frame).setdefault("_rows", Rows(frame.sparkSession, frame))
 
 
 def parallelized(session: Any, items: Iterable[Any], slices: int) -> RDD[Any]:

@@ -200,3 +200,24 @@ def test_an_overwrite_replaces_a_partition_whose_folder_has_other_escapes(spark,
     spark.sql("MSCK REPAIR TABLE escaped")
     spark.sql(f"INSERT OVERWRITE escaped {insert}")
     assert sorted(row.id for row in spark.table("escaped").collect()) == expected
+
+
+@pytest.mark.parametrize("kind", ["parquet", "delta"])
+def test_a_write_that_spark_would_encrypt_is_refused(spark, tmp_path, kind):
+    setting = "spark.hadoop.parquet.crypto.factory.class"
+    keys = "parquet.encryption.column.keys"
+    writer = spark.range(1).write.format(kind).mode("append")
+    spark.conf.set(setting, "org.apache.parquet.crypto.keytools.PropertiesDrivenCryptoFactory")
+    try:
+        writer.save(str(tmp_path))
+        if kind == "parquet":
+            writer.option(keys, "first:id")
+        else:
+            spark.conf.set(keys, "first:id")
+        with pytest.raises(PySparkException, match="encryption of parquet files"):
+            writer.save(str(tmp_path))
+    finally:
+        spark.conf.unset(setting)
+        spark.conf.unset(keys)
+    writer.save(str(tmp_path))
+    assert spark.read.format(kind).load(str(tmp_path)).count() == 2

@@ -172,6 +172,49 @@ def pandas_api_keeps_its_files(spark, sc):
     return len(frame)
 
 
+def path_in_sql_keeps_its_files(spark, sc):
+    seen = []
+    for kind in "parquet", "json", "csv", "text":
+        writer, path = spark.range(1).selectExpr("'a' AS value").write.format(kind).mode("append"), f"{kind}.`{os.getcwd()}/in_sql_{kind}`"
+        writer.save(f"in_sql_{kind}")
+        texts = [f"SELECT * FROM {path}", f"SELECT _metadata.file_size > 0 FROM {path}", f"SELECT a.* FROM {path} a, {path} b",
+                 f"SELECT id FROM range(9) WHERE id < (SELECT count(*) FROM {path})"]
+        frames = [*map(spark.sql, texts), spark.table(path)]
+        writer.save(f"in_sql_{kind}")
+        seen.append([len(frame.collect()) for frame in [*frames, frames[0].union(spark.table(path)), *map(spark.sql, texts)]])
+    return seen
+
+
+def marker_of_success_is_turned_off(spark, sc):
+    def is_marked(folder):
+        return os.path.exists(f"{folder}/_SUCCESS")
+
+    key, one = "mapreduce.fileoutputcommitter.marksuccessfuljobs", spark.range(1).withColumn("k", F.lit(1))
+    one.write.json("marked")
+    one.write.option(key, " False").csv("by_option")
+    one.write.option(key, "no").csv("by_invalid")
+    seen = [is_marked("by_option"), is_marked("by_invalid")]
+    for mode in "append", "overwrite":
+        one.write.option(key, False).mode(mode).json("marked")
+        seen.append(is_marked("marked"))
+    for name, settings in {"of_session": spark.conf, "of_hadoop": sc._jsc.hadoopConfiguration()}.items():
+        settings.set(key, "false")
+        one.write.partitionBy("k").parquet(name)
+        one.write.option(key, True).parquet(f"{name}_own")
+        seen += is_marked(name), is_marked(f"{name}_own")
+        for mode in "append", "overwrite", "append":
+            one.write.format("parquet").mode(mode).saveAsTable(name, path=os.path.abspath(f"{name}_table"))
+            seen.append((is_marked(f"{name}_table"), spark.table(name).count()))
+        settings.unset(key)
+    return seen
+
+
+def count_of_an_rdd_computes_its_columns(spark, sc):
+    calls = sc.accumulator(0)
+    frame = spark.range(3).select(F.udf(lambda _: calls.add(1))("id"), F.create_map("id", F.array(F.lit(None))), "id", "id")
+    return frame.rdd.count(), calls.value, frame.rdd is frame.rdd, frame.select().rdd.count(), frame.where("id < 0").toJSON().count()
+
+
 def settings_are_read_back(spark, sc):
     sc._conf.set("spark.t.a", "set")
     sc.setCheckpointDir("points")

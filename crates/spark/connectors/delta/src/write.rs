@@ -4,11 +4,12 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use andiron_connector_api::connector::{ConnectorSession, WriteInput};
+use andiron_files::hadoop::refuse_encryption;
 use andiron_plan::spec::{Expr, SaveMode, StructType};
 use andiron_planner::Resolved;
 use andiron_tables::rewrite::in_one_task;
-use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
+use andiron_values::{Options, SparkError};
 use datafusion::logical_expr::{LogicalPlanBuilder, col};
 use serde_json::json;
 
@@ -66,6 +67,8 @@ pub(super) async fn prepare_at<'a>(
 ) -> Result<Option<Prepared<'a>>, SparkError> {
     #[cfg(feature = "tested")]
     super::test_hook::pause().await;
+    // Delta passes none of Parquet's options on.
+    refuse_encryption(session.conf(), &Options::default())?;
     let txn = write.txn.clone();
     let (transaction, plan, table, cached) = if let Some((cached, table)) = cached_table(log, newest, write).await? {
         let plan = plan_existing(session, &cached.state, incoming, write)?;

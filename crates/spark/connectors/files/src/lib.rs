@@ -7,6 +7,7 @@ pub mod charset;
 mod compact_log;
 mod csv;
 mod format;
+pub mod hadoop;
 mod ignored;
 pub mod input;
 mod json;

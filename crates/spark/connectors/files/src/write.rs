@@ -33,6 +33,7 @@ pub use self::replaced::overwrites_dynamically;
 pub use self::staged::StagedOverwrite;
 use self::workers::{STAGED_OBJECT_BYTES_MAX, StagedObjects};
 use super::format::{Encoder, FileFormat, FileWriter, Output};
+use super::hadoop::marks_success;
 use super::listing::check_names;
 use super::spec::FormatSpec;
 use super::upload::{Upload, Uploads};
@@ -324,11 +325,15 @@ pub async fn write(
         );
     }
 
+    // A staged write always needs its marker, and an append keeps that of an earlier write.
+    let is_marked = request.table.is_staged
+        || marks_success(session.conf(), &request.options)
+        || request.mode == SaveMode::Append && catalog::is_file(&location.join(SUCCESS_MARKER)).await?;
     let input = WriteInput::new(session, rows).await?;
     if request.mode == SaveMode::Overwrite
         && let Some(file) = single_file::at(&location)
     {
-        return single_file::overwrite(file, writer, input).await;
+        return single_file::overwrite(file, writer, input, is_marked).await;
     }
 
     let folder = Store::new(location);
@@ -342,7 +347,7 @@ pub async fn write(
         Markers::among(&folder, &old.files)
     };
     let files = writer.write_over(input, markers, &mut old).await?;
-    complete(&folder, old.replaced_by(&subfolders(&files))).await
+    complete(&folder, old.replaced_by(&subfolders(&files)), is_marked).await
 }
 
 fn folder_of(conf: &Conf, request: &SinkWrite) -> Result<Location, SparkError> {
@@ -351,15 +356,20 @@ fn folder_of(conf: &Conf, request: &SinkWrite) -> Result<Location, SparkError> {
     Location::parse(path, conf)
 }
 
-/// Deletes the replaced files and marks the folder as complete.
-async fn complete(folder: &Store, replaced: Vec<PathBuf>) -> Result<(), SparkError> {
+/// Deletes the replaced files, and may mark the folder as complete.
+async fn complete(folder: &Store, replaced: Vec<PathBuf>, is_marked: bool) -> Result<(), SparkError> {
     folder.delete(replaced.clone()).await?;
-    let Location::Local(root) = folder.root().clone() else {
-        return catalog::replace(&folder.root().join(SUCCESS_MARKER), Vec::new()).await;
+    let root = match folder.root().clone() {
+        Location::Local(root) => root,
+        remote if is_marked => return catalog::replace(&remote.join(SUCCESS_MARKER), Vec::new()).await,
+        Location::Remote(_) => return Ok(()),
     };
     blocking(move || {
         replaced.iter().for_each(|file| local::remove_empty_parents(&root.join(file), &root));
-        Ok(local::write(&root.join(SUCCESS_MARKER), b"")?)
+        if is_marked {
+            local::write(&root.join(SUCCESS_MARKER), b"")?;
+        }
+        Ok(())
     })
     .await
 }

@@ -38,6 +38,7 @@ pub use self::remote::TEST_CLIENTS;
 pub use self::remote::{Remote, Router};
 pub use self::removal::SUCCESS_MARKER;
 pub use self::serialized::Locations;
+pub use self::settings::hadoop_value;
 pub use self::settings::kept::{StoreSettings, is_endpoint_setting, replace_settings};
 pub use self::settings::server::{is_store_setting, withhold_secrets};
 

@@ -20,6 +20,9 @@ pub struct Replacement {
     /// Has the new files, and a [`SUCCESS_MARKER`] until all are in place.
     pub staging: String,
     pub old: Vec<PathBuf>,
+    /// Whether the folder itself gets no [`SUCCESS_MARKER`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unmarked: bool,
 }
 
 impl Replacement {
@@ -60,6 +63,9 @@ impl Replacement {
                 let copies = futures::stream::iter(copies).buffer_unordered(REQUESTS_IN_FLIGHT_MAX);
                 copies.boxed().try_collect::<()>().await?;
             }
+        }
+        if self.is_unmarked {
+            return Ok(());
         }
         catalog::replace(&folder.join(SUCCESS_MARKER), Vec::new()).await
     }

@@ -216,7 +216,7 @@ impl Sources<'_> {
 }
 
 /// The value of one of Hadoop's keys, as it is or with the prefix `spark.hadoop.`.
-fn hadoop_value(conf: &Conf, key: &str) -> Option<String> {
+pub fn hadoop_value(conf: &Conf, key: &str) -> Option<String> {
     conf.get(key).or_else(|| conf.get(&format!("{HADOOP_PREFIX}{key}")))
 }
 

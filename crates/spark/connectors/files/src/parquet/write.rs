@@ -21,6 +21,7 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPrope
 use super::variants::{annotated_schema, has_variants};
 use super::{SPARK_SCHEMA_KEY, intervals};
 use crate::format::{Encoder, FileWriter, Output};
+use crate::hadoop::refuse_encryption;
 use crate::legacy_calendar::SPARK_VERSION_KEY;
 use crate::options::parquet_write;
 
@@ -95,6 +96,7 @@ pub(super) struct ParquetEncoder {
 impl ParquetEncoder {
     pub(super) fn new(conf: &Conf, options: &Options, columns: &StructType) -> Result<Self, SparkError> {
         options.check("writing parquet", parquet_write::TABLE)?;
+        refuse_encryption(conf, options)?;
         let setting = conf.given(settings::PARQUET_CODEC);
         let (compression, compression_extension) =
             parquet_compression(options.value(parquet_write::COMPRESSION).or(setting.as_deref()))?;

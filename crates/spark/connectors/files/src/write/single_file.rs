@@ -15,13 +15,18 @@ pub(super) fn at(location: &Location) -> Option<&Path> {
     location.local().filter(|path| local::is_file(path))
 }
 
-pub(super) async fn overwrite(file: &Path, writer: FolderWriter, rows: WriteInput) -> Result<(), SparkError> {
+pub(super) async fn overwrite(
+    file: &Path,
+    writer: FolderWriter,
+    rows: WriteInput,
+    is_marked: bool,
+) -> Result<(), SparkError> {
     let parent = file.parent().unwrap_or(Path::new(""));
     let staging = StagingDirectory::create(parent, &staging_name(uuid::Uuid::new_v4())).await?;
     let new = staging.path().join("new");
     let writer = FolderWriter { folder: new.clone().into(), ..writer };
     writer.write(rows).await?;
-    complete(&Store::new(writer.folder), Vec::new()).await?;
+    complete(&Store::new(writer.folder), Vec::new(), is_marked).await?;
 
     let file = file.to_owned();
     // The closure owns the staging directory, so that a cancellation cannot remove it between the two renames.

@@ -8,12 +8,13 @@ use andiron_values::conf::Conf;
 use andiron_values::options::location;
 
 use super::replaced::OldFiles;
-use super::{folder_of, single_file, staging_name};
+use super::{folder_of, marks_success, single_file, staging_name};
 
 pub struct StagedOverwrite {
     folder: Store,
     staging: String,
     old: OldFiles,
+    is_unmarked: bool,
 }
 
 impl StagedOverwrite {
@@ -27,7 +28,7 @@ impl StagedOverwrite {
         let staging = staging_name(uuid::Uuid::new_v4());
         request.options.set(location::PATH.key, folder.root().join(&staging).plain());
         request.table.is_staged = true;
-        Ok(Some(Self { folder, staging, old }))
+        Ok(Some(Self { folder, staging, old, is_unmarked: !marks_success(conf, &request.options) }))
     }
 
     /// Takes the result of the request. Makes its files durable, or removes them if it has failed.
@@ -46,6 +47,7 @@ impl StagedOverwrite {
         // With credentials that may not delete, this fails while the old table is still whole.
         catalog::remove_file(&self.folder.root().join(SUCCESS_MARKER)).await?;
         let subfolders = new.iter().filter(|file| !file.ends_with(SUCCESS_MARKER)).filter_map(|file| file.parent());
-        Ok(Replacement { old: self.old.replaced_by(&subfolders.collect()), staging: self.staging })
+        let old = self.old.replaced_by(&subfolders.collect());
+        Ok(Replacement { old, staging: self.staging, is_unmarked: self.is_unmarked })
     }
 }

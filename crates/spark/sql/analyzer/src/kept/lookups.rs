@@ -4,8 +4,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use andiron_catalog::Definition;
+use andiron_catalog::cache::Source;
 use andiron_catalog::routines::Function;
 use andiron_plan::spec::NameParts;
+use andiron_planner::Resolved;
 use parking_lot::Mutex;
 
 #[derive(Default)]
@@ -14,11 +16,13 @@ pub(crate) struct Lookups {
     pub(crate) functions: FirstFound<Arc<Function>>,
     /// The names of the columns of tables.
     pub(crate) columns: FirstFound<Vec<String>>,
+    /// The stored plans of paths after a format, which have listed their files.
+    pub(crate) files: FirstFound<(Resolved, Vec<Source>)>,
 }
 
 impl Lookups {
     pub(crate) fn is_empty(&self) -> bool {
-        self.views.0.lock().is_empty() && self.functions.0.lock().is_empty() && self.columns.0.lock().is_empty()
+        self.views.is_empty() && self.functions.is_empty() && self.columns.is_empty() && self.files.is_empty()
     }
 }
 
@@ -32,6 +36,10 @@ impl<T> Default for FirstFound<T> {
 }
 
 impl<T: Clone> FirstFound<T> {
+    fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+
     pub(crate) fn get(&self, name: &[String]) -> Option<T> {
         self.0.lock().get(name).cloned()
     }

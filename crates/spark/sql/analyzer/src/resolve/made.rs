@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use andiron_catalog::cache::Source;
 use andiron_catalog::routines::Function;
 use andiron_catalog::{Definition, bindings, views};
-use andiron_connector_api::connector::Capability;
+use andiron_connector_api::connector::{Capability, SourceRead};
 use andiron_plan::spec::{DataType, Options, ReadSource, Relation, RelationNode, StructField};
 use andiron_planner::Resolved;
 use andiron_values::{SparkError, settings};
@@ -12,7 +13,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use super::{Hidden, Names, Resolver};
-use crate::kept::{Frame, Kept, TimeParsing};
+use crate::kept::{Frame, Kept, Lookups, TimeParsing};
 use crate::routines::lookup::{self, Owner};
 use crate::routines::references::References;
 use crate::session::ResolverSession;
@@ -56,9 +57,7 @@ impl Resolver<'_> {
                 {
                     return Ok((rows, Hidden::default()));
                 }
-                names.sources.add(sources.clone());
-                let rows = self.ids.import(bindings::current(self.session, rows, names.is_stored).await?)?;
-                let rows = self.distinct_from_outer(rows)?;
+                let rows = self.stored_again(rows, sources, names).await?;
                 self.recount(self.size.get(), &rows.plan)?;
                 return Ok((rows, Hidden::default()));
             }
@@ -72,6 +71,31 @@ impl Resolver<'_> {
             }
         }
         .boxed()
+    }
+
+    async fn stored_again(&self, rows: &Resolved, sources: &[Source], names: &Names) -> Result<Resolved, SparkError> {
+        names.sources.add(sources.iter().cloned());
+        let rows = self.ids.import(bindings::current(self.session, rows, names.is_stored).await?)?;
+        self.distinct_from_outer(rows)
+    }
+
+    /// The files that a path after a format had when the DataFrame was made.
+    pub(super) async fn first_files(
+        &self,
+        lookups: &Lookups,
+        key: &[String],
+        read: SourceRead,
+        names: &Names,
+    ) -> Result<Resolved, SparkError> {
+        let first = match lookups.files.get(key) {
+            Some(first) => first,
+            None => {
+                let stored = Names { is_stored: true, ..Names::default() };
+                (self.read(read, None, false, &stored).await?, stored.sources.list())
+            }
+        };
+        lookups.files.note(key, &first);
+        self.stored_again(&first.0, &first.1, names).await
     }
 
     /// Spark parses the times in files with the settings of the action, but has listed the files and parsed the names of
@@ -162,8 +186,7 @@ impl Resolver<'_> {
     ) -> Result<Resolved, SparkError> {
         let Some(lookups) = self.session.lookups().filter(|_| !rows.is_streaming()) else { return Ok(rows) };
         let current = Vec::from_iter(rows.columns.iter().map(|column| column.name.clone()));
-        // The options may name a version, which has its own columns.
-        let table = [name, &[format!("{options:?}")]].concat();
+        let table = lookup_key(name, options);
         lookups.columns.note(&table, &current);
         let Some(first) = lookups.columns.get(&table).filter(|first| *first != current) else { return Ok(rows) };
 
@@ -174,4 +197,9 @@ impl Resolver<'_> {
             None => Ok(rows),
         }
     }
+}
+
+/// The options may name a version or select files, which have their own columns.
+pub(super) fn lookup_key(name: &[String], options: &Options) -> Vec<String> {
+    [name, &[format!("{options:?}")]].concat()
 }

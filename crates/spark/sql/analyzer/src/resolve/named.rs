@@ -23,6 +23,7 @@ use futures::future::BoxFuture;
 
 use super::coerce::sql_name;
 use super::items::Item;
+use super::made::lookup_key;
 use super::project::{aliased, renamed};
 use super::{Names, Resolver};
 use crate::routines::lookup;
@@ -168,7 +169,14 @@ impl Resolver<'_> {
                 let message = "The location name cannot be empty string, but `` was given.";
                 return Err(SparkError::analysis("INVALID_EMPTY_LOCATION", "42K05", message).with("location", ""));
             }
-            let rows = self.read(request(format, path, &[], None), None, is_streaming, names).await?;
+            let read = request(format, path, &[], None);
+            if let Some(lookups) = self.session.lookups()
+                && !is_streaming
+                && connector.has(Capability::ListsFiles)
+            {
+                return Box::pin(self.first_files(lookups, &lookup_key(name, options), read, names)).await;
+            }
+            let rows = self.read(read, None, is_streaming, names).await?;
             return self.in_first_columns(name, options, rows);
         }
 
