@@ -4,6 +4,7 @@ import pathlib
 
 import pytest
 from pyspark.errors import PySparkException
+from pyspark.sql import SparkSession
 from pyspark_programs import run
 
 pytestmark = pytest.mark.spark
@@ -43,6 +44,26 @@ def test_the_setting_names_the_format_of_tables(spark, database, tmp_path, given
     assert provider(spark, "d.over") == provider(spark, "d.made") == of_paths
     spark.sql("CREATE OR REPLACE TABLE d.replaced AS SELECT 1 AS id")
     assert provider(spark, "d.replaced") == "delta"
+
+
+@pytest.mark.parametrize("given", [None, "parquet"])
+def test_an_overwrite_of_a_table_of_hive_is_dynamic(andiron, given):
+    def rows_after(statement):
+        spark.sql(statement)
+        return sorted("".join(row) for row in spark.table("of_hive").collect())
+
+    spark = SparkSession.builder.remote(andiron.remote).create()
+    for key, value in {"spark.sql.catalogImplementation": "hive", "spark.sql.legacy.createHiveTableByDefault": "true", FORMAT: given}.items():
+        if value:
+            spark.conf.set(key, value)
+    spark.sql("CREATE TABLE of_hive (v STRING) PARTITIONED BY (p STRING, q STRING)")
+    spark.sql("INSERT INTO of_hive VALUES ('1', 'a', 'x'), ('2', 'a', 'y'), ('3', 'b', 'x')")
+    assert rows_after("INSERT OVERWRITE of_hive PARTITION (p, q) VALUES ('4', 'a', 'x')") == ["2ay", "3bx", "4ax"]
+    assert rows_after("INSERT OVERWRITE of_hive PARTITION (p = 'a', q) VALUES ('5', 'y')") == ["3bx", "4ax", "5ay"]
+    spark.sql("SELECT '6', 'b', 'y'").write.insertInto("of_hive", overwrite=True)
+    assert rows_after("INSERT OVERWRITE of_hive PARTITION (p = 'a', q = 'x') SELECT '7' WHERE false") == ["3bx", "5ay", "6by"]
+    spark.sql("DROP TABLE of_hive")
+    spark.stop()
 
 
 def test_what_delta_cannot_store_is_parquet(spark, database):

@@ -112,6 +112,7 @@ constants! {
     DUPLICATE_VARIANT_KEYS: bool = "spark.sql.variant.allowDuplicateKeys";
 
     DEFAULT_FORMAT: String = "spark.sql.sources.default";
+    HIVE_TABLE_BY_DEFAULT: bool = "spark.sql.legacy.createHiveTableByDefault";
     PARTITION_OVERWRITE_MODE: String = "spark.sql.sources.partitionOverwriteMode";
     INFER_PARTITION_TYPES: bool = "spark.sql.sources.partitionColumnTypeInference.enabled";
     IGNORE_MISSING_FILES: bool = "spark.sql.files.ignoreMissingFiles";

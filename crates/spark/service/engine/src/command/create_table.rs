@@ -13,22 +13,16 @@ use andiron_planner::resolved::{Resolved, refuse_streaming};
 use andiron_store::{Location, catalog};
 use andiron_values::datetime::now_ms;
 use andiron_values::options::location::{PARTITION_OVERWRITE_MODE, PATH};
-use andiron_values::{Options, SparkError};
+use andiron_values::{Options, SparkError, settings};
 use futures::future::OptionFuture;
 
 use super::alter_table::{not_supported, set_pairs, shown};
+use super::default_format::partitions_last;
 use super::insert::{ColumnMatching, insert};
 use super::table_command::{as_path, columns, details, find, get, inferred_columns, read};
 use super::{buckets, cache_command, catalog_command, default_format, overwrite_table, plugged, write_to};
 use crate::CommandOutcome;
 use crate::memory_queue::in_turn;
-
-/// Moves the partition columns to the end, as in file-based tables.
-fn partitions_last(schema: &StructType, partition_by: &[String]) -> StructType {
-    let is_partition = |field: &&StructField| partition_by.iter().any(|name| name.eq_ignore_ascii_case(&field.name));
-    let data_columns = schema.fields.iter().filter(|field| !is_partition(field));
-    StructType::new(data_columns.chain(schema.fields.iter().filter(is_partition)).cloned())
-}
 
 pub(crate) async fn create_table(
     session: &ResolverSession,
@@ -69,6 +63,8 @@ pub(crate) async fn create_table(
     }
     let rows = OptionFuture::from(create.query.as_ref().map(|query| session.resolve(query))).await.transpose()?;
     let provider = create.provider.clone().or_else(|| path.as_ref().map(|(format, _)| format.clone()));
+    let has_no_format = provider.is_none() && create.mode != SaveMode::Overwrite;
+    let is_like_hive = has_no_format && !create.partitioning.is_empty() && default_format::is_hive(session.conf());
     let provider =
         provider.map_or_else(|| default_format::of_statement(session, create, rows.as_ref()), Ok)?.to_lowercase();
     let sink = session.connectors().get(&provider, Capability::Write)?;
@@ -98,6 +94,12 @@ pub(crate) async fn create_table(
     };
 
     if let Some(format) = sink.table_format() {
+        let is_by_default = has_no_format && session.conf().given(settings::DEFAULT_FORMAT).is_none();
+        let last = if is_by_default || is_like_hive { &create.partitioning[..] } else { &[] };
+        let schema = create.schema.as_ref().map(|schema| partitions_last(schema, last));
+        let create = &andiron_plan::with_stack(|| CreateTable { schema, ..create.clone() });
+        let rows = rows.map(|rows| default_format::in_order_of_files(session, rows, last));
+        let rows = OptionFuture::from(rows).await.transpose()?;
         let rows = rows.map(|rows| crate::connectors::writable(sink, rows)).transpose()?;
         in_turn(session, |_| format.create(session, create, rows.clone(), request.clone(), path.is_none())).await?;
         entry = TableEntry::new(provider, entry.location, entry.external);
@@ -106,7 +108,7 @@ pub(crate) async fn create_table(
     }
     cache_command::refresh_path(session, &entry.location)?;
     if path.is_none() {
-        tables::remember(session, &create.name, entry).await?;
+        tables::remember(session, &create.name, TableEntry { is_like_hive, ..entry }).await?;
     }
     Ok(CommandOutcome::Done)
 }
@@ -351,9 +353,13 @@ async fn write_table(
     existing: Option<TableEntry>,
     mut table: TableWrite,
 ) -> Result<CommandOutcome, SparkError> {
-    let rows = session.resolve(&write.input).await?;
+    let mut rows = session.resolve(&write.input).await?;
     refuse_streaming(&rows)?;
-    let (schema, requested) = (rows.schema()?, requested_format(write).or_else(|| Some(as_path(session, name)?.0)));
+    let requested = requested_format(write).or_else(|| Some(as_path(session, name)?.0));
+    if requested.is_none() && session.conf().given(settings::DEFAULT_FORMAT).is_none() {
+        rows = default_format::in_order_of_files(session, rows, &write.partitioning_columns).await?;
+    }
+    let schema = rows.schema()?;
     let provider =
         requested.clone().unwrap_or_else(|| default_format::of_write(session, write, &schema, existing.as_ref()));
     // As in Spark, the files of an external table stay if the new table is not like it.

@@ -4,10 +4,13 @@
 use andiron_analyzer::ResolverSession;
 use andiron_catalog::tables::TableEntry;
 use andiron_connector_api::options::table_write;
-use andiron_plan::spec::{CreateTable, DataType, SaveMode, StructField, StructType, Write};
+use andiron_plan::spec::{
+    CreateTable, DataType, Expr, Relation, RelationNode, SaveMode, StructField, StructType, Write,
+};
 use andiron_plan::types::catalog_string;
 use andiron_planner::Resolved;
 use andiron_store::Location;
+use andiron_values::conf::Conf;
 use andiron_values::lengths::as_strings;
 use andiron_values::options::location::PARTITION_OVERWRITE_MODE;
 use andiron_values::{Options, SparkError, settings};
@@ -40,6 +43,35 @@ pub(super) fn of_statement(
     };
     let needs_files = create.bucket_by.is_some() || create.collation.is_some();
     Ok(given.unwrap_or_else(|| or_parquet(session, default, &columns, needs_files)))
+}
+
+/// Whether Spark would make a table of Hive for a CREATE TABLE without a format.
+pub(super) fn is_hive(conf: &Conf) -> bool {
+    conf.get("spark.sql.catalogImplementation").is_some_and(|kind| kind.trim() == "hive")
+        && conf.value(settings::HIVE_TABLE_BY_DEFAULT)
+}
+
+/// Moves the partition columns to the end, where a table of files has them.
+pub(super) fn partitions_last(schema: &StructType, partition_by: &[String]) -> StructType {
+    let mut fields = schema.fields.to_vec();
+    fields.sort_by_key(|field| partition_by.iter().position(|name| name.eq_ignore_ascii_case(&field.name)));
+    StructType::new(fields)
+}
+
+/// The rows for a table that would be one of files in Spark. Its later writes by position rely on that order of columns.
+pub(super) async fn in_order_of_files(
+    session: &ResolverSession,
+    rows: Resolved,
+    partition_by: &[String],
+) -> Result<Resolved, SparkError> {
+    let schema = rows.schema()?;
+    let ordered = partitions_last(&schema, partition_by);
+    if ordered == schema {
+        return Ok(rows);
+    }
+    let expressions = ordered.fields.iter().map(|field| Expr::attribute([field.name.clone()])).collect();
+    let make = |input| Relation::new(RelationNode::Project { input: Box::new(input), expressions });
+    session.resolved_over(rows, make).await
 }
 
 /// For `saveAsTable` and `writeTo`. `existing` is the table that is overwritten.

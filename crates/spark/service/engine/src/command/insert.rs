@@ -95,6 +95,9 @@ async fn write_rows(
         let is_dynamic = is_insert && session.conf().overwrites_dynamically();
         options.set(PARTITION_OVERWRITE_MODE.key, if is_dynamic { "dynamic" } else { "static" });
     }
+    if entry.is_like_hive && is_insert && replaced.is_none() {
+        options.set(PARTITION_OVERWRITE_MODE.key, "dynamic");
+    }
     refuse_streaming(&rows)?;
 
     let has_log = entry.format(session).is_some();
@@ -264,7 +267,10 @@ pub(crate) async fn insert_statement(
     }
 
     // In dynamic mode only the partitions that get rows are replaced, whatever PARTITION says.
-    let is_dynamic = format.is_some() && session.conf().overwrites_dynamically();
+    let is_dynamic = match entry.is_like_hive {
+        true => static_partitions.len() < partition.len(),
+        false => format.is_some() && session.conf().overwrites_dynamically(),
+    };
     let (mut replaced, mut values) = (None, Vec::new());
     if entry.is_of_files(session) && !static_partitions.is_empty() {
         values = partition_values(session, &entry.as_written(schema.clone()), &static_partitions).await?;

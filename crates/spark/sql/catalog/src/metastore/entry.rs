@@ -47,6 +47,9 @@ pub struct TableEntry {
     /// DEFAULT COLLATION, which the strings of new columns get.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub collation: Option<String>,
+    /// Whether Spark would have made a partitioned table of Hive, in which INSERT OVERWRITE is always dynamic.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_like_hive: bool,
     /// Set from the commit of an overwrite until its files are in place. A lookup of the table completes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replacement: Option<Replacement>,
@@ -120,6 +123,7 @@ impl TableEntry {
             statistics: None,
             partitions: BTreeMap::new(),
             collation: None,
+            is_like_hive: false,
             replacement: None,
         }
     }

@@ -163,7 +163,7 @@ fn file(session: &CatalogSession, warehouse: &Location, name: &TableName) -> Res
     Ok(tables::entries_directory(warehouse)?.join(tables::entry_name(session, &name.parts(), SUFFIX)?))
 }
 
-/// Whether a table would not be found without an entry file.
+/// Whether a table would not be found, or not as it is, without an entry file.
 fn needs_file(
     session: &CatalogSession,
     warehouse: &Location,
@@ -171,6 +171,7 @@ fn needs_file(
     entry: &TableEntry,
 ) -> Result<bool, SparkError> {
     Ok(entry.external
+        || entry.is_like_hive
         || entry.format(session).is_none()
         || !is_managed_at(entry, &tables::directory(session, warehouse, &name.parts())?))
 }
