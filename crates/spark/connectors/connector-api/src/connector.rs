@@ -23,6 +23,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 
 pub use self::catalog_plugin::CatalogPlugin;
+pub use self::counted::CountedTable;
 pub use self::namespace::{NamedRead, Namespace};
 pub use self::query_writes::{QueryWrites, WrittenTable};
 pub use self::session::ConnectorSession;

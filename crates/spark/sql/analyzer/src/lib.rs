@@ -7,6 +7,7 @@ mod coercion;
 mod connector_session;
 mod expressions;
 mod kept;
+mod kept_rows;
 pub mod resolve;
 mod rewrites;
 pub mod routines;
@@ -15,4 +16,5 @@ mod show;
 pub mod strings;
 
 pub use expressions::names;
+pub use kept_rows::KeptRows;
 pub use session::{PlanRunner, ResolverSession};

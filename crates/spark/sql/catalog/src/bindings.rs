@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use andiron_connector_api::connector::{
-    Capability, Connector, ConnectorSession, Connectors, FileProperty, Pending, SourceRead, TableFormat,
+    Capability, Connector, ConnectorSession, Connectors, CountedTable, FileProperty, Pending, SourceRead, TableFormat,
 };
 use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
@@ -254,9 +254,15 @@ pub async fn with_file_property(
             has_files.then(|| Arc::new(StreamingTable { source: source.with_property(property, name).into() }) as _)
         );
     }
+    // The rows of a micro-batch, in `foreachBatch`.
+    let counted = (table as &dyn Any).downcast_ref::<CountedTable>();
+    let table = counted.map_or(table, |counted| &*counted.table);
     for connector in connectors.iter() {
         if let Some(table) = connector.with_file_property(table, property, name).await? {
-            return Ok(Some(table));
+            return Ok(Some(match counted {
+                Some(counted) => counted.with_table(table),
+                None => table,
+            }));
         }
     }
     Ok(None)

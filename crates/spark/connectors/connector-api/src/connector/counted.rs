@@ -20,8 +20,8 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Pla
 use futures::TryStreamExt as _;
 
 #[derive(Debug)]
-pub(super) struct CountedTable {
-    pub(super) table: Arc<dyn TableProvider>,
+pub struct CountedTable {
+    pub table: Arc<dyn TableProvider>,
     pub(super) count: Arc<AtomicI64>,
 }
 
@@ -38,6 +38,11 @@ impl TableProvider for CountedTable {
 }
 
 impl CountedTable {
+    /// Another scan of the same rows, which adds to the same count.
+    pub fn with_table(&self, table: Arc<dyn TableProvider>) -> Arc<dyn TableProvider> {
+        Arc::new(Self { table, count: Arc::clone(&self.count) })
+    }
+
     fn planned<'a>(
         &'a self,
         state: &'a dyn Session,

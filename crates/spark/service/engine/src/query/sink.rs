@@ -2,7 +2,6 @@
 
 mod foreach;
 mod foreach_batch;
-mod kept;
 mod target;
 
 use std::sync::Arc;

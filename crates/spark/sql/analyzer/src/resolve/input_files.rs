@@ -1,6 +1,8 @@
 //! `input_file_name`, the file block functions and Iceberg's metadata columns. The scan produces
 //! their value, which reaches the call as a hidden column.
 
+use std::any::Any;
+
 use andiron_catalog::bindings;
 use andiron_connector_api::connector::{Connectors, FileProperty};
 use andiron_functions::scalar::conditional::coalesce;
@@ -20,6 +22,7 @@ use super::file_properties::column_name;
 use super::items::Item;
 use super::scope::{HIDDEN, Typed, column};
 use super::walk::parts;
+use crate::KeptRows;
 use crate::rewrites::columns::propagate_column;
 
 /// The column of a scan that has [`FileProperty::Name`]. A scan of Delta has at most one, and always of this name.
@@ -140,6 +143,9 @@ fn with_property<'a>(
                     return extended(plan, plan.clone(), value.alias(name)).map(Some);
                 }
                 let table = source_as_provider(&scan.source)?;
+                if let Some(kept) = (&*table as &dyn Any).downcast_ref::<KeptRows>() {
+                    return of_batch(ids, connectors, plan, kept, property, name).await;
+                }
                 let Some(table) = bindings::with_file_property(connectors, &*table, property, &in_scan).await? else {
                     return Ok(None);
                 };
@@ -168,6 +174,26 @@ fn with_property<'a>(
         }
     }
     .boxed()
+}
+
+/// Replaces the scan of a batch's cached rows with the plan that reads their files.
+async fn of_batch(
+    ids: &ColumnIds,
+    connectors: Connectors,
+    scan: &LogicalPlan,
+    kept: &KeptRows,
+    property: FileProperty,
+    name: &str,
+) -> Result<Option<LogicalPlan>, SparkError> {
+    if !FileProperty::ALL.contains(&property) {
+        return Ok(None);
+    }
+    let rows = ids.import(kept.rows.clone())?.plan;
+    let added = ids.column();
+    let Some(plan) = with_property(ids, connectors, &rows, property, &added, None).await? else { return Ok(None) };
+    let pairs = rows.schema().columns().into_iter().zip(scan.schema().columns());
+    let renamed = pairs.map(|(own, scanned)| Expr::Column(own).alias_qualified(scanned.relation, scanned.name));
+    projected(plan, renamed.chain([column(&added).alias(name)])).map(Some)
 }
 
 /// The name below a node of a column that it passes on.

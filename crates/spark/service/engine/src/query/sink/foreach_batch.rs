@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use andiron_analyzer::ResolverSession;
+use andiron_analyzer::{KeptRows, ResolverSession};
 use andiron_connector_api::connector::{
     Batch, Capability, Connector, Endpoint, MicroBatchSink, Pending, StatementContext,
 };
@@ -18,7 +18,6 @@ use andiron_values::SparkError;
 use andiron_values::limits::FOREACH_BATCH_KEPT_BYTES_MAX;
 use futures::future::BoxFuture;
 
-use super::kept::KeptRows;
 use crate::Session;
 use crate::session::BatchClient;
 

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use andiron_analyzer::ResolverSession;
 use andiron_operators::MemoryTable;
 use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_planner::resolved::Resolved;
@@ -16,13 +15,15 @@ use datafusion::catalog::{Session as DataFusionSession, TableProvider};
 use datafusion::common::Result as DataFusionResult;
 use datafusion::datasource::TableType;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, lit};
+use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties as _, execute_stream_partitioned};
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
+
+use crate::ResolverSession;
 
 enum State {
     /// Not computed in full yet.
@@ -33,8 +34,8 @@ enum State {
     TooLarge,
 }
 
-pub(super) struct KeptRows {
-    plan: LogicalPlan,
+pub struct KeptRows {
+    pub(crate) rows: Resolved,
     schema: SchemaRef,
     limit_bytes: usize,
     state: Mutex<State>,
@@ -49,7 +50,7 @@ impl std::fmt::Debug for KeptRows {
 
 impl KeptRows {
     /// Wraps `rows` in a relation that caches up to `limit_bytes` of them. Sets `too_large` if there are more.
-    pub(super) fn relation(
+    pub fn relation(
         session: &ResolverSession,
         rows: &Resolved,
         limit_bytes: usize,
@@ -58,9 +59,8 @@ impl KeptRows {
         let fields: Vec<_> = rows.plan.schema().fields().iter().cloned().collect();
         let schema = Arc::new(Schema::new(fields));
         let names: Vec<String> = rows.columns.iter().map(|c| c.name.clone()).collect();
-        let plan = rows.plan.clone();
-        let kept = Self { plan, schema, limit_bytes, state: Mutex::new(State::Unread), too_large };
-        let mut relation = andiron_analyzer::resolve::table(session, Arc::new(kept), &names)?;
+        let kept = Self { rows: rows.clone(), schema, limit_bytes, state: Mutex::new(State::Unread), too_large };
+        let mut relation = crate::resolve::table(session, Arc::new(kept), &names)?;
         for (column, original) in relation.columns.iter_mut().zip(&rows.columns) {
             column.metadata = original.metadata.clone();
             column.udt.clone_from(&original.udt);
@@ -136,7 +136,7 @@ impl KeptRows {
         Box::pin(async move {
             let mut state = self.state.lock().await;
             if matches!(*state, State::Unread) && self.is_wide(projection) && limit.is_none() {
-                let plan = session.create_physical_plan(&self.plan).await?;
+                let plan = session.create_physical_plan(&self.rows.plan).await?;
                 *state = match self.collect(plan, session.task_ctx()).await? {
                     Some(table) => State::Kept(table),
                     None => {
@@ -151,7 +151,7 @@ impl KeptRows {
             drop(state);
 
             // Project before planning, so that unused columns are not computed.
-            let columns = self.plan.schema().columns();
+            let columns = self.rows.plan.schema().columns();
             let all = Vec::from_iter(0..self.schema.fields().len());
             let projected = projection.unwrap_or(&all);
             let mut exprs = Vec::from_iter(projected.iter().filter_map(|i| columns.get(*i).cloned()).map(Expr::Column));
@@ -159,7 +159,7 @@ impl KeptRows {
                 // An empty projection still counts rows. The constant keeps the columns from being computed.
                 exprs.push(lit(true));
             }
-            let narrowed = LogicalPlanBuilder::from(self.plan.clone()).project(exprs)?.build()?;
+            let narrowed = LogicalPlanBuilder::from(self.rows.plan.clone()).project(exprs)?.build()?;
             let plan = session.create_physical_plan(&narrowed).await?;
 
             let schema = Arc::new(self.schema.project(projected)?);
