@@ -195,6 +195,16 @@ def output_of(binary, folder, program, *options, **environment):
     return done
 
 
+def test_each_directory_of_a_fresh_run_has_its_own_warehouse(binary, tmp_path):
+    done = output_of(binary, tmp_path, '''
+write("other/child.py", "from pyspark.sql import SparkSession; print(SparkSession.builder.getOrCreate().catalog.tableExists('mine'))")
+SparkSession.builder.getOrCreate().range(1).write.saveAsTable("mine")
+for folder in ".", "other":
+    subprocess.run([sys.executable, ROOT / "other/child.py"], cwd=folder)
+''')
+    assert done.stdout.split() == ["True", "False"]
+
+
 def test_what_cannot_be_honoured_is_named_and_the_command_line_prevails(binary, tmp_path):
     (tmp_path / "own.conf").write_text("spark.t.a own")
     done = output_of(binary, tmp_path, '''

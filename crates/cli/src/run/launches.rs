@@ -6,9 +6,11 @@
 //! answer is a line with the URL of Spark Connect, or else with an error.
 
 use std::ffi::OsString;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::ffi::OsStringExt as _;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,8 +77,20 @@ impl Engines {
     fn listen(&self, socket: TcpListener, launch: Option<Launch>) -> io::Result<(EngineProcess, String)> {
         let address = format!("sc://localhost:{}", socket.local_addr()?.port());
         let url = self.token.as_ref().map_or_else(|| address.clone(), |token| token.add_to_url(&address));
+        let options = launch.as_ref().map_or_else(|| self.options.clone(), |launch| self.options_in(&launch.directory));
         let protection = Protection::for_script(self.token.clone(), launch);
-        Ok((EngineProcess::listen(vec![socket], &self.options, address, protection)?, url))
+        Ok((EngineProcess::listen(vec![socket], &options, address, protection)?, url))
+    }
+
+    /// Each directory has its own warehouse. The absolute one of `--fresh` is that of the command's directory.
+    fn options_in(&self, directory: &Path) -> EngineOptions {
+        let mut options = self.options.clone();
+        if options.warehouse_dir.is_absolute() && std::env::current_dir().is_ok_and(|own| own != directory) {
+            let mut hasher = DefaultHasher::new();
+            directory.hash(&mut hasher);
+            options.warehouse_dir.as_mut_os_string().push(format!("-{:x}", hasher.finish()));
+        }
+        options
     }
 
     async fn serve_unlaunched(&self) -> io::Result<()> {
