@@ -154,6 +154,9 @@ def analyzing(method: Method) -> Method:
     def analyzes(*arguments: Any, **keywords: Any) -> Any:
         result = method(*arguments, **keywords)
         if isinstance(result, dataframe.DataFrame) and is_own(result._session):
+            # The client takes the program's own object for the result's schema.
+            if any(vars(result).get("_cached_schema") is given for given in (*arguments, *keywords.values())):
+                result._cached_schema = None
             # PySpark makes frames on the way to an action too. The functions of `pyspark.sql.utils` only pass on the program's call.
             module = next((name for name in map(module_of, callers()) if name != "pyspark.sql.utils"), "")
             # The frames of `pyspark.pandas.read_csv` and the like keep their files too.

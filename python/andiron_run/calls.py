@@ -3,8 +3,9 @@ from __future__ import annotations
 
 import contextlib
 import importlib
+import inspect
 from collections.abc import Iterable
-from functools import partial
+from functools import partial, reduce
 from types import SimpleNamespace
 from typing import Any, Callable
 
@@ -122,7 +123,14 @@ def aggregate(original: Method, self: Any, *exprs: Any) -> Any:
         return original(self, *exprs)
     if not exprs[0]:
         return without_aggregates(self) if isinstance(self, GroupedData) else self.groupBy().agg({})
-    return original(self, {name: AGGREGATES.get(function.lower(), function) for name, function in exprs[0].items()})
+    # Py4J makes a HashMap of the dict, whose order Scala keeps for up to four entries.
+    names = sorted(exprs[0], key=java_bucket) if len(exprs[0]) <= 4 else exprs[0]
+    return original(self, {name: AGGREGATES.get(exprs[0][name].lower(), exprs[0][name]) for name in names})
+
+
+def java_bucket(key: str) -> int:
+    code = reduce(lambda code, unit: (31 * code + unit) % 2**32, memoryview(key.encode("utf-16")[2:]).cast("H"), 0)
+    return (code ^ code >> 16) % 16
 
 
 def without_aggregates(grouped: Any) -> Any:
@@ -255,6 +263,8 @@ def adapt() -> None:
     around(DataFrameReader, "text")(lambda original, self, paths, *others, **options: original(self, listed(paths), *others, **options))
     for writer in (DataFrameWriter, DataFrameWriterV2):
         around(writer, "option")(write_option)
+        # The reader's method calls `option` for each.
+        writer.options = DataFrameReader.options
     around(DataFrameWriter, "mode")(mode)
     around(DataFrameWriter, "save")(save)
     around(DataStreamWriter, "start")(start)
@@ -268,6 +278,8 @@ def adapt() -> None:
     if not IS_3:
         from pyspark.sql.connect.sql_formatter import SQLStringFormatter
 
+        # The client would repeat its first answer.
+        DataFrame.isEmpty, DataFrame.inputFiles = inspect.unwrap(DataFrame.isEmpty), inspect.unwrap(DataFrame.inputFiles)
         around(SQLStringFormatter, "_convert_value")(sql_text)
         around(DataFrame, "__getattr__")(get_attribute)
         around(DataFrame, "groupingSets")(lambda original, self, groupingSets, *cols: spread(partial(original, self), groupingSets, *cols))

@@ -1,8 +1,10 @@
 """What programs use of a SparkContext, over the session of Spark Connect."""
 from __future__ import annotations
 
+import atexit
 import collections
 import functools
+import getpass
 import os
 import pickle
 import re
@@ -57,8 +59,6 @@ class SparkFiles:
     @classmethod
     def getRootDirectory(cls) -> str:
         if cls._root is None:
-            import atexit
-
             from andiron_run.session import SUBMITTED
 
             cls._root = tempfile.mkdtemp(prefix="spark-files-")
@@ -254,8 +254,6 @@ class SparkContext:
         return {}
 
     def sparkUser(self) -> str:
-        import getpass
-
         return getpass.getuser()
 
     def getConf(self) -> SparkConf:
@@ -337,7 +335,7 @@ class SparkContext:
             tasks.thread.properties[key] = value
 
     def getLocalProperty(self, key: str) -> str | None:
-        return tasks.local_property(key)
+        return tasks.thread.properties.get(key)
 
     def setJobGroup(self, groupId: str, description: str, interruptOnCancel: bool = False) -> None:
         self.setLocalProperty("spark.jobGroup.id", groupId)

@@ -11,6 +11,9 @@ import pyspark
 
 IS_3 = pyspark.__version__.startswith("3.")
 Method = Callable[..., Any]
+# The names of the modules that were imported before `andiron.start()`, such as those of tests. A lazy module stays unloaded.
+EARLIER = [vars(module) for name, module in list(sys.modules.items())
+           if type(module) is ModuleType and not name.startswith(("pyspark.", "andiron_run")) and module is not pyspark]
 
 
 def around(kind: Any, names: str) -> Callable[[Method], Method]:
@@ -28,7 +31,7 @@ def around(kind: Any, names: str) -> Callable[[Method], Method]:
 
 
 def replace(module: str, **names: Any) -> None:
-    """Sets names in a module, which is made if this PySpark has none."""
+    """Sets names in a module, which is made if this PySpark has none, and in those that have imported its classes."""
     try:
         found = importlib.import_module(module)
     except ImportError:
@@ -36,4 +39,7 @@ def replace(module: str, **names: Any) -> None:
         parent, _, name = module.rpartition(".")
         setattr(sys.modules[parent], name, found)
     for name, value in names.items():
+        if isinstance(old := vars(found).get(name), type) and old.__module__.startswith("pyspark."):
+            for place in [place for place in EARLIER if place.get(name) is old]:
+                place[name] = value
         setattr(found, name, value)

@@ -24,6 +24,11 @@ SESSIONS: dict[str | None, set[Any]] = {}
 # By a query's run id, the lock that its `foreachBatch` function holds. `stop()` waits so long for it.
 RUNNING: weakref.WeakValueDictionary[str, threading.RLock] = weakref.WeakValueDictionary()
 STOP_SECONDS = 60
+# The queries that the program can still ask, and what they tell after their session has stopped.
+STARTED: weakref.WeakSet[Any] = weakref.WeakSet()
+REPORTS = {name: getattr(StreamingQuery, name).fget for name in ("lastProgress", "recentProgress", "status")}
+REPORTS["exception"] = StreamingQuery.exception
+FOREACH_BATCH = DataStreamWriter.foreachBatch
 
 
 def context_id(session: Any) -> str | None:
@@ -31,35 +36,37 @@ def context_id(session: Any) -> str | None:
 
 
 def start(original: Method, self: Any, *arguments: Any, **keywords: Any) -> Any:
-    """The first batch may begin before the query's id is known."""
-    if is_own(self._session):
-        SESSIONS.setdefault(context_id(self._session), set()).add(self._session)
+    """A `foreachBatch` function runs in the program, once the query has started, and with the local properties of this moment."""
+    if not is_own(self._session):
+        return original(self, *arguments, **keywords)
+    SESSIONS.setdefault(context_id(self._session), set()).add(self._session)
     query_id: Future[str] = Future()
     running = threading.RLock()
-    vars(self).setdefault("_starts", []).append((query_id, running))
+    inherited = dict(tasks.thread.properties)
+    function: Any = vars(self).get("_function")
+
+    def call(batch: Any, batch_id: int) -> None:
+        tasks.thread.properties = {**inherited, "sql.streaming.queryId": query_id.result(), "streaming.sql.batchId": str(batch_id)}
+        with running:
+            function(batch, batch_id)
+
+    if function:
+        FOREACH_BATCH(self, in_program(self._session, call))
     try:
         query = original(self, *arguments, **keywords)
     except BaseException:
         query_id.cancel()
         raise
     RUNNING[query.runId] = running
+    STARTED.add(query)
     query_id.set_result(query.id)
     return query
 
 
-def foreach_batch(original: Method, self: Any, func: Method) -> Any:
-    """The function runs in the program, with the local properties of its query. A writer can start several queries."""
-    starts = vars(self).setdefault("_starts", [])
-    inherited = dict(tasks.thread.properties)
-    by_session: dict[str, Any] = {}
-
-    def call(batch: Any, batch_id: int) -> None:
-        query_id, running = by_session.setdefault(batch.sparkSession.client._session_id, starts[-1])
-        tasks.thread.properties = {**inherited, "sql.streaming.queryId": query_id, "streaming.sql.batchId": str(batch_id)}
-        with running:
-            func(batch, batch_id)
-
-    return original(self, in_program(self._session, call) if is_own(self._session) else func)
+def foreach_batch(self: Any, func: Method) -> Any:
+    self._function = func
+    # Each start puts its own function in the place of `print`.
+    return FOREACH_BATCH(self, print if is_own(self._session) else func)
 
 
 def stop_query(original: Method, self: Any) -> None:
@@ -75,6 +82,8 @@ def stop_session(original: Method, self: Any) -> None:
         with contextlib.suppress(Exception):
             for query in session.streams.active:
                 query.stop()
+            for query in [query for query in STARTED if query._session is session]:
+                query._reports = {name: ask(query) for name, ask in REPORTS.items()}
     original(self)
     tasks.thread.properties.clear()
 
@@ -95,6 +104,10 @@ def unless_stopped(method: Method, result: Method) -> Method:
     return call
 
 
+def report(name: str) -> Method:
+    return lambda self: self._reports[name] if "_reports" in vars(self) else REPORTS[name](self)
+
+
 def terminated(timeout: float | None = None) -> bool | None:
     return None if timeout is None else True
 
@@ -109,6 +122,7 @@ def set_format(original: Method, self: Any, source: str) -> Any:
 def foreach(original: Method, self: Any, f: Any) -> Any:
     # The last function counts. Of two, the server would take that of `foreachBatch`.
     self._write_proto.ClearField("foreach_batch")
+    self._function = None
     return original(self, f)
 
 
@@ -116,9 +130,11 @@ def adapt() -> None:
     around(DataStreamWriter, "start toTable")(start)
     around(DataStreamWriter, "format")(set_format)
     around(DataStreamWriter, "foreach")(foreach)
-    around(DataStreamWriter, "foreachBatch")(foreach_batch)
+    DataStreamWriter.foreachBatch = functools.wraps(FOREACH_BATCH)(foreach_batch)
     around(StreamingQuery, "stop")(stop_query)
     around(SparkSession, "stop")(stop_session)
+    for name in REPORTS:
+        setattr(StreamingQuery, name, report(name) if name == "exception" else property(report(name)))
     StreamingQuery.isActive = property(unless_stopped(StreamingQuery.isActive.fget, lambda: False))
     StreamingQuery.stop = unless_stopped(StreamingQuery.stop, lambda: None)
     StreamingQuery.awaitTermination = unless_stopped(StreamingQuery.awaitTermination, terminated)

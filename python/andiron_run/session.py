@@ -267,6 +267,7 @@ def adapt() -> None:
 
     around(SparkConf, "__init__")(init_conf)
     around(connect.SparkConnectClient, "__init__")(init_client)
+    cls.__enter__, cls.__exit__ = lambda self: self, lambda self, *_: self.stop()
     cls.__del__ = finalize
     cls.__new__ = new
     cls.__init__ = init

@@ -7,7 +7,6 @@ import itertools
 import pickle
 import threading
 from collections.abc import Iterable, Iterator
-from concurrent.futures import Future
 from typing import Any, Callable
 
 from pyspark import TaskContext, cloudpickle
@@ -18,8 +17,8 @@ STAGE_IDS, ATTEMPT_IDS = itertools.count(), itertools.count()
 
 class Thread(threading.local):
     def __init__(self) -> None:
-        # Those of `setLocalProperty`. The id of a query is known only once it has started.
-        self.properties: dict[str, str | Future[str]] = {}
+        # Those of `setLocalProperty`.
+        self.properties: dict[str, str] = {}
         self.task: Any = None
         # What the task has added to each accumulator.
         self.sums: dict[Any, Any] = {}
@@ -28,11 +27,6 @@ class Thread(threading.local):
 
 
 thread = Thread()
-
-
-def local_property(key: str) -> str | None:
-    value = thread.properties.get(key)
-    return value.result() if isinstance(value, Future) else value
 
 
 def shared_object(index: int) -> Any:
@@ -81,7 +75,7 @@ def new_context(stage: int, index: int) -> Any:
     # PySpark's constructor returns one object for the whole process.
     context = object.__new__(TaskContext)
     vars(context).update(_stageId=stage, _partitionId=index, _attemptNumber=0, _taskAttemptId=next(ATTEMPT_IDS), _cpus=1,
-                         _cpuAmount=decimal.Decimal(1), _resources={}, _localProperties={key: local_property(key) for key in thread.properties})
+                         _cpuAmount=decimal.Decimal(1), _resources={}, _localProperties=dict(thread.properties))
     return context
 
 

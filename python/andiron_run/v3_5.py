@@ -20,7 +20,7 @@ from pyspark.sql.connect.column import Column
 from pyspark.sql.connect.dataframe import DataFrame
 from pyspark.sql.connect.expressions import LiteralExpression, UnresolvedExtractValue, UnresolvedFunction
 from pyspark.sql.connect.group import GroupedData, PandasCogroupedOps
-from pyspark.sql.connect.readwriter import DataFrameReader, DataFrameWriter, DataFrameWriterV2
+from pyspark.sql.connect.readwriter import DataFrameWriter
 from pyspark.sql.connect.session import SparkSession
 from pyspark.sql.connect.streaming.query import StreamingQuery, StreamingQueryManager
 from pyspark.sql.pandas.functions import pandas_udf
@@ -175,7 +175,6 @@ def add_missing() -> None:
     """The members and parameters that only a local Spark has."""
     DataFrame.checkpoint = DataFrame.localCheckpoint = protocol.checkpoint
     DataFrame.to_koalas = lambda self, index_col=None: self.pandas_api(index_col)
-    SparkSession.__enter__, SparkSession.__exit__ = lambda self: self, lambda self, *_: self.stop()
     Observation.get = property(protocol.observed_values)
     types._parse_datatype_string = local_udf._parse_datatype_string = parse_type
     functions.reduce = functions.aggregate
@@ -206,8 +205,6 @@ def adapt() -> None:
     SparkConnectGrpcException.__str__ = lambda self: self.message
 
     around(DataFrameWriter, "parquet")(write_parquet)
-    # The reader's method calls `option` for each.
-    DataFrameWriter.options = DataFrameWriterV2.options = DataFrameReader.options
 
     for kind, names in RETURN_NUMPY.items():
         for name in names:

@@ -10,7 +10,7 @@ PYSPARK = {
         "_globals": "_NoValue",
         "accumulators": "_accumulatorRegistry",
         "sql.connect.client.core": "_analyze _analyze_plan_request_with_metadata _builder _channel _config_request_with_metadata "
-                                   "_execute_plan_request_with_metadata _handle_error _metrics _session_id _stub _user_id",
+                                   "_execute_plan_request_with_metadata _handle_error _metrics _stub _user_id",
         "sql.connect.column": "_expr",
         "sql.connect.dataframe": "_plan _session _show_string",
         "sql.connect.expressions": "_alias _args _arguments _ascending _branches _child _dataType _data_type _else_value _extraction _fieldName "
@@ -51,7 +51,7 @@ PYSPARK = {
         "errors.exceptions.captured": "_desc",
         "errors.exceptions.connect": "_sql_state",
         "errors.utils": "_with_origin",
-        "sql.connect.dataframe": "_check_same_session _merge_cached_schema",
+        "sql.connect.dataframe": "_cached_schema _check_same_session _merge_cached_schema",
         "sql.connect.expressions": "_eval_mode",
         "sql.connect.plan": "_relation_id",
     },
@@ -67,6 +67,6 @@ PYSPARK = {
 OWN = """
     _active _active_spark_context _attach _cached _checkpoint_dir _clauses _compute _condition _conf _evolves _fetch _fields _filters _fqn _gateway
     _gateway_client _getframe _hadoop _in_tasks _is_analyzed _is_cached _is_noted _items _least_partitions _load _lock _of _of_frame _of_tasks _origin
-    _own_schema _pickled _random_call _relations _released_checkpoints _released_models _replace _root _root_directory _size _source _spark _split
-    _starts _table _target _when _with _with_ids
+    _own_schema _pickled _random_call _relations _released_checkpoints _released_models _replace _reports _root _root_directory _rows _size _source
+    _spark _split _table _target _when _with _with_ids
 """

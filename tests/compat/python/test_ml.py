@@ -157,7 +157,7 @@ def test_a_query_and_a_view_keep_a_model_that_the_program_has_dropped(active, an
     model.transform(orders(active)).createOrReplaceTempView("scored")
     scored = model.transform(records.select(F.from_json(F.col("value").cast("string"), SCHEMA).alias("o")).select("o.*"))
     writer = scored.selectExpr("to_json(struct(id, prediction)) AS value").writeStream.outputMode("update")
-    writer = writer.trigger(realTime="5 seconds") if ml_pipelines.MAJOR >= 4 else writer
+    writer = writer.trigger(realTime="5 seconds") if VERSION >= (4, 1) else writer
     query = writer.start(format="kafka", topic="kept-scores", checkpointLocation=str(tmp_path / "checkpoint"), **kafka)
 
     del model, scored, writer
@@ -225,6 +225,7 @@ def test_a_model_loads_from_an_object_store(active, minio, models):
     assert predictions(active, f"s3a://{minio.BUCKET}/risk") == [1.0, 0.0]
 
 
+@pytest.mark.skipif(VERSION[:2] == (4, 0), reason="this client never deletes a model")
 def test_a_model_counts_as_memory_until_it_is_dropped(start):
     spark = SparkSession.builder.remote(start(overrides=["andiron.query.memory.bytes=33554432"]).remote).create()
     ml_pipelines.activate(spark)

@@ -62,7 +62,8 @@ def test_a_run_says_when_it_joins_the_broker_of_another_folder(run, binary, star
 
 def test_start_gives_a_local_spark_also_to_modules_that_were_imported_before(run):
     script = '''
-from pyspark.sql import SparkSession
+from concurrent.futures import ThreadPoolExecutor
+from pyspark.sql import DataFrameWriter, SparkSession
 from pyspark.sql.functions import udf
 from beside import shout
 import andiron
@@ -71,6 +72,7 @@ loud = udf(shout)
 started = andiron.start(fresh=True)
 spark = SparkSession.builder.master("local[3]").appName("notes").getOrCreate()
 print(spark is started is andiron.start(), spark.sparkContext.master, spark.sparkContext.appName)
+assert isinstance(spark, SparkSession) and type(spark.range(1).write) is DataFrameWriter and ThreadPoolExecutor.__name__ == "ThreadPoolExecutor"
 print(spark.sparkContext.parallelize([("a",)]).toDF(["word"]).select(loud("word")).first()[0])
 '''
     assert run(sys.executable, "script.py", script=script, beside="shout = lambda word: word.upper()").stdout == "True local[3] notes\nA\n"

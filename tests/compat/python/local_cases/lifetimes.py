@@ -165,6 +165,8 @@ def options_are_set_again(spark, sc):
 def pandas_api_keeps_its_files(spark, sc):
     import pyspark.pandas
 
+    if pyspark.__version__.startswith("4.0."):
+        pyspark.pandas.set_option("compute.fail_on_ansi_mode", False)
     writer = spark.range(1).write.mode("append")
     writer.parquet("growing")
     frame = pyspark.pandas.read_parquet("growing", index_col="id")
@@ -215,6 +217,61 @@ def count_of_an_rdd_computes_its_columns(spark, sc):
     return frame.rdd.count(), calls.value, frame.rdd is frame.rdd, frame.select().rdd.count(), frame.where("id < 0").toJSON().count()
 
 
+def frame_is_asked_again(spark, sc):
+    spark.sql("CREATE TABLE filled (n INT) USING parquet")
+    frame = spark.table("filled")
+    seen = [frame.isEmpty(), len(frame.inputFiles())]
+    spark.sql("INSERT INTO filled VALUES (1)")
+    return seen, frame.isEmpty(), len(frame.inputFiles())
+
+
+def schema_of_a_result_is_changed(spark, sc):
+    one, kind = spark.range(1), T.StructType().add("id", "long")
+    frames = [one.to(kind), one.mapInPandas(lambda rows: rows, schema=kind), one.groupBy("id").applyInPandas(lambda rows: rows, kind)]
+    kind.add("b", "long")
+    return [frame.columns for frame in frames]
+
+
+def dict_of_aggregates_has_the_order_of_java(spark, sc):
+    names = ["age", "salary", "id", "v", "amount", "größe", "q", "a", "A", "order_total_in_cents"]
+    frame, rng = spark.range(1).select(*(F.lit(1).alias(name) for name in names if name != "A")), random.Random(1)
+    chosen = [rng.sample(names, 2 + turn % 3) for turn in range(12)]
+    return [frame.groupBy().agg(dict.fromkeys(keys, "max")).columns for keys in chosen], frame.agg({"*": "count", "v": "sum"}).columns
+
+
+def table_without_a_format_has_its_partitions_last(spark, sc):
+    rows = spark.sql("SELECT 'a' AS k, 'b' AS j, 'x' AS u")
+    rows.write.partitionBy("j", "k").saveAsTable("by_default")
+    rows.write.format("json").partitionBy("j", "k").saveAsTable("of_json")
+    spark.conf.set("spark.sql.legacy.createHiveTableByDefault", False)
+    spark.sql("CREATE TABLE declared (k STRING, j STRING, u STRING) PARTITIONED BY (j, k)")
+    spark.sql("CREATE TABLE selected PARTITIONED BY (k) AS SELECT 'a' AS k, 'b' AS j, 'x' AS u")
+    seen = []
+    for name in "by_default", "of_json", "declared", "selected":
+        rows.write.insertInto(name)
+        seen.append(sorted(spark.table(name).collect()))
+    rows.write.mode("overwrite").partitionBy("k").saveAsTable("by_default")
+    return seen, spark.table("by_default").collect()
+
+
+def batch_knows_its_files(spark, sc):
+    def note(batch, _):
+        name = F.substring_index(F.input_file_name(), "/", -1)
+        for frame in batch, batch.where("value = 'a'").join(F.broadcast(spark.range(1))), batch.union(batch), batch.groupBy("value").count():
+            seen.append([tuple(row) for row in frame.select("value", name, F.input_file_block_start()).collect()])
+
+    seen = []
+    stream(spark, "for_names").foreachBatch(note).trigger(availableNow=True).start().awaitTermination()
+    return seen
+
+
+def writer_starts_two_queries(spark, sc):
+    ids = []
+    writer = stream(spark, "for_two").foreachBatch(lambda *_: ids.append(sc.getLocalProperty("sql.streaming.queryId"))).trigger(availableNow=True)
+    queries = [writer.start(), writer.start()]
+    return [query.awaitTermination() for query in queries], [ids.count(query.id) for query in queries]
+
+
 def settings_are_read_back(spark, sc):
     sc._conf.set("spark.t.a", "set")
     sc.setCheckpointDir("points")
@@ -231,6 +288,7 @@ def context_is_stopped_and_made_again(spark, sc):
     sc.setLocalProperty("team", "d")
     spark.stop()
     seen = [query.isActive, query.stop(), query.awaitTermination(1), spark.streams.active, scala.isStopped()]
+    seen += query.lastProgress["batchId"], len(query.recentProgress), query.status["isTriggerActive"], query.exception()
     # Spark's query ends with an error, when it next needs the context.
     pathlib.Path("for_other/two").write_text("b")
     with contextlib.suppress(Exception):
@@ -241,8 +299,10 @@ def context_is_stopped_and_made_again(spark, sc):
     sc = SparkContext(environment={"FIRST": "1"})
     sc.environment["SECOND"] = "2"
     spark = SparkSession.builder.config("spark.t.c", "builder").getOrCreate()
-    return (seen, sc.getLocalProperty("team"), spark.catalog.tableExists("global_temp.earlier"),
-            list(map(spark.newSession().conf.get, ["spark.t.b", "spark.t.c"])), in_udf(spark, lambda _: os.environ["FIRST"] + os.environ["SECOND"]))
+    with spark:
+        seen += sc.getLocalProperty("team"), spark.catalog.tableExists("global_temp.earlier")
+        seen += *map(spark.newSession().conf.get, ["spark.t.b", "spark.t.c"]), in_udf(spark, lambda _: os.environ["FIRST"] + os.environ["SECOND"])
+    return seen, sc._jsc
 
 
 def cases(spark):
