@@ -66,6 +66,15 @@ def test_an_overwrite_of_a_table_of_hive_is_dynamic(andiron, given):
     spark.stop()
 
 
+def test_a_replaced_table_and_one_that_is_at_its_location_keep_their_order(spark, database, tmp_path):
+    rows = spark.sql("SELECT 'a' AS k, 'x' AS v")
+    rows.writeTo("d.written").partitionedBy("k").createOrReplace()
+    spark.sql("CREATE OR REPLACE TABLE d.replaced (k STRING, v STRING) PARTITIONED BY (k)")
+    rows.write.format("delta").partitionBy("k").save(str(tmp_path))
+    spark.sql(f"CREATE TABLE d.found (k STRING, v STRING) PARTITIONED BY (k) LOCATION '{tmp_path}'")
+    assert [spark.table(f"d.{name}").columns for name in ("written", "replaced", "found")] == [["k", "v"]] * 3
+
+
 def test_what_delta_cannot_store_is_parquet(spark, database):
     spark.sql("CREATE TABLE d.buckets (id INT) CLUSTERED BY (id) INTO 2 BUCKETS")
     spark.sql("CREATE TABLE d.collated (word STRING COLLATE UTF8_LCASE)")

@@ -7,7 +7,6 @@ mod coercion;
 mod connector_session;
 mod expressions;
 mod kept;
-mod kept_rows;
 pub mod resolve;
 mod rewrites;
 pub mod routines;
@@ -16,5 +15,4 @@ mod show;
 pub mod strings;
 
 pub use expressions::names;
-pub use kept_rows::KeptRows;
 pub use session::{PlanRunner, ResolverSession};

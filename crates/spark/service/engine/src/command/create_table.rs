@@ -95,7 +95,11 @@ pub(crate) async fn create_table(
 
     if let Some(format) = sink.table_format() {
         let is_by_default = has_no_format && session.conf().given(settings::DEFAULT_FORMAT).is_none();
-        let last = if is_by_default || is_like_hive { &create.partitioning[..] } else { &[] };
+        // A table that is already at the location keeps its order.
+        let is_reordered = !create.partitioning.is_empty()
+            && (is_by_default || is_like_hive)
+            && tables::provider_at(session, &entry.folder(session)?).await?.is_none();
+        let last = if is_reordered { &create.partitioning[..] } else { &[] };
         let schema = create.schema.as_ref().map(|schema| partitions_last(schema, last));
         let create = &andiron_plan::with_stack(|| CreateTable { schema, ..create.clone() });
         let rows = rows.map(|rows| default_format::in_order_of_files(session, rows, last));
@@ -356,7 +360,7 @@ async fn write_table(
     let mut rows = session.resolve(&write.input).await?;
     refuse_streaming(&rows)?;
     let requested = requested_format(write).or_else(|| Some(as_path(session, name)?.0));
-    if requested.is_none() && session.conf().given(settings::DEFAULT_FORMAT).is_none() {
+    if requested.is_none() && !table.replaces && session.conf().given(settings::DEFAULT_FORMAT).is_none() {
         rows = default_format::in_order_of_files(session, rows, &write.partitioning_columns).await?;
     }
     let schema = rows.schema()?;

@@ -17,12 +17,11 @@ use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, LogicalPlanBuilder, 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
-use super::Resolver;
 use super::file_properties::column_name;
 use super::items::Item;
 use super::scope::{HIDDEN, Typed, column};
 use super::walk::parts;
-use crate::KeptRows;
+use super::{KeptRows, Resolver};
 use crate::rewrites::columns::propagate_column;
 
 /// The column of a scan that has [`FileProperty::Name`]. A scan of Delta has at most one, and always of this name.

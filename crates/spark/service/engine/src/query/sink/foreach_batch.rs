@@ -7,7 +7,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use andiron_analyzer::{KeptRows, ResolverSession};
+use andiron_analyzer::ResolverSession;
+use andiron_analyzer::resolve::KeptRows;
 use andiron_connector_api::connector::{
     Batch, Capability, Connector, Endpoint, MicroBatchSink, Pending, StatementContext,
 };

@@ -23,7 +23,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
-use crate::ResolverSession;
+use crate::session::ResolverSession;
 
 enum State {
     /// Not computed in full yet.
@@ -35,7 +35,7 @@ enum State {
 }
 
 pub struct KeptRows {
-    pub(crate) rows: Resolved,
+    pub(super) rows: Resolved,
     schema: SchemaRef,
     limit_bytes: usize,
     state: Mutex<State>,
@@ -60,7 +60,7 @@ impl KeptRows {
         let schema = Arc::new(Schema::new(fields));
         let names: Vec<String> = rows.columns.iter().map(|c| c.name.clone()).collect();
         let kept = Self { rows: rows.clone(), schema, limit_bytes, state: Mutex::new(State::Unread), too_large };
-        let mut relation = crate::resolve::table(session, Arc::new(kept), &names)?;
+        let mut relation = super::table(session, Arc::new(kept), &names)?;
         for (column, original) in relation.columns.iter_mut().zip(&rows.columns) {
             column.metadata = original.metadata.clone();
             column.udt.clone_from(&original.udt);
