@@ -50,7 +50,7 @@ def start(original: Method, self: Any, *arguments: Any, **keywords: Any) -> Any:
         with running:
             function(batch, batch_id)
 
-    if function:
+    if function is not None:
         FOREACH_BATCH(self, in_program(self._session, call))
     try:
         query = original(self, *arguments, **keywords)

@@ -266,8 +266,13 @@ def batch_knows_its_files(spark, sc):
 
 
 def writer_starts_two_queries(spark, sc):
-    ids = []
-    writer = stream(spark, "for_two").foreachBatch(lambda *_: ids.append(sc.getLocalProperty("sql.streaming.queryId"))).trigger(availableNow=True)
+    # While it is empty, this function is false.
+    class Ids(list):
+        def __call__(self, *_):
+            self.append(sc.getLocalProperty("sql.streaming.queryId"))
+
+    ids = Ids()
+    writer = stream(spark, "for_two").foreachBatch(ids).trigger(availableNow=True)
     queries = [writer.start(), writer.start()]
     return [query.awaitTermination() for query in queries], [ids.count(query.id) for query in queries]
 
