@@ -10,8 +10,7 @@ use andiron_replication::quorum::{ControlError, SnapshotError, SnapshotId, Snaps
 
 use crate::config::TOPIC_TIER_ENABLE;
 use crate::features::{CONTROLLER_REGISTRATION_SINCE, METADATA_VERSION, metadata_version_of};
-use crate::image::ResourceKind;
-use crate::image::{ApplyError, Image};
+use crate::image::{ApplyError, Image, Resource, ResourceKind};
 use crate::limits::SNAPSHOT_BATCH_BYTES_MAX;
 use crate::records::{
     ClientQuotaRecord, ConfigRecord, FeatureLevelRecord, ProducerIdsRecord, QuotaEntity, Record, RecordError,
@@ -138,6 +137,14 @@ pub fn records(image: &Image) -> Vec<Record> {
         records.push(TopicRecord { name: topic.name.to_string(), topic_id: topic.id }.into());
         let partitions = (0..).zip(&topic.partitions);
         records.extend(partitions.map(|(number, partition)| partition.to_record(topic.id, number).into()));
+        // The epoch outlasts the config whose record has it, so then a removal of that config has it.
+        if topic.tier_epoch > 0 {
+            let resource = Resource::new(ResourceKind::TOPIC, &topic.name);
+            if image.config(&resource, TOPIC_TIER_ENABLE).is_none() {
+                let removal = resource.record(TOPIC_TIER_ENABLE, None);
+                records.push(ConfigRecord { tier_epoch: topic.tier_epoch, ..removal }.into());
+            }
+        }
     }
     for (resource, configs) in image.all_configs() {
         let topic = image.topic(&resource.name).filter(|_| resource.kind == ResourceKind::TOPIC);

@@ -187,6 +187,21 @@ fn config_events_hide_passwords() {
     }
 }
 
+#[test]
+fn a_snapshot_has_the_tier_epoch_whatever_has_become_of_its_config() {
+    let resource = Resource::new(ResourceKind::TOPIC, "t");
+    let enable = |value: Option<&str>| resource.record(crate::config::TOPIC_TIER_ENABLE, value.map(Into::into));
+    for last in [Some("true"), Some("false"), None] {
+        let mut image = with_topic();
+        apply(&mut image, vec![ConfigRecord { tier_epoch: 7, ..enable(Some("true")) }.into(), enable(last).into()]);
+        let mut loaded = Image::new("c");
+        apply(&mut loaded, crate::snapshot::records(&image));
+
+        assert_eq!(loaded.topic("t").unwrap().tier_epoch, 7, "{last:?}");
+        assert_eq!(Vec::from_iter(loaded.all_configs()), Vec::from_iter(image.all_configs()));
+    }
+}
+
 /// A record about one of a few topics, which fits the image.
 fn arbitrary_record(image: &Image, number: u64) -> Record {
     let name = ["a.b", "a_b", "a_c", "d", "e"][(number % 5) as usize];
