@@ -17,7 +17,7 @@ from pyspark.sql.streaming.listener import QueryProgressEvent, SourceProgress, S
 
 from andiron_run import callbacks
 from andiron_run.patching import IS_3, Method, around
-from andiron_run.session import is_own
+from andiron_run.session import is_own, register_streaming
 
 METHODS = "onQueryStarted", "onQueryProgress", "onQueryIdle", "onQueryTerminated"
 # How long `drain` waits for the engine's events, and then for the listeners.
@@ -119,6 +119,7 @@ def bus_of(session: Any) -> Bus | None:
 def add(original: Method, self: Any, listener: Any) -> None:
     if not is_own(self._session):
         return original(self, listener)
+    register_streaming(self._session)
     with ADDING:
         bus = self._session._listener_bus = bus_of(self._session) or Bus(self, original)
     listener._set_spark_session(self._session)

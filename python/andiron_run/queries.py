@@ -17,10 +17,8 @@ from andiron_run import listeners, tasks
 from andiron_run.foreach_batch import in_program
 from andiron_run.launcher import warn
 from andiron_run.patching import Method, around
-from andiron_run.session import is_own, options_of
+from andiron_run.session import STREAMING, context_id, is_own, register_streaming
 
-# The sessions that have started a query, by the id of their context.
-SESSIONS: dict[str | None, set[Any]] = {}
 # By a query's run id, the lock that its `foreachBatch` function holds. `stop()` waits so long for it.
 RUNNING: weakref.WeakValueDictionary[str, threading.RLock] = weakref.WeakValueDictionary()
 STOP_SECONDS = 60
@@ -31,15 +29,11 @@ REPORTS["exception"] = StreamingQuery.exception
 FOREACH_BATCH = DataStreamWriter.foreachBatch
 
 
-def context_id(session: Any) -> str | None:
-    return options_of(session).get("spark.app.id")
-
-
 def start(original: Method, self: Any, *arguments: Any, **keywords: Any) -> Any:
     """A `foreachBatch` function runs in the program, once the query has started, and with the local properties of this moment."""
     if not is_own(self._session):
         return original(self, *arguments, **keywords)
-    SESSIONS.setdefault(context_id(self._session), set()).add(self._session)
+    register_streaming(self._session)
     query_id: Future[str] = Future()
     running = threading.RLock()
     inherited = dict(tasks.thread.properties)
@@ -79,8 +73,7 @@ def stop_query(original: Method, self: Any) -> None:
 
 def stop_session(original: Method, self: Any) -> None:
     """The client of PySpark 3.5 only closes its connection, and later ones leave the queries of `newSession()` running."""
-    listening = {self} if listeners.bus_of(self) else set()
-    for session in [] if sys.is_finalizing() else listening.union(SESSIONS.pop(context_id(self), [])):
+    for session in [] if sys.is_finalizing() else STREAMING.pop(context_id(self), []):
         # A session that the server has ended has no queries.
         with contextlib.suppress(Exception):
             for query in session.streams.active:

@@ -31,6 +31,8 @@ LOCAL = ("spark.master", "spark.jars", "spark.submit.", "spark.driver.", "spark.
 KEEP_FOR_RESET = "spark.andiron.keepForReset"
 TIME_ZONE = "spark.sql.session.timeZone"
 PYTHON_PATH = "spark.executorEnv.PYTHONPATH"
+# The sessions that have started a query or added a listener, by the id of their context.
+STREAMING: dict[str | None, set[Any]] = {}
 
 
 @dataclass
@@ -195,6 +197,14 @@ def origin_of(session: Any) -> Origin:
 def options_of(session: Any) -> dict[str, str]:
     """The settings a session was made with."""
     return origin_of(session).options
+
+
+def context_id(session: Any) -> str | None:
+    return options_of(session).get("spark.app.id")
+
+
+def register_streaming(session: Any) -> None:
+    STREAMING.setdefault(context_id(session), set()).add(session)
 
 
 def remote_of(session: Any) -> str:
