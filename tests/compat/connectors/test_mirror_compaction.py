@@ -96,6 +96,29 @@ def mirror(spark: Any, tmp_path: pathlib.Path) -> Iterator[Mirror]:
         started.query.stop()
 
 
+def test_upserts_with_a_key_for_each_page_scan_the_table_once(mirror: Mirror) -> None:
+    mirror.spark.conf.set(f"{DELTA}properties.defaults.enableDeletionVectors", "true")
+    mirror.spark.conf.set(f"{DELTA}autoCompact.enabled", "false")
+    mirror.start(PATH, "delta", latestPerKey=True)
+    mirror.send(range(100_000))
+    [large] = [key for key in mirror.bucket.keys("t/") if key.startswith("part-")]
+    reads = []
+
+    def counted(request: Request) -> Response:
+        reads.append(request.key == f"t/{large}")
+        return mirror.bucket.serve(request)
+
+    def reads_of_batch(keys: list[int], deleted: list[int]) -> int:
+        reads.clear()
+        mirror.send(keys, deleted)
+        return sum(reads)
+
+    mirror.bucket.answer = counted
+    reads_of_batch([1], [])
+    assert reads_of_batch([1, 2, 50_000, 99_999, 100_000], [3, 100_001]) < reads_of_batch([2, 100_002], [4])
+    assert mirror.rows() == mirror.rows_of_delta_rs() == sorted(mirror.model.items())
+
+
 def hold_compaction_of_upserts(mirror: Mirror, size: int) -> None:
     """Makes four files, of which the first three lose a third of their rows to the next."""
     for name in ("enableDeletionVectors", "enableRowTracking"):

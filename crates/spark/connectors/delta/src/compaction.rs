@@ -97,7 +97,8 @@ impl Compaction<'_> {
         if self.bins.is_empty() {
             return Ok(Vec::new());
         }
-        let written = self.rewrite_bins(session, table, plan, &transaction, Scan::rewritten).await?;
+        let written =
+            self.rewrite_bins(session, table, plan, &transaction, Scan::rewritten, session.partitions()).await?;
         self.commit(plan, transaction, self.changes(written)).await
     }
 
@@ -121,7 +122,9 @@ impl Compaction<'_> {
 
         let scan: BinScan = if mirror.upserts { scan_with_origins } else { Scan::rewritten };
         mirror.lock.release();
-        let written = self.rewrite_bins(session, table, plan, &transaction, scan).await?;
+        // The batches keep the other cores.
+        let cores = session.partitions().div_ceil(2);
+        let written = self.rewrite_bins(session, table, plan, &transaction, scan, cores).await?;
         mirror.lock.acquire().await;
         if !mirror.upserts {
             return self.commit(plan, transaction, self.changes(written)).await;
@@ -140,6 +143,7 @@ impl Compaction<'_> {
         plan: &WritePlan,
         transaction: &Transaction<'_>,
         scan: BinScan,
+        cores: usize,
     ) -> Result<Vec<Written>, SparkError> {
         let files = plan.unchecked_target(transaction.files(), &Options::default())?;
         let order = if self.cluster_by.is_empty() { self.z_order } else { self.cluster_by };
@@ -148,7 +152,7 @@ impl Compaction<'_> {
         // Each sort reserves memory, however small its input is.
         let requests = if order.is_empty() { table.log.root().requests_in_flight() } else { 1 };
         let sizes = Vec::from_iter(self.bins.iter().map(|bin| bin.iter().map(|file| file.size).collect()));
-        futures::stream::iter(rewrites).buffered(rewrites_at_once(session, requests, &sizes)).try_collect().await
+        futures::stream::iter(rewrites).buffered(rewrites_at_once(session, cores, requests, &sizes)).try_collect().await
     }
 
     fn changes(&self, written: Vec<Written>) -> FileChanges {

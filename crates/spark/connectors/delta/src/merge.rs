@@ -15,6 +15,7 @@ use andiron_tables::merge::{
 };
 use andiron_tables::relations::number;
 use andiron_values::{Exception, Options, SparkError, settings};
+use parquet::file::properties::DEFAULT_DATA_PAGE_ROW_COUNT_LIMIT;
 
 use super::clause::{Clause, Clauses};
 use super::compaction::Deferred;
@@ -34,17 +35,25 @@ pub(super) async fn merge(
     merge: &MergeIntoTable,
 ) -> Result<Option<RowCounts>, SparkError> {
     check_clauses(merge)?;
-    merge_rows(session, target_table, merge, session.resolve(&merge.source).await?, None, None).await
+    merge_rows(session, target_table, merge, session.resolve(&merge.source).await?, None).await
 }
 
-/// [`merge`] of `source` instead of the statement's source. `txn` takes the place of the session's.
+/// What the MERGE of a mirror's batch has beyond a statement.
+pub(super) struct MirrorBatch<'a> {
+    /// Takes the place of the session's.
+    pub(super) txn: super::Txn,
+    pub(super) compaction: &'a Deferred,
+    /// Whether no row of the table can match two rows of the source.
+    pub(super) has_distinct_keys: bool,
+}
+
+/// [`merge`] of `source` instead of the statement's source.
 pub(super) async fn merge_rows(
     session: &dyn ConnectorSession,
     target_table: &TargetTable,
     merge: &MergeIntoTable,
     source: Resolved,
-    txn: Option<super::Txn>,
-    deferred: Option<&Deferred>,
+    mirror: Option<&MirrorBatch<'_>>,
 ) -> Result<Option<RowCounts>, SparkError> {
     let now_ms = andiron_values::datetime::now_ms();
     let source = session.without_collations(source.at_time(now_ms)?)?;
@@ -81,12 +90,17 @@ pub(super) async fn merge_rows(
         writers.push(Clause::new(session, &plan, clause.action, &clause.items, evolves).await?);
     }
 
+    let txn = mirror.map(|batch| batch.txn.clone());
     let Some(mut dml) = DmlTransaction::begin(session, target_table, table, plan, txn).await? else { return Ok(None) };
-    dml.deferred = deferred;
+    dml.deferred = mirror.map(|batch| batch.compaction);
     let condition = join_condition(&dml, &target, &merge.condition, &clauses).await;
     let source = store_source(session, &source).await?;
     let queries = Queries { session, source: &source.rows, condition, now_ms };
-    let touched = touched(&dml, &queries, &clauses, source.count).await?;
+    let touched = if mirror.is_some_and(|batch| batch.has_distinct_keys) && needs_one_scan(&dml, source.count)? {
+        Touched { files: dml.table.files()?.to_vec(), ..Touched::default() }
+    } else {
+        touched(&dml, &queries, &clauses, source.count).await?
+    };
     let marks_rows = !touched.files.is_empty() && dml.marks_rows(settings::DELTA_MERGE_VECTORS);
 
     let rows = if touched.files.is_empty() {
@@ -153,6 +167,14 @@ struct Touched {
     rows: HashMap<String, DeletionVector>,
     /// Pairs of matching rows beyond one for each row of the table.
     repeated_matches: u64,
+}
+
+/// Whether most pages would be read again after a search for the matches. The join that computes the new rows then finds
+/// these itself. A change data feed would make it read all columns.
+fn needs_one_scan(dml: &DmlTransaction<'_>, source_rows: u64) -> Result<bool, SparkError> {
+    let rows: Option<u64> = dml.table.files()?.iter().map(|file| file.num_records()).sum();
+    let is_dense = rows.is_some_and(|rows| rows / DEFAULT_DATA_PAGE_ROW_COUNT_LIMIT as u64 <= source_rows);
+    Ok(is_dense && dml.marks_rows(settings::DELTA_MERGE_VECTORS) && !dml.plan.after.has_feed())
 }
 
 /// The files whose rows may change. As in Delta, several source rows may match one row of the table only if the MERGE

@@ -101,7 +101,7 @@ impl<'a> Compaction<'a> {
             let entries = group.iter().flat_map(|file| file.deletes.iter().chain([&file.data]));
             entries.map(|entry| entry.file.size).collect()
         };
-        rewrites_at_once(self.session, requests, &Vec::from_iter(groups.iter().map(sizes)))
+        rewrites_at_once(self.session, self.session.partitions(), requests, &Vec::from_iter(groups.iter().map(sizes)))
     }
 
     /// Writes the rows of some files in one task.

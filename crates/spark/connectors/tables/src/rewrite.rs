@@ -46,13 +46,18 @@ pub fn in_one_task(rows: WriteInput) -> WriteInput {
     WriteInput { plan: Arc::new(CoalescePartitionsExec::new(rows.plan)), ..rows }
 }
 
-/// How many groups of files, given as their sizes, are rewritten at a time: one for each core, or more if all are so
+/// How many groups of files, given as their sizes, are rewritten at a time: one for each of `cores`, or more if all are so
 /// small that they mostly wait for their store.
-pub fn rewrites_at_once(session: &dyn ConnectorSession, requests_in_flight: usize, groups: &[Vec<u64>]) -> usize {
+pub fn rewrites_at_once(
+    session: &dyn ConnectorSession,
+    cores: usize,
+    requests_in_flight: usize,
+    groups: &[Vec<u64>],
+) -> usize {
     let files_max = groups.iter().map(Vec::len).fold(1, usize::max);
     let bytes_max = groups.iter().map(|sizes| sizes.iter().sum()).fold(REWRITE_BYTES_MIN, u64::max);
     let memory = pool_bytes(&*session.context().runtime_env().memory_pool) / REWRITES_POOL_SHARE;
-    (requests_in_flight / files_max).min(memory / bytes_max as usize).max(session.partitions())
+    (requests_in_flight / files_max).min(memory / bytes_max as usize).max(cores)
 }
 
 /// Sorts by the interleaved bits of the columns' ranks, so that each file has a narrow range of each column.

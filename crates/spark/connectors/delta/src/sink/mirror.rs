@@ -16,6 +16,7 @@ use super::widen::widen;
 use super::{DeltaSink, txn_of};
 use crate::compaction::{AutoCompaction, Deferred, RunningMirror};
 use crate::log::Log;
+use crate::merge::MirrorBatch;
 use crate::reads::version_of;
 use crate::scan::Scan;
 use crate::write::prepare_at;
@@ -167,8 +168,9 @@ impl MirrorTable for DeltaMirror {
                 reads.record_resolved(table.clone());
                 reads.record_scan(RecordedScan { table, schema: Arc::new(Schema::empty()), filters: Vec::new() });
             }
-            let txn = Some(txn_of(batch));
-            let merged = merge::merge_rows(session, &target, statement, source, txn, Some(&self.compaction));
+            let mirror =
+                MirrorBatch { txn: txn_of(batch), compaction: &self.compaction, has_distinct_keys: !is_folded };
+            let merged = merge::merge_rows(session, &target, statement, source, Some(&mirror));
             let counts = Box::pin(merged).await?;
             Ok(counts.and_then(|counts| i64::try_from(counts.inserted + counts.updated + counts.deleted).ok()))
         })
