@@ -1,10 +1,13 @@
-"""Jobs under faults, and idle jobs.
+"""Jobs under faults, idle jobs, and a small cluster at work.
 
 `faults`: three nodes with MinIO run a Python job with state, a SQL job and a mirror, while nodes and engines are killed, paused, cut off
 and restarted. It fails unless every table equals that of a run without faults. Partitions need root, in a network namespace of its own.
 `idle`: the CPU time and memory of a server with fifty SQL jobs whose topics get no records.
+`usual`: the same for three nodes that get 1 MB a second with three replicas, and run ten SQL jobs into Delta tables in MinIO.
 """
 import argparse
+import json
+import os
 import pathlib
 import shutil
 import signal
@@ -16,17 +19,24 @@ from typing import Any
 
 import measure
 import pytest
+from confluent_kafka import Producer
 from server import Andiron
+from stores import Minio
 
 sys.path += [str(measure.ROOT / "tests/compat" / folder) for folder in ("jobs", "support")]
 import job_faults  # noqa: E402
+from job_cluster import JobCluster  # noqa: E402
 from job_commands import Jobs, produce  # noqa: E402
 
-PARTS = ["faults", "idle"]
+PARTS = ["faults", "idle", "usual"]
 FAULT_NAMES = sorted({fault.replace(" ", "-") for fault, _ in job_faults.FAULTS})
 NODE_KILLS = ["kill", "kill and start"]
 # A job checks for new partitions less often once it has been idle for 30 seconds.
 IDLE_JOBS, SETTLE_SECONDS, IDLE_SECONDS = 50, 35, 60
+USUAL_JOBS = 10
+USUAL_RECORDS_PER_SECOND = 2000
+USUAL_RECORD_BYTES = 500
+USUAL_SECONDS = 120
 
 
 def row(name: str, outages: list[Any], target: str = "") -> list[str]:
@@ -71,6 +81,46 @@ def idle(arguments: argparse.Namespace, folder: pathlib.Path) -> None:
     measure.table(f"bench jobs: a server with {IDLE_JOBS} idle SQL jobs", ["measured", "target"], rows)
 
 
+def send_orders(producer: Producer, first: int, seconds: float) -> int:
+    """Sends to the topics in turn, and returns the next id."""
+    began = time.monotonic()
+    number = first
+    while (elapsed := time.monotonic() - began) < seconds:
+        while number - first <= elapsed * USUAL_RECORDS_PER_SECOND:
+            order = {"id": number, "customer": f"customer-{number % 1000}", "cents": number % 9973, "note": ""}
+            order["note"] = os.urandom((USUAL_RECORD_BYTES - len(json.dumps(order))) // 2).hex()
+            producer.produce(f"orders_{number % USUAL_JOBS}", json.dumps(order))
+            number += 1
+        producer.poll(0.01)
+    assert producer.flush(60) == 0
+    return number
+
+
+def usual(arguments: argparse.Namespace, folder: pathlib.Path) -> None:
+    warehouse = f"s3a://{Minio.BUCKET}/usual"
+    settings = [f"--conf=spark.sql.warehouse.dir={warehouse}", "--conf=pipelines.trigger.interval=10 seconds"]
+    with JobCluster(arguments.andiron, folder) as cluster:
+        cluster.start()
+        for n in range(USUAL_JOBS):
+            cluster.create(f"orders_{n}", 3, replication_factor=3)
+        producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "log_level": 0})
+        sent = send_orders(producer, 0, 1)
+        for n in range(USUAL_JOBS):
+            pipeline = f"CREATE STREAMING TABLE copy_{n} AS SELECT id, customer, cents, note FROM STREAM kafka.orders_{n}"
+            cluster.jobs().submit(f"job-{n}", "copy.sql", pipeline, *cluster.job_options, *settings)
+        sent = send_orders(producer, sent, SETTLE_SECONDS)
+
+        servers = [node.process.pid for node in cluster.running()]
+        before = sum(map(measure.cpu_seconds, servers))
+        sent = send_orders(producer, sent, USUAL_SECONDS)
+        share = (sum(map(measure.cpu_seconds, servers)) - before) / USUAL_SECONDS
+        memory = [sum(measure.memory_mb(pid, field) for pid in servers) for field in ("VmRSS", "RssAnon")]
+        tables = " UNION ALL ".join(f"SELECT id FROM delta.`{warehouse}/copy_{n}`" for n in range(USUAL_JOBS))
+        cluster.wait_for_rows(f"SELECT count(*) AS rows, count(DISTINCT id) AS ids FROM ({tables})", [(sent, sent)])
+    rows = [["% of a core", f"{share * 100:.0f}", "50"], ["resident MB", f"{memory[0]:.0f}", "500"], ["anonymous MB", f"{memory[1]:.0f}", ""]]
+    measure.table(f"bench jobs: three nodes with 1 MB/s and {USUAL_JOBS} jobs, in all", ["measured", "target"], rows)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("andiron", type=lambda path: str(pathlib.Path(path).resolve()), help="the binary")
@@ -89,7 +139,7 @@ def main() -> None:
     for part in arguments.parts:
         folder = pathlib.Path(tempfile.mkdtemp(prefix="andiron-bench-"))
         print(f"{part}: logs are in {folder}, and stay there after a failure", flush=True)
-        {"faults": faults, "idle": idle}[part](arguments, folder)
+        {"faults": faults, "idle": idle, "usual": usual}[part](arguments, folder)
         if not arguments.keep:
             shutil.rmtree(folder)
 

@@ -89,7 +89,7 @@ BENCHMARKS = {
     "tier": Benchmark("tier.py BINARY", "--megabytes 500 --rounds 1", [], []),
     "ml": Benchmark("ml.py BINARY --records 500000", "--records 2000 --seconds 1", [], []),
     "ml-4": Benchmark("ml.py BINARY --records 500000", "--records 2000 --seconds 1", [], [], needs_spark_4=True),
-    "jobs": Benchmark(f"jobs.py BINARY --minutes 5 {JOB_FAULTS}", "--minutes 0.2 --parts faults --faults kill", [], []),
+    "jobs": Benchmark(f"jobs.py BINARY --minutes 5 --parts faults idle {JOB_FAULTS}", "--minutes 0.2 --parts faults --faults kill", [], []),
     "declarative": Benchmark("declarative.py BINARY", "--rows 2000 --rounds 1", [], []),
     "iceberg-mirror": Benchmark("iceberg_mirror.py BINARY", "--batches 2000", [], []),
 }

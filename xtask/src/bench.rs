@@ -78,6 +78,8 @@ enum Benchmark {
     Pipeline,
     /// Eight common kinds of streaming pipeline into Delta: rows per CPU second, beside Apache Spark 3.5
     Workloads,
+    /// 10,000 scattered upserts a second into a Delta table of 10 million rows, beside MERGE in Apache Spark 3.5
+    Upserts,
     /// AUTO CDC beside MERGE in Apache Spark 3.5; the time from a change to a materialized view; an idle pipeline
     Declarative,
     /// A forest and a text pipeline of pyspark.ml on a stream, beside Apache Spark 3.5 and 4.3
@@ -86,7 +88,7 @@ enum Benchmark {
     Sink,
     /// CPU per batch, memory, threads and files of streams over 20,000 batches
     Endurance,
-    /// Three jobs on three nodes under twenty minutes of kills, pauses and partitions; the cost of fifty idle jobs
+    /// Three jobs on three nodes under twenty minutes of kills, pauses and partitions; the cost of idle and of busy jobs
     Jobs,
     /// Flights, a stateful aggregate and TPC-H on one and three workers of half a core; the costs of tasks and shuffles
     Distributed,
@@ -127,6 +129,7 @@ impl Benchmark {
                 | Self::Sweep
                 | Self::Pipeline
                 | Self::Workloads
+                | Self::Upserts
                 | Self::Declarative
                 | Self::Ml
                 | Self::Sink
