@@ -103,6 +103,27 @@ fn a_partition_that_the_cluster_does_not_know_is_set_aside_not_deleted() {
 }
 
 #[test]
+fn a_new_topic_keeps_the_records_of_a_folder_that_has_its_name() {
+    // Through a link, the folder has two names, as on a file system that ignores case.
+    for is_linked in [false, true] {
+        let (other, f) = (Fixture::new(), Fixture::new());
+        other.metadata(&["orders"]);
+        append_200_bytes(&other);
+        let (from, to) = (other.folder.path().join("log/orders-0"), f.folder.path().join("log/orders-0"));
+        if is_linked { std::os::unix::fs::symlink(&from, &to) } else { std::fs::rename(&from, &to) }.unwrap();
+
+        f.metadata(&["orders"]);
+        let names = folders(f.folder.path());
+        assert_eq!(names.len(), if is_linked { 1 } else { 2 }, "{names:?}");
+        let kept = f.folder.path().join("log").join(names.last().unwrap()).join("00000000000000000000.log");
+        assert!(kept.metadata().unwrap().len() > 200);
+        if !is_linked {
+            assert_eq!(append_200_bytes(&f), 0);
+        }
+    }
+}
+
+#[test]
 fn a_changed_config_is_obeyed_by_the_next_append_and_kept_by_a_restart() {
     let mut f = Fixture::new();
     f.metadata(&["orders"]);

@@ -311,11 +311,13 @@ impl ReplicaManager {
         };
         let (new_dir, space) = (open.dir.clone(), Arc::clone(dir.free_space()));
         let listed = self.take_listed_segments(home, partition);
-        let opened = Log::open(Arc::clone(&self.disk), partition.clone(), open);
+        let is_usable = if known { Ok(()) } else { self.set_aside_foreign(dir, partition, topic_id) };
+        let opened = is_usable.and_then(|()| Log::open(Arc::clone(&self.disk), partition.clone(), open));
         if opened.is_err() && !known {
-            // Nothing was ever written to it. Remove it, so that the next attempt can choose a directory with free
-            // space.
-            let _ = self.disk.remove_dir_all(&new_dir);
+            // The next attempt can then choose a directory with free space.
+            if !self.is_foreign(dir, partition, topic_id) && dir.has_no_records(partition) {
+                let _ = self.disk.remove_dir_all(&new_dir);
+            }
             self.maintenance.lock().homes.remove(partition);
         }
 

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use andiron_broker_context::Component as _;
 use andiron_metadata::image::{Image, Topic};
-use andiron_storage::{Log, LogDir, TopicPartition};
+use andiron_protocol::Uuid;
+use andiron_storage::{Log, LogDir, LogDirError, LogError, TopicPartition};
 
 use super::ReplicaManager;
 use super::logs::Checkpoints;
@@ -110,6 +111,35 @@ impl ReplicaManager {
         }
     }
 
+    /// Whether the partition's folder exists and belongs to another topic.
+    pub(super) fn is_foreign(&self, dir: &LogDir, name: &TopicPartition, topic_id: Uuid) -> bool {
+        matches!(Log::stored_topic_id(&*self.disk, &dir.partition_dir(name)), Ok(Some(id)) if id != topic_id)
+    }
+
+    /// Frees the name for a new log, if another topic's folder has been put there since the start.
+    pub(super) fn set_aside_foreign(
+        &self,
+        dir: &LogDir,
+        name: &TopicPartition,
+        topic_id: Uuid,
+    ) -> Result<(), LogError> {
+        if !self.is_foreign(dir, name, topic_id) {
+            return Ok(());
+        }
+        let refused = |message| LogError::Inconsistent { path: dir.partition_dir(name), message };
+        if !dir.partitions().map_err(|error| refused(error.to_string()))?.contains(name) {
+            let message = "This file system ignores case, and the folder is that of another topic; choose another name";
+            return Err(refused(message.to_owned()));
+        }
+        self.set_aside(dir, name).map_err(|error| refused(error.to_string()))
+    }
+
+    fn set_aside(&self, dir: &LogDir, name: &TopicPartition) -> Result<(), LogDirError> {
+        let aside = dir.set_aside(name, self.context.random.uuid())?;
+        tracing::warn!(partition = %name, aside = %aside.display(), "partition is not in the metadata; renamed as stray");
+        Ok(())
+    }
+
     fn dispose(&self, dir: &LogDir, name: &TopicPartition, disposition: Disposition, now: i64) {
         let removed = match disposition {
             Disposition::Keep => return,
@@ -121,9 +151,7 @@ impl ReplicaManager {
                 tracing::info!(partition = %name, "replica is no longer assigned to this broker; deleting it");
                 self.remove_later(deleted, now + self.config().settings.long("log.segment.delete.delay.ms"));
             }),
-            Disposition::SetAside => dir.set_aside(name, self.context.random.uuid()).map(|aside| {
-                tracing::warn!(partition = %name, aside = %aside.display(), "partition is not in the metadata; renamed as stray");
-            }),
+            Disposition::SetAside => self.set_aside(dir, name),
         };
         if let Err(error) = removed {
             tracing::error!(partition = %name, %error, "cannot rename a stray partition");
