@@ -78,11 +78,12 @@ impl Kafka {
 
     /// Starts a broker on free ports, which no other run joins.
     pub(super) fn fresh(log_dir: &Path, spark_connect: Option<u16>) -> anyhow::Result<Kafka> {
+        // The records are deleted at the end, and on macOS each sync flushes the whole drive.
+        andiron_server::RealDisk::stop_syncing();
         let settings = [
             ("listeners", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
             ("schema.registry.listeners", "http://127.0.0.1:0"),
             ("log.dirs", &log_dir.to_string_lossy()),
-            // The records are deleted at the end, and on macOS each sync flushes the whole drive.
             ("andiron.fsync", "false"),
         ];
         let config = BrokerConfig::from_properties(

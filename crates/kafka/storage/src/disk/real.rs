@@ -8,7 +8,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
 use std::os::unix::fs::{FileExt, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -21,6 +21,12 @@ use crate::limits::{OPEN_FILES_MAX, OPEN_FILES_RESERVED, OPEN_FILES_SHARE, OPEN_
 
 /// The maximum number of buffers per `pwritev` (`IOV_MAX` on Linux).
 const PARTS_MAX: usize = 1_024;
+
+static SYNCS: AtomicBool = AtomicBool::new(true);
+
+fn if_syncing(sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    if SYNCS.load(Ordering::Relaxed) { sync() } else { Ok(()) }
+}
 
 /// The machine's file system.
 #[derive(Clone, Debug)]
@@ -39,6 +45,11 @@ impl RealDisk {
         let reserved = max.max(1);
         let pool = OpenFilePool { reserved, max: reserved.into(), clock: AtomicU64::new(0), open: Mutex::default() };
         RealDisk { pool: Arc::new(pool) }
+    }
+
+    /// From now on, no disk of this process makes anything durable. For logs that are deleted when it ends.
+    pub fn stop_syncing() {
+        SYNCS.store(false, Ordering::Relaxed);
     }
 
     /// The size of the pool without borrowed descriptors.
@@ -213,7 +224,7 @@ impl DiskFile for PooledFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.file()?.sync_data()
+        if_syncing(|| self.file()?.sync_data())
     }
 
     fn size(&self) -> io::Result<u64> {
@@ -307,13 +318,14 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.pool.with_descriptor(|| File::open(dir))?.sync_all()
+        if_syncing(|| self.pool.with_descriptor(|| File::open(dir))?.sync_all())
     }
 
     fn sync_file_systems(&self, dirs: &[PathBuf]) -> io::Result<()> {
         let by_device = dirs.iter().map(|dir| Ok((std::fs::metadata(dir)?.dev(), dir)));
         let by_device = by_device.collect::<io::Result<BTreeMap<_, _>>>()?;
-        by_device.into_values().try_for_each(|dir| file_system::sync(&self.pool.with_descriptor(|| File::open(dir))?))
+        let sync = |dir| if_syncing(|| file_system::sync(&self.pool.with_descriptor(|| File::open(dir))?));
+        by_device.into_values().try_for_each(sync)
     }
 
     fn exists(&self, path: &Path) -> bool {
