@@ -4,6 +4,8 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
 
+use rustix::net::sockopt::ipv6_v6only;
+
 use andiron_broker::config::Listener;
 
 use crate::StartError;
@@ -44,7 +46,8 @@ pub(crate) fn bind(listener: &Listener) -> Result<ListenerSockets, StartError> {
 
 fn hosts(listener: &Listener) -> io::Result<Vec<IpAddr>> {
     let host = listener.host.trim_matches(['[', ']']);
-    if host.is_empty() {
+    // In Java, 0.0.0.0 is every address of both families.
+    if host.is_empty() || host == "0.0.0.0" {
         return Ok(vec![IpAddr::V6(Ipv6Addr::UNSPECIFIED), IpAddr::V4(Ipv4Addr::UNSPECIFIED)]);
     }
     if host.eq_ignore_ascii_case("localhost") {
@@ -68,7 +71,7 @@ fn bind_all(hosts: &[IpAddr], port: u16) -> io::Result<Vec<TcpListener>> {
             Ok(socket) => {
                 socket.set_nonblocking(true)?;
                 // An unspecified IPv6 socket takes IPv4 along where the system says so.
-                let everything = host.is_unspecified();
+                let everything = host.is_unspecified() && !ipv6_v6only(&socket).unwrap_or(false);
                 sockets.push(socket);
                 if everything {
                     break;

@@ -1,5 +1,6 @@
 """`andiron serve --from-env` outside the image. test_image.py runs it inside."""
 import os
+import pathlib
 import re
 import socket
 import subprocess
@@ -8,6 +9,7 @@ import pytest
 from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient, ConfigResource
 from image.round_trip import round_trip
+from namespaces import only_loopback
 from nodes import wait_for
 from server import free_port
 
@@ -122,6 +124,15 @@ def test_data_of_a_broker_with_zookeeper_is_left_as_it_is(serve, tmp_path):
     assert {path.name for path in tmp_path.rglob("*")} == {"andiron.log", "old", "orders-0", "meta.properties"}
 
 
+def test_every_address_is_that_of_both_families(serve):
+    with only_loopback():
+        if not pathlib.Path("/proc/thread-self/net/if_inet6").exists():
+            pytest.skip("this machine has no IPv6")
+        server = serve({"KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:9092"})
+        for host in "127.0.0.1", "[::1]":
+            assert len(AdminClient({"bootstrap.servers": f"{host}:9092"}).list_topics(timeout=60).brokers) == 1, server.log()
+
+
 def test_only_bitnamis_users_log_in(serve, tmp_path):
     (tmp_path / "passwords").write_text(f"{SECRET},other\n")
     server = serve({**SASL, "KAFKA_CLIENT_USERS": "alice,bob", "KAFKA_CLIENT_PASSWORDS_FILE": "passwords"})
@@ -134,6 +145,12 @@ def test_only_bitnamis_users_log_in(serve, tmp_path):
 def test_an_empty_password_does_not_become_the_default(serve):
     server = serve({**SASL, "KAFKA_CLIENT_PASSWORDS": ""})
     assert server.stop() == 1 and "KAFKA_CLIENT_PASSWORDS is empty" in server.log()
+
+
+def test_a_password_with_a_line_break_is_refused_before_it_is_stored(serve, tmp_path):
+    server = serve({**SASL, "KAFKA_INTER_BROKER_PASSWORD": f"{SECRET}\n"})
+    assert server.stop() == 1 and "KAFKA_INTER_BROKER_PASSWORD has a line break" in server.log()
+    assert not list(tmp_path.rglob("meta.properties"))
 
 
 def test_a_single_node_needs_no_login_of_its_own_for_transactions(serve):

@@ -19,6 +19,7 @@ pub(super) const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protoco
 const CLIENT_USERS: [&str; 3] = ["KAFKA_CLIENT_USERS", "KAFKA_CLIENT_USER", "KAFKA_BROKER_USER"];
 pub(super) const CLIENT_PASSWORDS: [&str; 3] =
     ["KAFKA_CLIENT_PASSWORDS", "KAFKA_CLIENT_PASSWORD", "KAFKA_BROKER_PASSWORD"];
+const NODE_PASSWORDS: [&str; 2] = ["KAFKA_INTER_BROKER_PASSWORD", "KAFKA_CONTROLLER_PASSWORD"];
 
 /// A user name and its password.
 type Account<'a> = (&'a str, &'a str);
@@ -34,7 +35,7 @@ pub(super) fn configure(settings: &mut Settings, variables: &Variables) -> anyho
     }
     if !listeners.is_empty() {
         // A secret that was not filled in must not become the default password.
-        for name in CLIENT_PASSWORDS.into_iter().chain(["KAFKA_INTER_BROKER_PASSWORD", "KAFKA_CONTROLLER_PASSWORD"]) {
+        for name in CLIENT_PASSWORDS.into_iter().chain(NODE_PASSWORDS) {
             ensure!(!variables.is_empty(name), "{name} is empty; give a password, or remove the variable");
         }
         settings.set_default(MECHANISMS, "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512");
@@ -82,6 +83,12 @@ pub(super) fn configure(settings: &mut Settings, variables: &Variables) -> anyho
         }
 
         for mechanism in mechanisms(settings, &listener).into_iter().filter(|_| !accounts.is_empty()) {
+            // No JAAS entry can hold it, and the storage must not be formatted with it.
+            ensure!(
+                own.is_none_or(|(_, password)| !password.contains(['\r', '\n'])),
+                "{} has a line break, as a secret that was made from a file may",
+                NODE_PASSWORDS[usize::from(listener.is_controller)]
+            );
             set_jaas(settings, &listener.name, &mechanism, own, &accounts);
             users.extend(accounts.iter().map(|(name, password)| ((mechanism.clone(), *name), *password)));
         }
