@@ -71,7 +71,13 @@ enum Command {
 }
 
 fn main() -> std::process::ExitCode {
-    let words: Vec<String> = std::env::args().collect();
+    let words: Vec<String> = match std::env::args_os().map(std::ffi::OsString::into_string).collect() {
+        Ok(words) => words,
+        Err(word) => {
+            eprintln!("error: the argument {} is not UTF-8", word.display());
+            return std::process::ExitCode::from(2);
+        }
+    };
     // A tool's name is the program's own or the first word; what follows is the tool's alone.
     let named = words.split_first().and_then(|(program, rest)| tool(program, rest));
     if let Some(code) = named {
@@ -88,6 +94,10 @@ fn main() -> std::process::ExitCode {
         return std::process::ExitCode::SUCCESS;
     }
     let command = parse_or_exit();
+    #[cfg(feature = "spark")]
+    if matches!(command, Command::Serve(_)) {
+        run::restart_with_own_python();
+    }
     let format = if let Command::Serve(serve) = &command { serve.log_format } else { logging::Format::Text };
     let log = logging::begin(format);
     let done = match command {

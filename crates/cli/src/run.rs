@@ -24,7 +24,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use kafka::Kafka;
 pub(crate) use options::Run;
 #[cfg(feature = "spark")]
-pub(crate) use python::BRIDGE;
+pub(crate) use python::{BRIDGE, restart_with_own_python};
 
 /// The setting of Spark that `andiron_connector_api::kafka_access` reads.
 const ALIASES: &str = "spark.andiron.kafka.aliases";

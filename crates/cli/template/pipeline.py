@@ -14,7 +14,7 @@ def domain(email: str) -> str:
 
 def valid_orders(records: DataFrame) -> DataFrame:
     orders = records.select(F.from_json(F.col("value").cast("string"), ORDER).alias("order")).select("order.*")
-    return orders.where("email IS NOT NULL AND amount > 0").withColumn("domain", F.udf(domain)("email"))
+    return orders.where("email IS NOT NULL AND amount > 0").withColumn("domain", F.udf(domain, useArrow=False)("email"))
 
 
 def run(spark: SparkSession, servers: str, folder: str, once: bool) -> None:

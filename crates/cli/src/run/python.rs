@@ -70,13 +70,34 @@ pub(super) fn interpreter() -> anyhow::Result<String> {
     if let Ok(named) = std::env::var("PYSPARK_PYTHON") {
         return complete(named);
     }
-    let beside = std::env::current_exe().ok().and_then(|binary| of_environment(&binary));
+    let beside = own_interpreter();
     let first = complete(beside.clone().unwrap_or_else(|| "python3".to_owned()));
     match (&first, beside) {
         // The environment may hold this binary alone.
         (Err(_), Some(_)) => complete("python3".to_owned()).or(first),
         _ => first,
     }
+}
+
+/// Replaces the process by one with PYSPARK_PYTHON, if only the binary's virtual environment has PySpark, as after `uv tool install`.
+#[cfg(feature = "spark")]
+pub(crate) fn restart_with_own_python() {
+    use std::os::unix::process::CommandExt as _;
+
+    let Some(own) = own_interpreter().filter(|_| std::env::var_os("PYSPARK_PYTHON").is_none()) else { return };
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let is_active = std::env::split_paths(&path).any(|folder| Path::new(&own).parent() == Some(&folder));
+    if is_active || complete("python3".to_owned()).is_ok() {
+        return;
+    }
+    if let (Ok(own), Ok(binary)) = (complete(own), std::env::current_exe()) {
+        let _ = Command::new(binary).args(std::env::args_os().skip(1)).env("PYSPARK_PYTHON", own).exec();
+    }
+}
+
+fn own_interpreter() -> Option<String> {
+    // On macOS this is the link that pipx or uv has made.
+    of_environment(&std::env::current_exe().ok()?.canonicalize().ok()?)
 }
 
 /// The interpreter of the virtual environment that a program is installed in: `pip` and `uvx` put both into one folder.

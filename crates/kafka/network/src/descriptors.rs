@@ -45,7 +45,7 @@ fn raise_limit() {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let raise = |current| setrlimit(Resource::Nofile, Rlimit { current, maximum });
 
-    if raise(maximum).is_err() && current.is_some_and(|current| current < OPEN_FILES_FALLBACK) {
+    if (maximum.is_none() || raise(maximum).is_err()) && current.is_some_and(|current| current < OPEN_FILES_FALLBACK) {
         let _ = raise(Some(OPEN_FILES_FALLBACK));
     }
 }

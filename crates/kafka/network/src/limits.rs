@@ -14,7 +14,7 @@ impl Share {
     }
 }
 
-/// The soft limit of open files that is tried where the hard one is refused, as macOS does with an unlimited one.
+/// The soft limit of open files that is tried where the hard one is refused, or is unlimited as on macOS, whose kernel still has a limit.
 pub(crate) const OPEN_FILES_FALLBACK: u64 = 10_240;
 
 /// Descriptors for the standard streams, the runtime, signals and the engine process.
