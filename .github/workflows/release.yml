@@ -98,8 +98,10 @@ jobs:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
-          gh release view "$GITHUB_REF_NAME" || gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See CHANGELOG.md."
-          gh release upload "$GITHUB_REF_NAME" dist/*
+          # A release that is published may be immutable.
+          gh release view "$GITHUB_REF_NAME" || gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md."
+          gh release upload --clobber "$GITHUB_REF_NAME" dist/*
+          gh release edit --draft=false "$GITHUB_REF_NAME"
 
   publish-wheels:
     if: vars.PUBLISH_TO_PYPI == 'true'
