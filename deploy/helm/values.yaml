@@ -5,12 +5,14 @@ image: ""
 imagePullSecrets: []
 # From `andiron kafka-storage random-uuid`. By default it is derived from the namespace and the release's name.
 clusterId: ""
-# Of new topics, also the internal ones. From 3 on, min.insync.replicas is 2.
+# Of new topics, also the internal ones. From 3 on, min.insync.replicas is 2, which the cluster stores at its first start.
 replicationFactor: 3
 # Whether partitions and jobs spread over new pods by themselves.
 balancer: true
 # Settings of all nodes. They replace the chart's, and a role's `config` replaces both.
 config: {}
+# Added to that of each pod. On OpenShift, set runAsUser and fsGroup to null.
+podSecurityContext: { runAsUser: 1000, fsGroup: 1000 }
 
 # Each of the three roles takes all keys that `controllers` has.
 controllers:

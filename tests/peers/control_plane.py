@@ -20,6 +20,7 @@ from server import free_ports
 
 NAMESPACE = "shop"
 CORE = f"/api/v1/namespaces/{NAMESPACE}"
+STATEFUL_SETS = f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets"
 
 
 def fetch_programs() -> dict[str, pathlib.Path]:
@@ -120,7 +121,7 @@ class Kubelet:
                 if pod["metadata"]["uid"] not in self.started:
                     self.start(pod)
                 self.probe(pod)
-            return all(map(is_complete, self.api.call("GET", f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets")["items"]))
+            return all(map(is_complete, self.api.call("GET", STATEFUL_SETS)["items"]))
 
         wait_for("the rollout", step, 600)
 

@@ -13,7 +13,8 @@ controller.quorum.voters={{ join "," $voters }}
 controller.listener.names=CONTROLLER
 inter.broker.listener.name=INTERNAL
 listener.security.protocol.map=CLIENT:{{ $protocol }},EXTERNAL:{{ $protocol }},INTERNAL:{{ $protocol }},CONTROLLER:{{ $protocol }}
-log.dirs=/var/lib/kafka/data/log
+{{- /* The relative paths of jobs are in the same folder. */}}
+log.dirs=/var/lib/kafka/data/{{ ternary ".andiron-node" "log" (eq .role "jobs") }}
 default.replication.factor={{ $factor }}
 offsets.topic.replication.factor={{ $factor }}
 transaction.state.log.replication.factor={{ $factor }}

@@ -24,9 +24,16 @@
   {{- fail "the release's name may have 40 characters, since it is part of the pods' labels" }}
 {{- end }}
 
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-controllers" .Release.Name) }}
-  {{- $voters := get .metadata.annotations "andiron/voters" }}
-  {{- if ne (int $voters) (int $.Values.controllers.replicas) }}
-    {{- fail (printf "controllers.replicas must stay %s, because the quorum is static" $voters) }}
+{{- range $path, $config := dict "config" .Values.config "controllers.config" .Values.controllers.config "brokers.config" .Values.brokers.config "jobs.config" .Values.jobs.config }}
+  {{- range $key, $value := $config }}
+    {{- if has $key (list "node.id" "broker.id" "advertised.listeners" "andiron.jobs.secret") }}
+      {{- fail (printf "%s cannot have %s, which the chart sets for each pod; see a role's env" $path $key) }}
+    {{- end }}
+    {{- if and (ne $path "config") (has $key (list "num.partitions" "default.replication.factor" "min.insync.replicas")) }}
+      {{- fail (printf "move %s from %s to config, since controllers and brokers both use it" $key $path) }}
+    {{- end }}
+    {{- if and (kindIs "float64" $value) (ge (mulf $value $value) (mulf 9007199254740992.0 9007199254740992.0)) }}
+      {{- fail (printf "put the value of %s in quotes, since Helm rounds a number of this size" $key) }}
+    {{- end }}
   {{- end }}
 {{- end }}

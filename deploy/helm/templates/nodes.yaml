@@ -35,10 +35,12 @@ kind: StatefulSet
 metadata:
   name: {{ $.Release.Name }}-{{ $role }}
   labels: {{- $labels | nindent 4 }}
-  {{- if eq $role "controllers" }}
   annotations:
+    # As it was given. Kubernetes rewrites that of the claims, 1024Mi as 1Gi.
+    andiron/storage: {{ quote $own.storage }}
+    {{- if eq $role "controllers" }}
     andiron/voters: {{ quote $own.replicas }}
-  {{- end }}
+    {{- end }}
 spec:
   serviceName: {{ $.Release.Name }}-nodes
   replicas: {{ $own.replicas }}

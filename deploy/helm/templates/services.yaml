@@ -15,7 +15,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote .Release.Name }}
   labels: {{- $labels | nindent 4 }}
 spec:
   # Each broker may have a replica that is behind while all serve clients. Kafka's clients try again if they meet one that is down.

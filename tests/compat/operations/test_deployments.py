@@ -15,7 +15,7 @@ from built_images import Builder
 from certificates import Authority
 from console_api import Api
 from containers import ROOT, Service, private_network
-from control_plane import ControlPlane, Kubelet, fetch_programs
+from control_plane import CORE, STATEFUL_SETS, ControlPlane, Kubelet, fetch_programs
 from deltalake import DeltaTable
 from fetch import conda_package
 from monitoring import get
@@ -145,6 +145,7 @@ def test_a_job_goes_on_after_an_update_and_its_pod_has_no_partition(kubelet):
     roll_out(kubelet, SINGLE, JOBS, r"config.num\.partitions=2")
     succeeded(pod.run("env", remote, "andiron", "jobs", "start", "producer"))
     wait_for_orders(pod.volume("/var/lib/kafka/data"), 6)
+    assert sorted(path.name for path in pod.volume("/var/lib/kafka/data").glob("[!.]*")) == ["andiron-jobs", "lake"]
     assert pod.starts == 2 and {node for isr in recorded_isrs(kubelet) for node in isr} == {0}
 
 
@@ -199,9 +200,44 @@ def test_with_tls_alone_a_client_needs_a_certificate(kubelet, tmp_path):
 @pytest.mark.parametrize("values, message", [
     ("image=", "set image"), ("jobs.replicas=1", "needs jobs.image"), ("brokers.replicas=2", "below replicationFactor"),
     ("external.domain=kafka.test", "needs tls.secret"), ("sasl.superUsers={ann}", "needs sasl.secret"), ("tls.secret=tls", "set registry.secret"),
-    ("tls.enabled=true", "'enabled' not allowed")])
+    ("tls.enabled=true", "'enabled' not allowed"), (r"config.advertised\.listeners=x", "the chart sets for each pod"),
+    (r"brokers.config.num\.partitions=7", "move num.partitions from brokers.config")])
 def test_the_chart_refuses_values(programs, values, message):
     assert message in run(programs["helm"], "template", CHART, f"--set=image=andiron,{values}").stderr
+
+
+def test_the_chart_keeps_large_numbers_or_refuses_them(programs):
+    def render(value):
+        return run(programs["helm"], "template", CHART, "--set=image=andiron", f'--set-json=config={{"log.retention.bytes": {value}}}')
+
+    assert f"log.retention.bytes={2**53 - 1}\n" in succeeded(render(2**53 - 1))
+    assert "in quotes" in render(2**53 + 1).stderr
+    assert f"log.retention.bytes={2**63 - 1}\n" in succeeded(render(f'"{2**63 - 1}"'))
+
+
+def test_the_chart_refuses_what_does_not_fit_the_namespace(programs, tmp_path):
+    """No pod runs. The release's name is a boolean of YAML."""
+    with contextlib.ExitStack() as resources:
+        api = ControlPlane(programs, tmp_path, resources)
+
+        def install(values):
+            return api.helm("upgrade", "--install", "n", CHART, f"--set=image=andiron,brokers.storage=1024Mi,{values}")
+
+        succeeded(install(f"{SINGLE},podSecurityContext.runAsUser=null,podSecurityContext.fsGroup=null"))
+        wait_for("the pods", lambda: len(api.call("GET", f"{CORE}/pods")["items"]) == 2)
+        assert not {"runAsUser", "fsGroup"} & set(api.call("GET", f"{CORE}/pods/n-brokers-0")["spec"]["securityContext"])
+        for values, message in [("brokers.replicas=3,replicationFactor=3", "has stored min.insync.replicas=1"),
+                                (r"config.min\.insync\.replicas=2", "has stored min.insync.replicas=1"),
+                                ("brokers.storage=2Gi", "resize its claims"), ("controllers.storageClass=fast", "resize its claims")]:
+            assert message in install(f"{SINGLE},{values}").stderr
+
+        succeeded(api.helm("uninstall", "n"))
+        assert "has left volumes, 1 of them of controllers" in install("balancer=true").stderr
+        succeeded(install(SINGLE))
+
+        manifest = {"metadata": {"name": "andiron"}, "spec": {**api.call("GET", f"{STATEFUL_SETS}/n-brokers")["spec"], "replicas": 0}}
+        api.call("POST", STATEFUL_SETS, manifest)
+        assert "use another namespace" in install(SINGLE).stderr
 
 
 @pytest.fixture(scope="module")
