@@ -1,4 +1,4 @@
-"""The same jobs in one process, on one worker and on three, each process limited to half a core by its own control group.
+"""The same jobs in one process, on one worker and on several, each process limited to half a core by its own control group.
 
 The broker is a further process, whose CPU time is not counted. The parts `batch`, `state` and `costs` run without the limit,
 whose pauses they would measure. Needs Linux and `ss`. Exits with 1 if results differ or a job does not run on the workers.
@@ -26,7 +26,6 @@ from peers import CACHE
 from server import with_engine
 from workers import THRESHOLD, WorkerCluster
 
-SETUPS = {"one process": 0, "one worker": 1, "three workers": 3}
 LIMITED, UNLIMITED = ["flights", "stateful", "tpch"], ["batch", "state", "costs"]
 # With the usual period of 100 ms a short stage would run at full speed.
 PERIOD_MICROS = 20_000
@@ -100,19 +99,23 @@ def usage(cluster: WorkerCluster) -> Usage:
                  file_bytes(driver), file_bytes(workers), network_bytes(workers), sum(worker.tasks() for worker in cluster.workers))
 
 
+def setup(cluster: WorkerCluster) -> str:
+    return {0: "one process", 1: "one worker"}.get(cluster.count, f"{cluster.count} workers")
+
+
 def compare(job: jobs.Job, clusters: list[WorkerCluster], rounds: int) -> list[Run]:
     """Runs the job on the clusters in turns, and returns the fastest run of each."""
     runs: list[list[Run]] = [[] for _ in clusters]
     results = set()
     for _ in range(rounds):
-        for name, cluster, own in zip(SETUPS, clusters, runs, strict=True):
+        for cluster, own in zip(clusters, runs, strict=True):
             with tempfile.TemporaryDirectory(dir=cluster.folder) as folder:
                 before = usage(cluster)
                 seconds, result = job.run(cluster, folder)
                 used = Usage(*(end - start for start, end in zip(before, usage(cluster), strict=True)))
                 results.add(result())
             own.append(Run(seconds, used))
-            print(f"  {job.title}, {name}: {seconds:.3f} s, {used.cpu:.2f} CPU s", file=sys.stderr, flush=True)
+            print(f"  {job.title}, {setup(cluster)}: {seconds:.3f} s, {used.cpu:.2f} CPU s", file=sys.stderr, flush=True)
             if len(results) > 1:
                 sys.exit(f"the results differ: {results}")
             if cluster.workers and (not used.tasks or cluster.retries() or cluster.fallbacks()):
@@ -132,6 +135,7 @@ def scaling(job: jobs.Job, run: Run, runs: list[Run]) -> dict[str, str]:
             "speed-up over one process": ratio(runs[0].seconds, run.seconds),
             "CPU seconds": f"{used.cpu:.2f}",
             "  of the driver": f"{used.driver_cpu:.2f}",
+            "CPU against one worker": ratio(used.cpu, runs[1].used.cpu),
             "CPU against one process": ratio(used.cpu, runs[0].used.cpu),
             "MB read or exchanged": ratio(moved, 1e6),
             "  between workers": ratio(used.shuffled_bytes, 1e6),
@@ -160,7 +164,8 @@ def shuffle_cost(job: jobs.Job, run: Run, runs: list[Run]) -> dict[str, str]:
 
 def run_part(part: str, options: argparse.Namespace) -> None:
     with tempfile.TemporaryDirectory(prefix="andiron-bench-") as folder, contextlib.ExitStack() as running:
-        broker, *clusters = (running.enter_context(started(options, pathlib.Path(folder), count, part)) for count in [0, *SETUPS.values()])
+        counts = [0, 0, 1, *options.workers]
+        broker, *clusters = (running.enter_context(started(options, pathlib.Path(folder), count, part)) for count in counts)
         if part == "flights":
             measured = [(jobs.flights(broker, options.flights), scaling)]
         elif part == "stateful":
@@ -179,7 +184,7 @@ def run_part(part: str, options: argparse.Namespace) -> None:
             runs = compare(job, clusters, options.rounds)
             columns = [figures(job, run, runs) for run in runs]
             limit = "half a core for each process" if part in LIMITED else "no CPU limit"
-            measure.table(f"bench distributed: {job.title}; {limit}, results equal, fastest of {options.rounds} runs", list(SETUPS),
+            measure.table(f"bench distributed: {job.title}; {limit}, results equal, fastest of {options.rounds} runs", [*map(setup, clusters)],
                           [[name, *(column[name] for column in columns)] for name in columns[0]])
 
 
@@ -187,6 +192,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="cargo xtask bench distributed", description=__doc__)
     parser.add_argument("binary", type=os.path.abspath, help=argparse.SUPPRESS)
     parser.add_argument("--parts", nargs="+", choices=LIMITED + UNLIMITED, default=LIMITED + UNLIMITED, help="default: all")
+    parser.add_argument("--workers", type=int, nargs="+", default=[3], metavar="N", help="the clusters beside that of one worker (default: 3)")
     parser.add_argument("--flights", type=int, default=3 * jobs.FLIGHTS, help="rows of flights (default: %(default)s)")
     parser.add_argument("--events", type=int, default=6_000_000, help="rows of the stateful aggregate and the shuffles (default: %(default)s)")
     parser.add_argument("--scale", type=float, default=1, help="scale factor of TPC-H (default: 1)")
@@ -195,7 +201,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=2, help="runs of each job, of which the fastest counts (default: 2)")
     parser.add_argument("--override", action="append", default=[], metavar="KEY=VALUE", help="a setting of all nodes")
     options = parser.parse_args()
-    if min(options.flights, options.events, options.scale, options.batches, options.rounds) <= 0:
+    if min(options.flights, options.events, options.scale, options.batches, options.rounds, *options.workers) <= 0:
         parser.error("sizes and --rounds must be positive")
     if not all("=" in setting for setting in options.override):
         parser.error("--override takes KEY=VALUE")

@@ -37,6 +37,8 @@ enum Benchmark {
     Latency,
     /// Three brokers with replication: CPU per record, latency, failover, reassignment; in turns with Apache Kafka
     Cluster,
+    /// Ten and thirty brokers with up to 100,000 replicas, in network namespaces: idling, failover and restarts
+    Large,
     /// 5 GB in tiered storage on MinIO: a replay beside MinIO's own rate, one hour by SQL, the time to add a replica
     Tier,
     /// The cost of a request at two sizes of the cluster, beside Apache Kafka; the broker's memory under a crowd of clients
@@ -90,7 +92,7 @@ enum Benchmark {
     Endurance,
     /// Three jobs on three nodes under twenty minutes of kills, pauses and partitions; the cost of idle and of busy jobs
     Jobs,
-    /// Flights, a stateful aggregate and TPC-H on one and three workers of half a core; the costs of tasks and shuffles
+    /// Flights, a stateful aggregate and TPC-H on one and several workers of half a core; the costs of tasks and shuffles
     Distributed,
     /// Round trips, requests and bytes when stores, brokers and databases are far away, beside Apache Spark 3.5
     Far,
@@ -119,6 +121,7 @@ impl Benchmark {
                 | Self::Share
                 | Self::Latency
                 | Self::Cluster
+                | Self::Large
                 | Self::Tier
                 | Self::Scale
                 | Self::Formats

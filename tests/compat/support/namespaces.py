@@ -46,6 +46,15 @@ def bridged(count):
         yield
 
 
+def fix_neighbors(count):
+    """Linux learns at most 1,024 hardware addresses for all namespaces together, which over thirty nodes exceed. Fixed ones do not count."""
+    nodes = range(1, count + 1)
+    addresses = {node: subprocess.check_output([*enter(node), "cat", "/sys/class/net/eth0/address"], text=True).strip() for node in nodes}
+    entries = "".join(f"neighbor replace {HOST.format(id=node)} lladdr {address} dev eth0 nud permanent\n" for node, address in addresses.items())
+    for node in nodes:
+        subprocess.run(["ip", "-n", f"andiron{node}", "-batch", "-"], input=entries, text=True, check=True)
+
+
 @contextlib.contextmanager
 def only_loopback():
     """Meanwhile the calling thread, and all that it starts, is in a new namespace, where even 0.0.0.0 is out of others' reach."""
