@@ -9,7 +9,7 @@ WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
     cargo build --locked --package andiron --profile "$PROFILE" --no-default-features --features "$FEATURES" \
-    && cp "target/$PROFILE/andiron" LICENSE /
+    && cp "target/$PROFILE/andiron" LICENSE* /
 
 FROM debian:bookworm-slim AS server
 
@@ -61,7 +61,8 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/* \
     && python3 -m venv /opt/python \
     && /opt/python/bin/pip install --no-cache-dir $PACKAGES
-ENV PATH=/opt/python/bin:$PATH PYSPARK_PYTHON=/opt/python/bin/python
+# Python takes the user's name from USER if /etc/passwd lacks the container's user id.
+ENV PATH=/opt/python/bin:$PATH PYSPARK_PYTHON=/opt/python/bin/python USER=appuser
 USER 1000
 
 # The last stage is the default.

@@ -52,7 +52,7 @@ def linux_tag(wheel: Path, glibc: str | None) -> str:
 
 def pack_archive(name: str, binary: Path, notices: Path, out: Path) -> Path:
     path = out / f"{name}.tar.gz"
-    files = {"andiron": binary, "LICENSE": ROOT / "LICENSE", notices.name: notices}
+    files = {"andiron": binary, **{licence.name: licence for licence in sorted(ROOT.glob("LICENSE*"))}, notices.name: notices}
     with tarfile.open(path, "w:gz", compresslevel=6) as archive:
         for file_name, source in files.items():
             entry = tarfile.TarInfo(f"{name}/{file_name}")
