@@ -73,7 +73,7 @@ class Server:
         self.bootstrap_servers = self._variables["ANDIRON_BOOTSTRAP_SERVERS"]
         self.schema_registry_url = self._variables["ANDIRON_SCHEMA_REGISTRY_URL"]
         self.spark_remote = self._variables["SPARK_REMOTE"]
-        atexit.register(self.stop)
+        atexit.register(self._stop_at_exit)
 
     @property
     def is_running(self) -> bool:
@@ -97,7 +97,7 @@ class Server:
 
     def stop(self) -> None:
         """Stops the queries and the broker, and waits for their end."""
-        atexit.unregister(self.stop)
+        atexit.unregister(self._stop_at_exit)
         try:
             if self._session is not None and self.is_running:
                 self._stop_sessions()
@@ -114,6 +114,12 @@ class Server:
 
                 leave_server(self.spark_remote)
             self._session, self._replaced = None, {}
+
+    def _stop_at_exit(self) -> None:
+        """Python 3.12.0 to 3.12.2 start no thread at exit, so a session's stop would wait forever. The server ends its queries anyway."""
+        if (3, 12) <= sys.version_info < (3, 12, 3):
+            self._session = None
+        self.stop()
 
     def _stop_sessions(self) -> None:
         """The program may have stopped the first session and made another."""

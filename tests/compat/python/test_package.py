@@ -58,8 +58,8 @@ def test_an_argument_that_is_not_utf8_is_refused(run, binary):
     assert "is not UTF-8" in run(binary, "init", b"\xff", status=2).stderr
 
 
-@pytest.mark.parametrize("has_pyspark", [False, True])
-def test_a_server_takes_the_python_of_its_environment_if_that_on_the_path_has_no_pyspark(binary, tmp_path, has_pyspark):
+@pytest.mark.parametrize("words, has_pyspark", [("andiron serve", False), ("andiron serve", True), ("kafka-server-start.sh", False)])
+def test_a_server_takes_the_python_of_its_environment_if_that_on_the_path_has_no_pyspark(binary, tmp_path, words, has_pyspark):
     """As after `uv tool install`, which links only the program into a folder on the path."""
     own, other = tmp_path / "tool/bin", tmp_path / "bin"
     for folder, option in (own, ""), (other, "" if has_pyspark else "-I -S"):
@@ -68,19 +68,20 @@ def test_a_server_takes_the_python_of_its_environment_if_that_on_the_path_has_no
         (folder / "python3").chmod(0o755)
     (own.parent / "pyvenv.cfg").touch()
     shutil.copy(binary, own / "andiron")
-    (other / "andiron").symlink_to(own / "andiron")
+    (other / words.split()[0]).symlink_to(own / "andiron")
 
     settings = ["listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "andiron.http.listeners=", "schema.registry.listeners=",
                 "spark.connect.grpc.binding.port=0"]
-    command = ["andiron", "serve", *(word for setting in settings for word in ("--override", setting))]
-    with subprocess.Popen(command, cwd=tmp_path, env={"PATH": str(other)}, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as server:
+    (tmp_path / "server.properties").write_text("\n".join([*settings, "log.dirs=data"]))
+    command, environment = [*words.split(), "server.properties"], {"PATH": f"{other}:{own}", "PYSPARK_PYTHON": ""}
+    with subprocess.Popen(command, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as server:
         try:
             assert any("Data folder" in line for line in server.stdout)
             variables = pathlib.Path(f"/proc/{server.pid}/environ").read_text().split("\0")
         finally:
             server.terminate()
             (own / "andiron").unlink()
-    assert [entry for entry in variables if "PYSPARK_PYTHON" in entry] == ([] if has_pyspark else [f"PYSPARK_PYTHON={own}/python3"])
+    assert [entry for entry in variables if "PYSPARK_PYTHON" in entry] == ["PYSPARK_PYTHON=" + ("" if has_pyspark else f"{own}/python3")]
 
 
 @pytest.mark.usefixtures("kafka_port")

@@ -67,7 +67,7 @@ pub(crate) const BRIDGE: &[(&str, &str)] = &[
 /// The interpreter, with what a script needs in it: PYSPARK_PYTHON, the one of the virtual environment in which this binary is
 /// installed, or the first on the path.
 pub(super) fn interpreter() -> anyhow::Result<String> {
-    if let Ok(named) = std::env::var("PYSPARK_PYTHON") {
+    if let Some(named) = named_interpreter() {
         return complete(named);
     }
     let beside = own_interpreter();
@@ -84,15 +84,20 @@ pub(super) fn interpreter() -> anyhow::Result<String> {
 pub(crate) fn restart_with_own_python() {
     use std::os::unix::process::CommandExt as _;
 
-    let Some(own) = own_interpreter().filter(|_| std::env::var_os("PYSPARK_PYTHON").is_none()) else { return };
+    let Some(own) = own_interpreter().filter(|_| named_interpreter().is_none()) else { return };
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let is_active = std::env::split_paths(&path).any(|folder| Path::new(&own).parent() == Some(&folder));
-    if is_active || complete("python3".to_owned()).is_ok() {
+    let first = std::env::split_paths(&path).map(|folder| folder.join("python3")).find(|python| python.is_file());
+    if first.is_some_and(|first| first == Path::new(&own)) || complete("python3".to_owned()).is_ok() {
         return;
     }
-    if let (Ok(own), Ok(binary)) = (complete(own), std::env::current_exe()) {
-        let _ = Command::new(binary).args(std::env::args_os().skip(1)).env("PYSPARK_PYTHON", own).exec();
+    let mut words = std::env::args_os();
+    if let (Ok(own), Ok(binary), Some(name)) = (complete(own), std::env::current_exe(), words.next()) {
+        let _ = Command::new(binary).arg0(name).args(words).env("PYSPARK_PYTHON", own).exec();
     }
+}
+
+fn named_interpreter() -> Option<String> {
+    std::env::var("PYSPARK_PYTHON").ok().filter(|named| !named.is_empty())
 }
 
 fn own_interpreter() -> Option<String> {
