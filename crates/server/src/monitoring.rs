@@ -199,7 +199,11 @@ impl Routes {
         if state != BrokerState::Running {
             return http::answer(503, TEXT, describe(state));
         }
-        match self.node.get().and_then(Weak::upgrade).map_or(0, |node| replicas_out_of_sync(&node)) {
+        let node = self.node.get().and_then(Weak::upgrade);
+        if node.as_ref().is_some_and(|node| node.quorum_status().is_out_of_space) {
+            return http::answer(503, TEXT, "no space for the metadata log\n");
+        }
+        match node.map_or(0, |node| replicas_out_of_sync(&node)) {
             0 => http::answer(200, TEXT, "in sync\n"),
             count => http::answer(503, TEXT, format!("replicas out of sync: {count}\n")),
         }

@@ -8,11 +8,14 @@ import time
 
 import pytest
 from cluster_load import checked_load
+from confluent_kafka.admin import NewTopic
 from full_disks import filled, small_disk
 from load import PARTITIONS
+from monitoring import get
 from namespaces import HOST, blackholes, bridged, enter, run_or_skip
-from nodes import Cluster
+from nodes import Cluster, wait_for
 from secured import SecuredCluster
+from server import free_port
 
 pytestmark = pytest.mark.kafka
 wide = pytest.mark.wide
@@ -96,6 +99,21 @@ def test_a_broker_with_a_full_disk_catches_up_once_there_is_space(new_cluster):
                 progress()
                 assert cluster.nodes[1].is_running()
                 cluster.wait_until_in_sync()
+        cluster.kill()
+
+
+def test_a_broker_without_space_for_its_metadata_is_fenced_meanwhile(new_cluster):
+    cluster = new_cluster(roles=["broker,controller", "broker"], settings={"broker.heartbeat.interval.ms": 200})
+    healthy, full = cluster.nodes.values()
+    url = full.properties["andiron.http.listeners"] = f"http://127.0.0.1:{free_port()}"
+    with small_disk(full.log_dir, 50) as disk:
+        admin = cluster.start().admin(healthy)
+        with filled(disk):
+            admin.create_topics([NewTopic("many", 100, replica_assignment=[[healthy.id]] * 100)])["many"].result()
+            wait_for("the fencing", lambda: list(cluster.admin(healthy).list_topics(timeout=30).brokers) == [healthy.id], 30)
+            assert get(f"{url}/insync") == (503, "no space for the metadata log\n")
+        cluster.wait_until_in_sync("many")
+        assert get(f"{url}/insync")[0] == 200
         cluster.kill()
 
 

@@ -30,4 +30,6 @@ pub struct QuorumStatus {
     pub log_end: i64,
     /// 1 if the log names the voters, 0 if they are static.
     pub kraft_version: i16,
+    /// Whether the disk is too full for this node to follow the other voters, so that its metadata goes stale.
+    pub is_out_of_space: bool,
 }

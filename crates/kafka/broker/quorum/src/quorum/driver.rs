@@ -204,6 +204,7 @@ impl Driver {
             }
         }
         let status = QuorumStatus {
+            is_out_of_space: !self.replica.is_only_voter() && self.replica.storage().is_full,
             epoch: self.replica.epoch(),
             leader: self.replica.leader(),
             is_leader: self.replica.is_leader(),

@@ -431,7 +431,7 @@ fn heartbeat(quorum: &Quorum) -> BrokerHeartbeatRequest {
         .with_broker_id(BrokerId(quorum.config().node_id))
         .with_broker_epoch(quorum.context().broker_epoch())
         .with_current_metadata_offset(image.offset())
-        .with_want_fence(quorum.replicas.has_lost_replicas())
+        .with_want_fence(quorum.replicas.has_lost_replicas() || quorum.quorum_status().is_out_of_space)
         .with_offline_log_dirs(quorum.replicas.offline_directories())
         .with_cordoned_log_dirs(quorum.cordoning_to_report(image))
 }
