@@ -9,6 +9,8 @@ clusterId: ""
 replicationFactor: 3
 # Whether partitions and jobs spread over new pods by themselves.
 balancer: true
+# How long an update waits after a pod is ready, until the caches of DNS have its new address. Those of CoreDNS last 30 seconds.
+minReadySeconds: 35
 # Settings of all nodes. They replace the chart's, and a role's `config` replaces both.
 config: {}
 # Added to that of each pod. On OpenShift, set runAsUser and fsGroup to null.

@@ -47,6 +47,9 @@ containers:
       capabilities: { drop: [ALL] }
     volumeMounts:
       - { name: data, mountPath: /var/lib/kafka/data }
+      {{- if eq .role "jobs" }}
+      - { name: node, mountPath: /var/lib/kafka/node }
+      {{- end }}
       - { name: tmp, mountPath: /tmp }
       - { name: config, mountPath: /mnt/shared/config }
       {{- range $name, $secret := $secrets }}

@@ -13,8 +13,7 @@ controller.quorum.voters={{ join "," $voters }}
 controller.listener.names=CONTROLLER
 inter.broker.listener.name=INTERNAL
 listener.security.protocol.map=CLIENT:{{ $protocol }},EXTERNAL:{{ $protocol }},INTERNAL:{{ $protocol }},CONTROLLER:{{ $protocol }}
-{{- /* The relative paths of jobs are in the same folder. */}}
-log.dirs=/var/lib/kafka/data/{{ ternary ".andiron-node" "log" (eq .role "jobs") }}
+log.dirs=/var/lib/kafka/{{ ternary "node" "data" (eq .role "jobs") }}/log
 default.replication.factor={{ $factor }}
 offsets.topic.replication.factor={{ $factor }}
 transaction.state.log.replication.factor={{ $factor }}
@@ -41,7 +40,7 @@ config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConf
 {{- range list .Values.config (get .Values .role).config }}
 {{- range $key, $value := . }}
 {{- /* Helm would print a large number with an exponent. */}}
-{{ $key }}={{ ternary $value (toJson $value) (kindIs "string" $value) | replace "\\" "\\\\" | replace "\n" "\\n" }}
+{{ $key }}={{ ternary $value (toJson $value) (kindIs "string" $value) | replace "\\" "\\\\" | replace "\n" "\\n" | replace "\r" "\\r" }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -2,6 +2,7 @@
 {{- $name := .Release.Name }}
 {{- $namespace := .Release.Namespace }}
 {{- $voters := int .Values.controllers.replicas }}
+{{- $hasMetadata := true }}
 
 {{- if lookup "apps/v1" "StatefulSet" $namespace "andiron" }}
   {{- fail "use another namespace: the services of deploy/kubernetes.yaml would select the chart's pods too" }}
@@ -19,12 +20,17 @@
     {{- $claims = append $claims .metadata.name }}
   {{- end }}
   {{- $ofControllers := regexFindAll (printf "(?m)^data-%s-controllers-[0-9]+$" $name) (join "\n" $claims) -1 | len }}
+  {{- $hasMetadata = gt $ofControllers 0 }}
   {{- if and (or $ofControllers (has (printf "data-%s-brokers-0" $name) $claims)) (ne $ofControllers $voters) }}
     {{- fail (printf "an earlier installation has left volumes, %d of them of controllers: set controllers.replicas as it did, or delete all of its claims" $ofControllers) }}
   {{- end }}
 {{- end }}
 
-{{- with lookup "v1" "ConfigMap" $namespace (printf "%s-controllers" $name) }}
+{{- with and $hasMetadata (lookup "v1" "ConfigMap" $namespace (printf "%s-controllers" $name)) }}
+  {{- $id := dig "annotations" "andiron/cluster-id" "" .metadata }}
+  {{- if and $id (ne $id (include "andiron.clusterId" $)) }}
+    {{- fail (printf "clusterId must stay %s, which the volumes have" $id) }}
+  {{- end }}
   {{- $line := "(?m)^min\\.insync\\.replicas=.*$" }}
   {{- $installed := regexFindAll $line (get .data "server.properties") -1 | last }}
   {{- $settings := include "andiron.settings" (dict "role" "controllers" "Values" $.Values "Release" $.Release) }}

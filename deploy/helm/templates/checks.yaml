@@ -29,8 +29,10 @@
     {{- if has $key (list "node.id" "broker.id" "advertised.listeners" "andiron.jobs.secret") }}
       {{- fail (printf "%s cannot have %s, which the chart sets for each pod; see a role's env" $path $key) }}
     {{- end }}
-    {{- if and (ne $path "config") (has $key (list "num.partitions" "default.replication.factor" "min.insync.replicas")) }}
-      {{- fail (printf "move %s from %s to config, since controllers and brokers both use it" $key $path) }}
+    {{- $isShared := has $key (list "num.partitions" "default.replication.factor" "min.insync.replicas") }}
+    {{- $isOfControllers := regexMatch `^(andiron\.balancer|unclean\.leader|auto\.leader|leader\.imbalance|broker\.session|delete\.topic)\.` $key }}
+    {{- if and (ne $path "config") (or $isShared (and $isOfControllers (ne $path "controllers.config"))) }}
+      {{- fail (printf "move %s from %s to config, since another role uses it" $key $path) }}
     {{- end }}
     {{- if and (kindIs "float64" $value) (ge (mulf $value $value) (mulf 9007199254740992.0 9007199254740992.0)) }}
       {{- fail (printf "put the value of %s in quotes, since Helm rounds a number of this size" $key) }}

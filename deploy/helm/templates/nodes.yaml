@@ -11,6 +11,12 @@ kind: ConfigMap
 metadata:
   name: {{ $.Release.Name }}-{{ $role }}
   labels: {{- $labels | nindent 4 }}
+  {{- if eq $role "controllers" }}
+  annotations:
+    # It outlasts an uninstallation as the volumes do, so that the next installation is checked against it.
+    helm.sh/resource-policy: keep
+    andiron/cluster-id: {{ include "andiron.clusterId" $ | quote }}
+  {{- end }}
 data:
   server.properties: | {{- $settings | nindent 4 }}
   {{- if and (eq $role "brokers") $.Values.registry.secret }}
@@ -46,6 +52,7 @@ spec:
   replicas: {{ $own.replicas }}
   # A pod may need the others to become ready. Updates still replace one at a time.
   podManagementPolicy: Parallel
+  minReadySeconds: {{ $.Values.minReadySeconds | default 0 }}
   selector:
     matchLabels: {{- $labels | nindent 6 }}
   template:
@@ -57,14 +64,17 @@ spec:
         prometheus.io/port: "9404"
     spec: {{- include "andiron.pod" $context | nindent 6 }}
   volumeClaimTemplates:
+    {{- /* The node of a pod for jobs has its own volume, which their files can neither fill nor reach by a relative path. */}}
+    {{- range $volume := ternary (list "data" "node") (list "data") (eq $role "jobs") }}
     - metadata:
-        name: data
+        name: {{ $volume }}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with $own.storageClass }}
         storageClassName: {{ quote . }}
         {{- end }}
         resources:
-          requests: { storage: {{ quote $own.storage }} }
+          requests: { storage: {{ ternary $own.storage "2Gi" (eq $volume "data") | quote }} }
+    {{- end }}
 {{- end }}
 {{- end }}

@@ -72,7 +72,7 @@ def kubelet(programs, network, images, tmp_path):
 
 
 def roll_out(kubelet, *values):
-    options = [FEW_PARTITIONS, *(f"--set={value}" for value in ["image=andiron", *values])]
+    options = [FEW_PARTITIONS, *(f"--set={value}" for value in ["image=andiron,minReadySeconds=0", *values])]
     succeeded(kubelet.api.helm("lint", "--strict", CHART, *options))
     succeeded(kubelet.api.helm("upgrade", "--install", "andiron", CHART, *options))
     kubelet.wait_for_rollout()
@@ -146,6 +146,7 @@ def test_a_job_goes_on_after_an_update_and_its_pod_has_no_partition(kubelet):
     succeeded(pod.run("env", remote, "andiron", "jobs", "start", "producer"))
     wait_for_orders(pod.volume("/var/lib/kafka/data"), 6)
     assert sorted(path.name for path in pod.volume("/var/lib/kafka/data").glob("[!.]*")) == ["andiron-jobs", "lake"]
+    assert (pod.volume("/var/lib/kafka/node") / "log/meta.properties").exists()
     assert pod.starts == 2 and {node for isr in recorded_isrs(kubelet) for node in isr} == {0}
 
 
@@ -201,7 +202,8 @@ def test_with_tls_alone_a_client_needs_a_certificate(kubelet, tmp_path):
     ("image=", "set image"), ("jobs.replicas=1", "needs jobs.image"), ("brokers.replicas=2", "below replicationFactor"),
     ("external.domain=kafka.test", "needs tls.secret"), ("sasl.superUsers={ann}", "needs sasl.secret"), ("tls.secret=tls", "set registry.secret"),
     ("tls.enabled=true", "'enabled' not allowed"), (r"config.advertised\.listeners=x", "the chart sets for each pod"),
-    (r"brokers.config.num\.partitions=7", "move num.partitions from brokers.config")])
+    (r"brokers.config.num\.partitions=7", "move num.partitions from brokers.config"),
+    (r"brokers.config.andiron\.balancer\.excluded\.topics=pinned", "move andiron.balancer.excluded.topics from brokers.config")])
 def test_the_chart_refuses_values(programs, values, message):
     assert message in run(programs["helm"], "template", CHART, f"--set=image=andiron,{values}").stderr
 
@@ -228,12 +230,15 @@ def test_the_chart_refuses_what_does_not_fit_the_namespace(programs, tmp_path):
         assert not {"runAsUser", "fsGroup"} & set(api.call("GET", f"{CORE}/pods/n-brokers-0")["spec"]["securityContext"])
         for values, message in [("brokers.replicas=3,replicationFactor=3", "has stored min.insync.replicas=1"),
                                 (r"config.min\.insync\.replicas=2", "has stored min.insync.replicas=1"),
+                                ("clusterId=AjtJUBfaRYS1fqhWubkuTg", "clusterId must stay"),
                                 ("brokers.storage=2Gi", "resize its claims"), ("controllers.storageClass=fast", "resize its claims")]:
             assert message in install(f"{SINGLE},{values}").stderr
 
         succeeded(api.helm("uninstall", "n"))
         assert "has left volumes, 1 of them of controllers" in install("balancer=true").stderr
+        assert "has stored min.insync.replicas=1" in install("controllers.replicas=1").stderr
         succeeded(install(SINGLE))
+        assert api.call("GET", f"{STATEFUL_SETS}/n-controllers")["spec"]["minReadySeconds"] == 35
 
         manifest = {"metadata": {"name": "andiron"}, "spec": {**api.call("GET", f"{STATEFUL_SETS}/n-brokers")["spec"], "replicas": 0}}
         api.call("POST", STATEFUL_SETS, manifest)
