@@ -72,7 +72,7 @@ def test_a_server_takes_the_python_of_its_environment_if_that_on_the_path_has_no
 
     settings = ["listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "andiron.http.listeners=", "schema.registry.listeners=",
                 "spark.connect.grpc.binding.port=0"]
-    (tmp_path / "server.properties").write_text("\n".join([*settings, "log.dirs=data"]))
+    (tmp_path / "server.properties").write_text("\n".join([*settings, "log.dirs=data", "node.id=1", "process.roles=broker,controller", "controller.listener.names=CONTROLLER"]))
     command, environment = [*words.split(), "server.properties"], {"PATH": f"{other}:{own}", "PYSPARK_PYTHON": ""}
     with subprocess.Popen(command, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as server:
         try:
