@@ -65,11 +65,11 @@ class Large:
         for node in filter(Node.is_running, self.brokers):
             self.await_topic(node, SAMPLE, holds)
 
-        def asked_at() -> float | None:
+        def asked_at() -> float:
             now = time.monotonic()
-            return now if self.lists(self.brokers[0], None, holds) else None
+            return now if self.lists(self.brokers[0], None, holds) else 0
 
-        return float(wait_for(what, asked_at, TIMEOUT_SECONDS))
+        return wait_for(what, asked_at, TIMEOUT_SECONDS)
 
     def await_topic(self, node: Node, topic: str, holds: Callable[[Partition], bool]) -> None:
         wait_for(f"{topic} on broker {node.id}", lambda: self.lists(node, topic, holds), TIMEOUT_SECONDS)
