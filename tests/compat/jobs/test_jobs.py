@@ -51,6 +51,21 @@ def processes_of(folder):
     return [int(path.parent.name) for path in pathlib.Path("/proc").glob("[0-9]*/cmdline") if runs_there(path)]
 
 
+def test_a_function_imports_the_submitted_module_before_one_in_the_servers_folder(binary, start, tmp_path):
+    server = start(cwd=tmp_path)
+    (tmp_path / "rules.py").write_text("def rule(): return 'left over'")
+    (tmp_path / "project").mkdir()
+    jobs = Jobs(binary, server.remote, tmp_path / "project")
+    script = """
+        import rules
+        from pyspark.sql import SparkSession, functions as F
+        print("the rule is", SparkSession.builder.getOrCreate().range(1).select(F.udf(rules.rule)()).first()[0])
+    """
+    jobs.submit("rules", "job.py", script, "--py-files", jobs.write("rules.py", "def rule(): return 'submitted'"))
+    jobs.wait("rules", state="done")
+    assert "the rule is submitted" in jobs.ok("jobs", "logs", "rules")
+
+
 def test_a_script_with_its_files_goes_on_after_a_kill_and_a_failed_replacement(binary, start, tmp_path):
     server = start(cwd=tmp_path, kafka_port=free_port(), connect_port=free_port())
     jobs = Jobs(binary, server.remote, tmp_path)

@@ -9,6 +9,8 @@ import types
 def launch() -> None:
     # PySpark 4 takes a main module without a file for a run of its own doctests, when a function imports Spark Connect's client.
     globals()["__file__"] = os.devnull
+    # The program's modules precede those in the server's working directory, which `-c` puts first.
+    sys.path[:0] = filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep))
     socket = os.fdopen(os.dup(0), "rb")
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     sources = json.loads(socket.read(int.from_bytes(socket.read(8), "big")))

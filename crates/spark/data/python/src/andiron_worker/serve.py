@@ -142,7 +142,7 @@ def unpack(archive: pathlib.Path, files: pathlib.Path) -> None:
 def add_paths(paths: list[str]) -> None:
     for path in paths:
         if path not in sys.path:
-            sys.path.insert(1, path)
+            sys.path.insert(0, path)
 
 
 def describe(error: BaseException, with_locals: bool) -> str:
