@@ -128,6 +128,7 @@ impl Run {
     fn python(&self, settings: &BTreeMap<String, String>) -> anyhow::Result<Script> {
         let more_paths = self.spark.python_path(settings)?;
         let python = python::interpreter()?;
+        python::warn_of_others(&python, settings);
         let bridge = python::write_bridge()?;
         let mut command = tokio::process::Command::new(&python);
         command

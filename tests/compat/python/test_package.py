@@ -54,6 +54,12 @@ print(send_and_count("localhost:9092", os.environ["ANDIRON_BOOTSTRAP_SERVERS"]),
     assert os.listdir(tmp_path / "work") == ["job.py"]
 
 
+def test_another_python_in_the_settings_gives_a_warning(run, binary):
+    for python, warnings in (sys.executable, 0), ("/opt/cluster/python", 1):
+        done = run(binary, "run", "--fresh", "--conf", f"spark.pyspark.python={python}", "job.py", job="")
+        assert done.stderr.count("spark.pyspark.python is ignored") == warnings
+
+
 def test_an_argument_that_is_not_utf8_is_refused(run, binary):
     assert "is not UTF-8" in run(binary, "init", b"\xff", status=2).stderr
 
@@ -71,8 +77,9 @@ def test_a_server_takes_the_python_of_its_environment_if_that_on_the_path_has_no
     (other / words.split()[0]).symlink_to(own / "andiron")
 
     settings = ["listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "andiron.http.listeners=", "schema.registry.listeners=",
-                "spark.connect.grpc.binding.port=0"]
-    (tmp_path / "server.properties").write_text("\n".join([*settings, "log.dirs=data", "node.id=1", "process.roles=broker,controller", "controller.listener.names=CONTROLLER"]))
+                "spark.connect.grpc.binding.port=0", "log.dirs=data", "node.id=1", "process.roles=broker,controller",
+                "controller.listener.names=CONTROLLER"]
+    (tmp_path / "server.properties").write_text("\n".join(settings))
     command, environment = [*words.split(), "server.properties"], {"PATH": f"{other}:{own}", "PYSPARK_PYTHON": ""}
     with subprocess.Popen(command, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as server:
         try:

@@ -1,10 +1,12 @@
 //! The script's Python: which one, what it needs, and the package of ours (`python/`) that lets programs written for
 //! a local Spark run over Spark Connect.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use andiron_tools::print::print_error;
 use anyhow::{Context as _, bail};
 use tempfile::TempDir;
 
@@ -76,6 +78,19 @@ pub(super) fn interpreter() -> anyhow::Result<String> {
         // The environment may hold this binary alone.
         (Err(_), Some(_)) => complete("python3".to_owned()).or(first),
         _ => first,
+    }
+}
+
+/// Spark's other ways to name an interpreter are not followed, since they often name that of a cluster.
+pub(super) fn warn_of_others(python: &str, settings: &BTreeMap<String, String>) {
+    let variable = ("PYSPARK_DRIVER_PYTHON", std::env::var("PYSPARK_DRIVER_PYTHON").ok());
+    let keys = ["spark.pyspark.python", "spark.pyspark.driver.python"].map(|key| (key, settings.get(key).cloned()));
+    for (name, named) in keys.into_iter().chain([variable]) {
+        if named.is_some_and(|named| !named.is_empty() && named != python) {
+            print_error(format_args!(
+                "warning: {name} is ignored, and the program runs in {python}; name another in PYSPARK_PYTHON"
+            ));
+        }
     }
 }
 
