@@ -23,7 +23,9 @@ jobs:
         with: { python-version: "3.12" }
       - name: Compare the tag with the version
         if: github.ref_type == 'tag'
-        run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+        run: |
+          grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+          grep -Fx "version: ${GITHUB_REF_NAME#v}" deploy/helm/Chart.yaml
       - run: cargo xtask dist
       - run: python xtask/dist/try_package.py dist/*.whl
       - run: python xtask/dist/try_package.py dist/andiron-*-*.tar.gz
@@ -101,7 +103,7 @@ jobs:
           # A release that is published may be immutable.
           gh release view "$GITHUB_REF_NAME" || gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md."
           gh release upload --clobber "$GITHUB_REF_NAME" dist/*
-          gh release edit --draft=false "$GITHUB_REF_NAME"
+          gh release edit --draft=false --prerelease="$([[ $GITHUB_REF_NAME == *-* ]] && echo true || echo false)" "$GITHUB_REF_NAME"
 
   publish-wheels:
     if: vars.PUBLISH_TO_PYPI == 'true'

@@ -25,7 +25,8 @@ def run(spark: SparkSession, servers: str, folder: str, once: bool) -> None:
     writer = orders.writeStream.format("delta").queryName("orders").option("checkpointLocation", f"{folder}/checkpoint")
     if once:
         writer = writer.trigger(availableNow=True)
-    writer.start(f"{folder}/orders").awaitTermination()
+    # With mergeSchema, a field that you add to ORDER becomes a column of the table.
+    writer.option("mergeSchema", True).start(f"{folder}/orders").awaitTermination()
 
 
 def totals(spark: SparkSession, folder: str) -> DataFrame:
