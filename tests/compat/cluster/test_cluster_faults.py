@@ -102,15 +102,19 @@ def test_a_broker_with_a_full_disk_catches_up_once_there_is_space(new_cluster):
         cluster.kill()
 
 
-def test_a_broker_without_space_for_its_metadata_is_fenced_meanwhile(new_cluster):
-    cluster = new_cluster(roles=["broker,controller", "broker"], settings={"broker.heartbeat.interval.ms": 200})
-    healthy, full = cluster.nodes.values()
+def test_a_broker_without_space_for_its_metadata_is_fenced_unless_it_has_an_only_replica(new_cluster):
+    cluster = new_cluster(roles=["broker,controller", "broker", "broker"], settings={"broker.heartbeat.interval.ms": 200})
+    healthy, needed, full = cluster.nodes.values()
     url = full.properties["andiron.http.listeners"] = f"http://127.0.0.1:{free_port()}"
-    with small_disk(full.log_dir, 50) as disk:
+    with small_disk(needed.log_dir, 50), small_disk(full.log_dir, 50):
         admin = cluster.start().admin(healthy)
-        with filled(disk):
+        cluster.create("only", replica_assignment=[[needed.id]])
+        cluster.tool("kafka-console-producer", "--topic", "only", stdin="kept\n")
+        with filled(needed.log_dir), filled(full.log_dir):
             admin.create_topics([NewTopic("many", 100, replica_assignment=[[healthy.id]] * 100)])["many"].result()
-            wait_for("the fencing", lambda: list(cluster.admin(healthy).list_topics(timeout=30).brokers) == [healthy.id], 30)
+            wait_for("the fencing", lambda: full.id not in cluster.admin(healthy).list_topics(timeout=30).brokers, 30)
+            assert cluster.tool("kafka-console-consumer", "--topic", "only", "--partition", 0, "--offset", 0, "--max-messages", 1) == "kept\n"
+            assert needed.id in cluster.admin(healthy).list_topics(timeout=30).brokers
             assert get(f"{url}/insync") == (503, "no space for the metadata log\n")
         cluster.wait_until_in_sync("many")
         assert get(f"{url}/insync")[0] == 200

@@ -431,9 +431,16 @@ fn heartbeat(quorum: &Quorum) -> BrokerHeartbeatRequest {
         .with_broker_id(BrokerId(quorum.config().node_id))
         .with_broker_epoch(quorum.context().broker_epoch())
         .with_current_metadata_offset(image.offset())
-        .with_want_fence(quorum.replicas.has_lost_replicas() || quorum.quorum_status().is_out_of_space)
+        .with_want_fence(quorum.replicas.has_lost_replicas() || must_hide(quorum, image))
         .with_offline_log_dirs(quorum.replicas.offline_directories())
         .with_cordoned_log_dirs(quorum.cordoning_to_report(image))
+}
+
+/// Clients must not find a broker whose metadata goes stale, unless they could read some partition nowhere else.
+fn must_hide(quorum: &Quorum, image: &Image) -> bool {
+    let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
+    quorum.quorum_status().is_out_of_space
+        && !partitions.any(|partition| partition.isr[..] == [quorum.config().node_id])
 }
 
 pub(super) fn text(text: &str) -> StrBytes {
