@@ -35,8 +35,8 @@ RUN for tools in /usr/bin /opt/kafka/bin /opt/bitnami/kafka/bin; do andiron tool
         ln -s /usr/bin/andiron-start "$script" || exit; \
     done \
     && ln -s /usr/bin/env /opt/bitnami/scripts/kafka/entrypoint.sh \
-    && mkdir -p /var/lib/kafka/data /bitnami/kafka/data /kafka /tmp/kraft-combined-logs /tmp/kafka-logs /opt/kafka/config \
-        /opt/bitnami/kafka/config \
+    && mkdir -p /var/lib/kafka/data /var/lib/kafka/node /bitnami/kafka/data /kafka /tmp/kraft-combined-logs /tmp/kafka-logs \
+        /opt/kafka/config /opt/bitnami/kafka/config \
     && set -- /var/lib/kafka /bitnami /kafka /tmp/kraft-combined-logs /tmp/kafka-logs /opt/kafka/config \
         /opt/bitnami/kafka/config /etc/kafka /etc/confluent/docker /home/appuser \
     && chown -R 1000:0 "$@" \

@@ -42,8 +42,6 @@ spec:
   # As many as KAFKA_CONTROLLER_QUORUM_VOTERS names.
   replicas: 3
   podManagementPolicy: Parallel
-  # Time for a restarted node's replicas to catch up before an update stops the next node.
-  minReadySeconds: 30
   selector:
     matchLabels: { app.kubernetes.io/name: andiron }
   template:
@@ -102,6 +100,8 @@ spec:
             timeoutSeconds: 5
           readinessProbe:
             httpGet: { path: /readyz, port: metrics }
+            # Time for a restarted node's replicas to catch up before an update stops the next node.
+            initialDelaySeconds: 35
             periodSeconds: 5
             timeoutSeconds: 5
           resources:

@@ -9,8 +9,8 @@ clusterId: ""
 replicationFactor: 3
 # Whether partitions and jobs spread over new pods by themselves.
 balancer: true
-# How long an update waits after a pod is ready, until the caches of DNS have its new address. Those of CoreDNS last 30 seconds.
-minReadySeconds: 35
+# A new pod is not ready before the caches of DNS have its address. Those of CoreDNS last 30 seconds.
+dnsCacheSeconds: 35
 # Settings of all nodes. They replace the chart's, and a role's `config` replaces both.
 config: {}
 # Added to that of each pod. On OpenShift, set runAsUser and fsGroup to null.
@@ -42,6 +42,7 @@ brokers:
     requests: { cpu: 500m, memory: 2Gi }
     limits: { memory: 2Gi }
 
+# These pods answer Kafka's clients too, so they also get brokers.config, apart from its directories.
 jobs:
   replicas: 0
   # Required with replicas: the image with Python, and a secret with the keys `token` and `signing-key`.

@@ -12,7 +12,9 @@ imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
 {{- end }}
 {{- end }}
 {{- $restricted := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
-securityContext: {{ mergeOverwrite $restricted (.Values.podSecurityContext | default dict) | toJson }}
+{{- /* Here and below, `helm upgrade --reuse-values` leaves out the defaults that an earlier chart lacked. */}}
+{{- $given := ternary .Values.podSecurityContext (dict "runAsUser" 1000 "fsGroup" 1000) (hasKey .Values "podSecurityContext") }}
+securityContext: {{ mergeOverwrite $restricted ($given | default dict) | toJson }}
 topologySpreadConstraints:
   - maxSkew: 1
     topologyKey: kubernetes.io/hostname
@@ -38,6 +40,8 @@ containers:
       timeoutSeconds: 5
     readinessProbe:
       httpGet: { path: /insync, port: metrics }
+      {{- /* Before Kubernetes 1.34, minReadySeconds has no effect on parallel pods. */}}
+      initialDelaySeconds: {{ ternary .Values.dnsCacheSeconds 35 (hasKey .Values "dnsCacheSeconds") }}
       periodSeconds: 5
       timeoutSeconds: 5
     resources: {{ toJson $own.resources }}

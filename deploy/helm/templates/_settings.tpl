@@ -37,7 +37,8 @@ config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConf
 {{- if eq .role "jobs" }}
   {{- include "andiron.jobSettings" . }}
 {{- end }}
-{{- range list .Values.config (get .Values .role).config }}
+{{- $inherited := ternary (omit (.Values.brokers.config | default dict) "log.dirs" "cordoned.log.dirs" "metadata.log.dir") dict (eq .role "jobs") }}
+{{- range list .Values.config $inherited (get .Values .role).config }}
 {{- range $key, $value := . }}
 {{- /* Helm would print a large number with an exponent. */}}
 {{ $key }}={{ ternary $value (toJson $value) (kindIs "string" $value) | replace "\\" "\\\\" | replace "\n" "\\n" | replace "\r" "\\r" }}

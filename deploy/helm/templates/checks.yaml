@@ -31,7 +31,8 @@
     {{- end }}
     {{- $isShared := has $key (list "num.partitions" "default.replication.factor" "min.insync.replicas") }}
     {{- $isOfControllers := regexMatch `^(andiron\.balancer|unclean\.leader|auto\.leader|leader\.imbalance|broker\.session|delete\.topic)\.` $key }}
-    {{- if and (ne $path "config") (or $isShared (and $isOfControllers (ne $path "controllers.config"))) }}
+    {{- $isOfBrokers := regexMatch `^(log\.(retention|roll|segment|clean|message)|auto\.create|message\.max|compression|group|offsets|transaction|replica)` $key }}
+    {{- if and (ne $path "config") (or $isShared (ternary $isOfBrokers $isOfControllers (eq $path "controllers.config"))) }}
       {{- fail (printf "move %s from %s to config, since another role uses it" $key $path) }}
     {{- end }}
     {{- if and (kindIs "float64" $value) (ge (mulf $value $value) (mulf 9007199254740992.0 9007199254740992.0)) }}

@@ -52,7 +52,6 @@ spec:
   replicas: {{ $own.replicas }}
   # A pod may need the others to become ready. Updates still replace one at a time.
   podManagementPolicy: Parallel
-  minReadySeconds: {{ $.Values.minReadySeconds | default 0 }}
   selector:
     matchLabels: {{- $labels | nindent 6 }}
   template:

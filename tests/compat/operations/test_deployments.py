@@ -72,7 +72,7 @@ def kubelet(programs, network, images, tmp_path):
 
 
 def roll_out(kubelet, *values):
-    options = [FEW_PARTITIONS, *(f"--set={value}" for value in ["image=andiron,minReadySeconds=0", *values])]
+    options = [FEW_PARTITIONS, *(f"--set={value}" for value in ["image=andiron", *values])]
     succeeded(kubelet.api.helm("lint", "--strict", CHART, *options))
     succeeded(kubelet.api.helm("upgrade", "--install", "andiron", CHART, *options))
     kubelet.wait_for_rollout()
@@ -203,9 +203,18 @@ def test_with_tls_alone_a_client_needs_a_certificate(kubelet, tmp_path):
     ("external.domain=kafka.test", "needs tls.secret"), ("sasl.superUsers={ann}", "needs sasl.secret"), ("tls.secret=tls", "set registry.secret"),
     ("tls.enabled=true", "'enabled' not allowed"), (r"config.advertised\.listeners=x", "the chart sets for each pod"),
     (r"brokers.config.num\.partitions=7", "move num.partitions from brokers.config"),
-    (r"brokers.config.andiron\.balancer\.excluded\.topics=pinned", "move andiron.balancer.excluded.topics from brokers.config")])
+    (r"brokers.config.andiron\.balancer\.excluded\.topics=pinned", "move andiron.balancer.excluded.topics from brokers.config"),
+    (r"controllers.config.log\.retention\.hours=9", "move log.retention.hours from controllers.config")])
 def test_the_chart_refuses_values(programs, values, message):
     assert message in run(programs["helm"], "template", CHART, f"--set=image=andiron,{values}").stderr
+
+
+def test_the_chart_gives_pods_for_jobs_the_settings_of_brokers_and_has_defaults_for_reused_values(programs):
+    values = [JOBS, r"brokers.config.auto\.create\.topics\.enable=false,brokers.config.log\.dirs=/disk",
+              "dnsCacheSeconds=null,podSecurityContext=null"]
+    text = succeeded(run(programs["helm"], "template", CHART, f"--set=image=andiron,{','.join(values)}"))
+    lines = ["auto.create.topics.enable=false", "log.dirs=/disk", "initialDelaySeconds: 35", '"fsGroup":1000']
+    assert [text.count(line) for line in lines] == [2, 1, 3, 3]
 
 
 def test_the_chart_keeps_large_numbers_or_refuses_them(programs):
@@ -238,7 +247,6 @@ def test_the_chart_refuses_what_does_not_fit_the_namespace(programs, tmp_path):
         assert "has left volumes, 1 of them of controllers" in install("balancer=true").stderr
         assert "has stored min.insync.replicas=1" in install("controllers.replicas=1").stderr
         succeeded(install(SINGLE))
-        assert api.call("GET", f"{STATEFUL_SETS}/n-controllers")["spec"]["minReadySeconds"] == 35
 
         manifest = {"metadata": {"name": "andiron"}, "spec": {**api.call("GET", f"{STATEFUL_SETS}/n-brokers")["spec"], "replicas": 0}}
         api.call("POST", STATEFUL_SETS, manifest)
