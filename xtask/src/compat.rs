@@ -35,7 +35,7 @@ struct Session {
 }
 
 const SESSIONS: [Session; 2] = [
-    Session { environment: "spark-3.5", marks: "kafka or spark", workers: "4" },
+    Session { environment: "spark-3.5", marks: "kafka or spark", workers: "5" },
     Session { environment: "spark-4", marks: "spark", workers: "1" },
 ];
 
