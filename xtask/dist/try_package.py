@@ -23,7 +23,7 @@ def install(package: str, programs: Path) -> None:
 
 def main(folder: Path) -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("package", help="a wheel, an sdist, an archive of the binary, or a URL such as git+file:///PATH")
+    parser.add_argument("package", help="a wheel, an sdist, an archive of the binary, or a URL such as git+file://localhost/PATH")
     package = parser.parse_args().package
 
     readme = (ROOT / "README.md").read_text()
