@@ -61,8 +61,8 @@ class Large:
         return bool(response) and all(not listed["ErrorCode"] and all(map(holds, listed["Partitions"])) for listed in response["Topics"])
 
     def time_when(self, what: str, holds: Callable[[Partition], bool]) -> float:
-        """When the condition held for the sample on every broker, and for all partitions on one. Decoding its answer is not counted."""
-        for node in filter(Node.is_running, self.brokers):
+        """When the condition held for the sample on every running broker, and for all partitions on one. Decoding its answer is not counted."""
+        for node in self.brokers:
             self.await_topic(node, SAMPLE, holds)
 
         def asked_at() -> float:
@@ -72,7 +72,7 @@ class Large:
         return wait_for(what, asked_at, TIMEOUT_SECONDS)
 
     def await_topic(self, node: Node, topic: str, holds: Callable[[Partition], bool]) -> None:
-        wait_for(f"{topic} on broker {node.id}", lambda: self.lists(node, topic, holds), TIMEOUT_SECONDS)
+        wait_for(f"{topic} on broker {node.id}", lambda: not node.is_running() or self.lists(node, topic, holds), TIMEOUT_SECONDS)
 
     def cpu_seconds(self) -> float:
         return sum(measure.cpu_seconds(node.process.pid) for node in self.cluster.running())
