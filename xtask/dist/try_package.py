@@ -18,7 +18,8 @@ def install(package: str, programs: Path) -> None:
     else:
         url = package if "://" in package else Path(package).resolve().as_uri()
         requirements = [f"andiron[spark] @ {url}"]
-    subprocess.run([programs / "pip", "install", "--quiet", *requirements], check=True)
+    # From its cache, pip would take the wheel of an earlier sdist that had the same path.
+    subprocess.run([programs / "pip", "install", "--quiet", "--no-cache-dir", *requirements], check=True)
 
 
 def main(folder: Path) -> None:
