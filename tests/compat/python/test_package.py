@@ -7,6 +7,7 @@ import subprocess
 import sys
 
 import pytest
+from fetch import conda_package
 from nodes import wait_for
 
 pytestmark = pytest.mark.spark
@@ -52,6 +53,20 @@ print(send_and_count("localhost:9092", os.environ["ANDIRON_BOOTSTRAP_SERVERS"]),
     for _ in range(2):
         assert run(binary, "run", "--fresh", "--alias", "kafka:29092", "-m", "job", job=job).stdout == "1 2 __main__\n"
     assert os.listdir(tmp_path / "work") == ["job.py"]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs LD_PRELOAD")
+@pytest.mark.usefixtures("kafka_port")
+def test_only_a_broker_that_stays_syncs_its_files(run, binary, tmp_path):
+    (tmp_path / "syncs.c").write_text("""
+        #include <unistd.h>
+        int fsync(int file) { return write(2, "synced\\n", 7) < 0; }
+        int fdatasync(int file) { return fsync(file); }""")
+    run("cc", "-shared", "-fPIC", "-o", tmp_path / "syncs.so", tmp_path / "syncs.c")
+    job = SESSION + SEND_AND_COUNT + 'assert send_and_count("localhost:9092", "localhost:9092") == 1'
+    watched = ["env", f"LD_PRELOAD={tmp_path}/syncs.so", binary, "run"]
+    assert "synced" not in run(*watched, "--fresh", "job.py", job=job).stderr
+    assert "synced" in run(*watched, "job.py").stderr
 
 
 def test_another_python_in_the_settings_gives_a_warning(run, binary):
@@ -124,6 +139,14 @@ def test_the_server_and_its_folder_are_gone_after_kill_9_of_its_program(run):
     script = "import os, andiron\nandiron.start(fresh=True).range(1).collect()\nos.kill(os.getpid(), 9)"
     # The output ends only when the server has closed it too.
     run(sys.executable, "script.py", script=script, status=-signal.SIGKILL)
+
+
+@pytest.mark.wide
+def test_a_program_ends_in_a_python_that_starts_no_thread_at_exit(run, tmp_path):
+    run(conda_package("python", "3.12.2") / "bin/python", "-m", "venv", tmp_path / "venv")
+    run(tmp_path / "venv/bin/pip", "install", "pyspark-client==4.0.1", "pandas<3")
+    program = "import andiron\nprint(andiron.start(fresh=True).range(3).count())"
+    assert run("env", "-u", "PYSPARK_PYTHON", tmp_path / "venv/bin/python", "-c", program).stdout == "3\n"
 
 
 def test_a_second_server_of_a_process_is_new(run):
