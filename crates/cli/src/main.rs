@@ -94,10 +94,6 @@ fn main() -> std::process::ExitCode {
         return std::process::ExitCode::SUCCESS;
     }
     let command = parse_or_exit();
-    #[cfg(feature = "spark")]
-    if matches!(command, Command::Serve(_)) {
-        run::restart_with_own_python();
-    }
     let format = if let Command::Serve(serve) = &command { serve.log_format } else { logging::Format::Text };
     let log = logging::begin(format);
     let done = match command {

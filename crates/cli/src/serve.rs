@@ -53,6 +53,8 @@ impl Serve {
 
     /// Runs until SIGTERM or Ctrl-C. `ready` is called once all listeners are open.
     pub(crate) fn run(self, log: crate::logging::Control, ready: impl FnOnce()) -> anyhow::Result<()> {
+        #[cfg(feature = "spark")]
+        crate::run::restart_with_own_python();
         if !self.from_env {
             if let Some(warning) = from_env::ignored() {
                 tracing::warn!("{warning}");

@@ -10,8 +10,6 @@ pub(crate) struct ThisServer;
 
 impl Server for ThisServer {
     fn serve(&self, file: &str, overrides: &[String], log_format: Option<&str>, on_ready: fn()) -> anyhow::Result<()> {
-        #[cfg(feature = "spark")]
-        crate::run::restart_with_own_python();
         let log_format = match log_format {
             Some(name) => clap::ValueEnum::from_str(name, false)
                 .map_err(|_| anyhow::anyhow!("--log-format {name}: expected text or json"))?,
