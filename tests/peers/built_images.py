@@ -1,9 +1,10 @@
-"""Builds the Dockerfile with buildah, over a Debian from debootstrap and with a given binary in the place of its build stage. Needs root."""
+"""Builds the Dockerfile with buildah, over base images that are made of a Debian from debootstrap. Needs root."""
 from __future__ import annotations
 
 import json
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 
@@ -35,13 +36,29 @@ class Builder:
 
     def buildah(self, *words: object) -> str:
         storage = ["--storage-driver=vfs", f"--root={self.folder}/storage", f"--runroot={self.folder}/run"]
-        return subprocess.check_output(["buildah", *storage, *map(str, words)], text=True).strip()
+        # The cache mounts are in TMPDIR.
+        return subprocess.check_output(["buildah", *storage, *map(str, words)], env={**os.environ, "TMPDIR": str(self.folder)}, text=True).strip()
 
     def build(self, tag: str, *options: str) -> BuiltImage:
-        # pip trusts what this machine trusts.
+        """With the given binary in the place of the build stage."""
+        return self.run_dockerfile(tag, f"--build-context=build={self.folder}/release", *options)
+
+    def compile(self, tag: str, *options: str) -> BuiltImage:
+        """With the build stage, whose base has Debian's C compiler and this machine's Rust."""
+        [name] = re.findall(r"^FROM (rust:\S+)", (ROOT / "Dockerfile").read_text(), re.MULTILINE)
+        base = self.buildah("from", "--pull-never", "debian:bookworm-slim")
+        self.buildah("run", "--isolation=chroot", base, "sh", "-c", "apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev")
+        variables = [f"PATH=/opt/rust/bin:{PATH}", "CARGO_HOME=/usr/local/cargo", "CARGO_HTTP_CAINFO=/etc/authorities.crt"]
+        self.buildah("config", *(f"--env={variable}" for variable in variables), base)
+        self.buildah("commit", "--rm", "--format=docker", base, name)
+
+        toolchain = subprocess.check_output(["rustc", "--print=sysroot"], cwd=ROOT, text=True).strip()
+        return self.run_dockerfile(tag, f"--volume={toolchain}:/opt/rust:ro", *options)
+
+    def run_dockerfile(self, tag: str, *options: str) -> BuiltImage:
+        # pip and cargo trust what this machine trusts.
         mounts = [f"--volume={AUTHORITIES}:/etc/authorities.crt:ro", f"--volume={self.folder}/pip.conf:/etc/pip.conf:ro"]
-        self.buildah("build", "--isolation=chroot", "--pull-never", "--format=docker", f"--build-context=build={self.folder}/release",
-                     *mounts, "--tag", tag, *options, ROOT)
+        self.buildah("build", "--isolation=chroot", "--pull-never", "--format=docker", *mounts, "--tag", tag, *options, ROOT)
         root = self.buildah("mount", self.buildah("from", "--pull-never", tag))
         return BuiltImage(pathlib.Path(root), self.buildah("inspect", "--type=image", tag))
 

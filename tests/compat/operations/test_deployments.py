@@ -286,6 +286,17 @@ def test_the_pipeline_of_the_compose_file_has_a_console_and_goes_on_after_a_kill
     wait_for_orders(server.volume("/home/appuser"), 6)
 
 
+def test_the_build_stage_compiles_a_broker(binary, tmp_path):
+    """Without the Spark engine, which would take an hour of CPU time."""
+    image = Builder(binary, tmp_path).compile("andiron", "--build-arg=FEATURES=", "--build-arg=ANDIRON_COMMIT=0123456789ab")
+    with private_network(image, tmp_path) as network:
+        broker = network.start("broker", Service())
+        broker.wait_until_healthy()
+        assert "0123456" in broker.run("andiron", "--version").stderr
+        assert succeeded(broker.run("ls", "/usr/share/doc/andiron")).split() == ["LICENSE", "LICENSE-DATA"]
+    shutil.rmtree(tmp_path / "storage")
+
+
 def test_actionlint_accepts_the_workflows():
     shellcheck = conda_package("shellcheck", "0.11.0") / "bin/shellcheck"
     actionlint = conda_package("actionlint", "1.7.12") / "bin/actionlint"
