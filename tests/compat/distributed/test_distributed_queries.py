@@ -15,6 +15,7 @@ import pytest
 import tpc
 import tpc_cases
 from golden_client import CORPUS, Case, outer_order
+from workers import WorkerCluster
 
 pytestmark = [pytest.mark.spark, pytest.mark.skipif(not pyspark.__version__.startswith("3."), reason="the client's version changes no plan")]
 
@@ -93,21 +94,43 @@ def random_joins(chance, tables):
     return f"SELECT count(*), sum(hash({'.id, '.join(visible)}.id)) FROM {text} WHERE {marked}"
 
 
+def tables_to_join(spark, folder, sizes, files):
+    tables = []
+    for rows, format in zip(sizes, ["parquet", "delta", "parquet"], strict=True):
+        key = f"nullif(pmod(hash(id, {rows}), {rows}), 7)"
+        frame = spark.range(0, rows, 1, files).selectExpr("id", f"{key} AS a", "id % 20 AS b", f"md5(string({key})) AS text")
+        frame.write.save(f"{folder}/{rows}", format)
+        tables.append(f"{format}.`{folder}/{rows}`")
+    return tables
+
+
 @pytest.mark.parametrize("seeds", [range(20), pytest.param(range(20, 1000), marks=pytest.mark.wide)])
 def test_joins_planned_by_cost_have_the_rows_of_one_process(spark, three_workers, tmp_path, seeds):
-    spread, tables, fallbacks = three_workers.session(), [], three_workers.fallbacks()
-    for rows, format in (30_000, "parquet"), (20_000, "delta"), (300, "parquet"):
-        key = f"nullif(pmod(hash(id, {rows}), {rows}), 7)"
-        frame = spark.range(0, rows, 1, 4).selectExpr("id", f"{key} AS a", "id % 20 AS b", f"md5(string({key})) AS text")
-        frame.write.save(f"{tmp_path}/{rows}", format)
-        tables.append(f"{format}.`{tmp_path}/{rows}`")
-
+    spread, fallbacks = three_workers.session(), three_workers.fallbacks()
+    tables = tables_to_join(spark, tmp_path, [30_000, 20_000, 300], 4)
     plan = spread.sql(f"SELECT count(l.b) FROM {tables[2]} s LEFT JOIN {tables[0]} l ON s.id = l.a")._explain_string()
     assert "mode=Partitioned" in plan and "FillKeyFilterExec" in plan, plan
     for seed in seeds:
         query = random_joins(random.Random(seed), tables)
         assert spread.sql(query).collect() == spark.sql(query).collect(), query
     assert three_workers.fallbacks() == fallbacks
+
+
+@pytest.mark.parametrize("seeds", [range(2), pytest.param(range(2, 150), marks=pytest.mark.wide)])
+def test_many_workers_shuffle_a_large_build_side_and_relay_a_small_one(spark, binary, tmp_path, seeds):
+    large, medium, small = tables = tables_to_join(spark, tmp_path, [600_000, 350_000, 3000], 8)
+    with WorkerCluster(binary, tmp_path, 8) as cluster:
+        spread = cluster.start().session()
+        shuffled = f"SELECT count(*), sum(l.b * r.b) FROM {large} l JOIN {medium} r ON l.a = r.id"
+        relayed = f"SELECT count(*), sum(l.b * r.b) FROM {large} l JOIN {small} r ON l.a = r.id"
+        assert "mode=CollectLeft" in spark.sql(shuffled)._explain_string()
+        assert re.search("(?s)mode=Partitioned.*FillKeyFilterExec.*KeySetsExec", spread.sql(shuffled)._explain_string())
+        assert re.search(r"broadcast: partitions=\[1 on [^,]*\]\n.*Coalesce", spread.sql(relayed)._explain_string())
+        # Spark broadcasts this build side, and so keeps the order of the other.
+        ordered = f"SELECT l.id FROM {large} l JOIN {medium} r ON l.a = r.id WHERE r.b = 3 AND l.b = 4"
+        for query in shuffled, relayed, ordered, *(random_joins(random.Random(seed), tables) for seed in seeds):
+            assert spread.sql(query).collect() == spark.sql(query).collect(), query
+        assert (cluster.fallbacks(), cluster.retries()) == (0, 0)
 
 
 @pytest.mark.parametrize("seeds", [range(4), pytest.param(range(4, 60), marks=pytest.mark.wide)])

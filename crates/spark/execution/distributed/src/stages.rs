@@ -11,7 +11,7 @@ use andiron_operators::ConcatenateExec;
 use andiron_operators::codec::{Codecs, Dependency, Locality, Plan};
 use andiron_operators::operator::partition_count;
 use andiron_operators::stages::{
-    KeySource, key_sources, merged_input, partitioned_join, shared_id, split_by_input, with_key_sources,
+    KeySource, is_sent_by_one_worker, merged_input, partitioned_join, shared_id, split_by_input, with_key_sources,
 };
 use andiron_plan::with_stack;
 use datafusion::common::Result;
@@ -27,7 +27,7 @@ use uuid::Uuid;
 
 use self::assignment::assign;
 pub(crate) use self::boundary::{CODECS, Stage};
-use self::boundary::{is_stage_input, second_reader};
+use self::boundary::{each_stage_once, is_stage_input};
 pub(crate) use self::explain::describe;
 use crate::members::Usable;
 use crate::message::Output;
@@ -38,7 +38,7 @@ pub(crate) fn cut(plan: &Plan, codecs: &Codecs, workers: &[Usable]) -> Result<Pl
     let (key_sources, shared, turn) = (Vec::new(), HashMap::new(), query.as_fields().1.into());
     let mut cutter = Cutter { codecs, workers, query, stages: 0, turn, key_sources, shared };
     let last = cutter.part(plan)?;
-    cutter.stage(last, Output::Streamed, plan)
+    each_stage_once(cutter.stage(last, Output::Streamed, plan)?)
 }
 
 /// The keys of a repartitioning that the library's shuffle can replace.
@@ -64,7 +64,7 @@ struct Cutter<'a> {
     workers: &'a [Usable],
     query: Uuid,
     stages: usize,
-    /// The worker of the next scan that has fewer partitions than there are workers.
+    /// The worker of the next scan or other part that has fewer partitions than there are workers.
     turn: usize,
     /// Of the joins whose probe side is being cut.
     key_sources: Vec<KeySource>,
@@ -85,7 +85,7 @@ impl Cutter<'_> {
                 let input = self.part(node.children()[0])?;
                 return self.shuffled(node, input);
             }
-            if let Some(partitioned) = partitioned_join(node)? {
+            if let Some(partitioned) = partitioned_join(node, self.workers.len())? {
                 return self.partitioned_join(node, partitioned);
             }
             match self.codecs.dependency(node) {
@@ -116,14 +116,15 @@ impl Cutter<'_> {
         Part { owners: assign(partition_count(&plan), &Locality::Any, self.workers), plan, is_movable: true }
     }
 
+    fn in_turn(&mut self, partitions: usize) -> Vec<usize> {
+        self.turn += partitions;
+        (self.turn - partitions..self.turn).map(|turn| turn % self.workers.len()).collect()
+    }
+
     fn leaf(&mut self, node: &Plan) -> Part {
         let (count, locality) = (partition_count(node), self.codecs.locality(node));
-        let owners = if locality == Locality::Any && count < self.workers.len() {
-            self.turn += count;
-            (self.turn - count..self.turn).map(|turn| turn % self.workers.len()).collect()
-        } else {
-            assign(count, &locality, self.workers)
-        };
+        let is_small = locality == Locality::Any && count < self.workers.len();
+        let owners = if is_small { self.in_turn(count) } else { assign(count, &locality, self.workers) };
         Part { plan: Arc::clone(node), owners, is_movable: locality == Locality::Any }
     }
 
@@ -160,8 +161,14 @@ impl Cutter<'_> {
     }
 
     fn broadcast_join(&mut self, node: &Plan) -> Result<Part> {
-        let build = self.broadcast(node.children()[0])?;
-        let probe = self.probe_side(node.children()[1], key_sources(node, &second_reader(&build)?))?;
+        let sides = node.children();
+        let build = if is_sent_by_one_worker(node, self.workers.len()) {
+            self.stored(sides[0])?
+        } else {
+            self.broadcast(sides[0])?
+        };
+        let keys = self.key_source(node, &build)?;
+        let probe = self.probe_side(sides[1], keys)?;
         Ok(Part { plan: replace_children_if_necessary(Arc::clone(node), vec![build, probe.plan])?, ..probe })
     }
 
@@ -169,15 +176,23 @@ impl Cutter<'_> {
     fn partitioned_join(&mut self, node: &Plan, partitioned: Plan) -> Result<Part> {
         let sides = partitioned.children();
         let build = self.stored_input(sides[0])?;
-        let all_rows: Plan = Arc::new(CoalescePartitionsExec::new(second_reader(&build.plan)?));
+        let keys = self.key_source(node, &(Arc::new(CoalescePartitionsExec::new(Arc::clone(&build.plan))) as _))?;
         let build = self.shuffled(sides[0], build)?;
-        let probe = self.probe_side(sides[1], key_sources(node, &all_rows))?;
+        let probe = self.probe_side(sides[1], keys)?;
         Ok(self.movable(replace_children_if_necessary(partitioned, vec![build.plan, probe.plan])?))
     }
 
-    fn probe_side(&mut self, node: &Plan, sources: Vec<KeySource>) -> Result<Part> {
+    /// Its stage runs only if another one reads it.
+    fn key_source(&mut self, join: &Plan, build: &Plan) -> Result<Option<KeySource>> {
+        KeySource::of(join, build, |sets| {
+            let part = Part { plan: Arc::clone(&sets), owners: self.in_turn(1), is_movable: true };
+            self.stage(part, Output::Stored, &sets)
+        })
+    }
+
+    fn probe_side(&mut self, node: &Plan, keys: Option<KeySource>) -> Result<Part> {
         let outer_sources = self.key_sources.len();
-        self.key_sources.extend(sources);
+        self.key_sources.extend(keys);
         let probe = self.part(node);
         self.key_sources.truncate(outer_sources);
         probe
@@ -194,6 +209,10 @@ impl Cutter<'_> {
         if let Some(input) = merged_input(node) {
             return replace_children_if_necessary(Arc::clone(node), vec![self.broadcast(input)?]);
         }
+        self.stored(node)
+    }
+
+    fn stored(&mut self, node: &Plan) -> Result<Plan> {
         let part = self.part(node)?;
         self.stage(part, Output::Stored, node)
     }
@@ -201,7 +220,7 @@ impl Cutter<'_> {
     fn shared(&mut self, node: &Plan, id: usize) -> Result<Part> {
         let key = (id, partition_count(node));
         if let Some(first) = self.shared.get(&key) {
-            return Ok(Part { plan: second_reader(&first.plan)?, ..first.clone() });
+            return Ok(first.clone());
         }
         let part = self.stored_input(node)?;
         Ok(self.shared.entry(key).or_insert(part).clone())

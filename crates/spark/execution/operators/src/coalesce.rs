@@ -54,16 +54,21 @@ impl Coalescer {
 
 /// The same rows in batches of up to [`BATCH_ROWS`] rows and about [`BATCH_BYTES`] bytes. Large batches pass unchanged.
 pub fn coalesced(input: SendableRecordBatchStream, context: &TaskContext) -> SendableRecordBatchStream {
+    coalesced_to(input, BATCH_ROWS, context)
+}
+
+/// As [`coalesced`], with another number of rows.
+pub fn coalesced_to(input: SendableRecordBatchStream, rows: usize, context: &TaskContext) -> SendableRecordBatchStream {
     let schema = input.schema();
     // Batches without columns carry only a row count.
     if schema.fields().is_empty() {
         return input;
     }
 
-    let batches = BatchCoalescer::new(Arc::clone(&schema), BATCH_ROWS);
+    let batches = BatchCoalescer::new(Arc::clone(&schema), rows);
     let coalescer = Coalescer {
         input,
-        batches: batches.with_biggest_coalesce_batch_size(Some(BATCH_ROWS / 2)),
+        batches: batches.with_biggest_coalesce_batch_size(Some(rows / 2)),
         is_exhausted: false,
         pool: Arc::clone(context.memory_pool()),
         reservation: MemoryConsumer::new("Coalescer").register(context.memory_pool()),

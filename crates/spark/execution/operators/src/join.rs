@@ -10,6 +10,7 @@ mod key_index;
 pub(crate) mod keyless;
 mod probe;
 mod range_index;
+pub(crate) mod remote;
 mod table;
 
 use std::fmt;
@@ -23,14 +24,11 @@ use datafusion_physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, Partitio
 use datafusion_physical_plan::limit::LimitStream;
 use datafusion_physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
 use datafusion_physical_plan::projection::{EmbeddedProjection, ProjectionExec, try_embed_projection};
-use datafusion_physical_plan::repartition::RepartitionExec;
 use datafusion_physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, InputDistributionRequirements, Partitioning, PlanProperties,
 };
 
 use crate::codec::{Blob, Decoder, Dependency, Encoder, NodeCodec, Plan};
-use crate::concatenate::merged_input;
-use crate::operator::partition_count;
 use broadcast::Broadcast;
 use definition::{Join, tests_existence, tracks_build_rows};
 use grace::{Side, Work};
@@ -39,6 +37,7 @@ use key_filter::{FilterSpec, KeyFilter};
 
 pub use key_filter::with_key_filters;
 pub use keyless::building_right;
+pub use remote::JoinSizes;
 
 /// Hash table overhead per build row, in bytes.
 pub const TABLE_ROW_BYTES: usize = 40;
@@ -53,6 +52,8 @@ pub struct SpillingJoinExec {
     broadcast: Broadcast,
     /// Whether other processes run some partitions.
     is_replicated: bool,
+    /// Known in the process that has planned the join by cost.
+    sizes: Option<JoinSizes>,
     metrics: ExecutionPlanMetricsSet,
 }
 
@@ -79,18 +80,19 @@ impl SpillingJoinExec {
     fn new(join: HashJoinExec, key_filters: Vec<Arc<KeyFilter>>, is_planned: bool) -> Self {
         let properties = is_planned.then(|| guaranteed_properties(&join));
         let (broadcast, metrics) = Default::default();
-        Self { join, key_filters, properties, broadcast, is_replicated: false, metrics }
+        Self { join, key_filters, properties, broadcast, is_replicated: false, sizes: None, metrics }
     }
 
     fn with_join(&self, join: HashJoinExec) -> Self {
         Self {
             is_replicated: self.is_replicated,
+            sizes: self.sizes,
             ..Self::new(join, self.key_filters.clone(), self.properties.is_some())
         }
     }
 
     /// A join whose sides and mode were chosen by cost. `probe_domains` has the distinct values of each probe key.
-    pub fn planned(join: HashJoinExec, probe_domains: &[Option<u64>]) -> Self {
+    pub fn planned(join: HashJoinExec, probe_domains: &[Option<u64>], sizes: JoinSizes) -> Self {
         let (_, drops_unmatched) = join.join_type.on_lr_is_preserved();
         let can_filter = |key: &Arc<dyn PhysicalExpr>| {
             drops_unmatched
@@ -100,7 +102,7 @@ impl SpillingJoinExec {
 
         let keys = join.on.iter().zip(probe_domains).enumerate().filter(|(_, ((key, _), _))| can_filter(key));
         let filters = keys.map(|(key, (_, domain))| Arc::new(KeyFilter::new(key, *domain))).collect();
-        Self::new(join, filters, true)
+        Self { sizes: Some(sizes), ..Self::new(join, filters, true) }
     }
 
     /// Replaces a hash join. One that broadcasts few rows stays, for the dynamic filter that DataFusion gives it, unless
@@ -116,24 +118,6 @@ impl SpillingJoinExec {
         }
         Ok(Transformed::yes(Arc::new(Self::new(join.builder().build()?, Vec::new(), false))))
     }
-}
-
-/// Replaces a broadcast join that needs all probe rows in one process by a join of two repartitionings, without key
-/// filters. None for other operators.
-pub fn partitioned_join(node: &Plan) -> DataFusionResult<Option<Plan>> {
-    let Some(SpillingJoinExec { join, .. }) = node.downcast_ref() else { return Ok(None) };
-    let count = partition_count(node);
-    if Dependency::of_join(join) != Dependency::Wide || join.null_aware || count < 2 {
-        return Ok(None);
-    }
-
-    let by_hash =
-        |input: &Plan, keys| RepartitionExec::try_new(Arc::clone(input), Partitioning::Hash(keys, count)).map(Arc::new);
-    let (left_keys, right_keys) = join.on.iter().cloned().unzip();
-    let left = merged_input(&join.left).unwrap_or(&join.left);
-    let inputs: Vec<Plan> = vec![by_hash(left, left_keys)?, by_hash(&join.right, right_keys)?];
-    let join = join.builder().with_partition_mode(PartitionMode::Partitioned).with_new_children(inputs)?.build()?;
-    Ok(Some(Arc::new(SpillingJoinExec::new(join, Vec::new(), true))))
 }
 
 /// Whether the partitions of a join share a build side whose rows are returned by whichever of them ends last.

@@ -36,7 +36,7 @@ pub mod window;
 mod within_memory;
 
 pub use andiron_plan_codec as codec;
-pub use coalesce::coalesced;
+pub use coalesce::{coalesced, coalesced_to};
 pub use compact::{compact, compact_columns, used_bytes};
 pub use concatenate::{ConcatenateExec, ahead, execute_in_order};
 pub use memory_table::MemoryTable;

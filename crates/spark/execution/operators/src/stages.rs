@@ -19,8 +19,8 @@ use crate::{
 };
 
 pub use crate::concatenate::merged_input;
-pub use crate::join::key_filter::{KeySource, key_sources, with_key_sources};
-pub use crate::join::partitioned_join;
+pub use crate::join::key_filter::{KeySource, with_key_sources};
+pub use crate::join::remote::{is_sent_by_one_worker, partitioned_join};
 pub use crate::shared::shared_id;
 pub use crate::shuffle::{by_number, split_by_input};
 
@@ -29,8 +29,9 @@ pub const CODECS: &[Codec] = &[
     Codec::of::<concatenate::ConcatenateExec>(),
     Codec::of::<grouping_sets::ExpandExec>(),
     Codec::of::<join::SpillingJoinExec>(),
-    Codec::of::<key_filter::FillKeyFilter>(),
+    Codec::of::<key_filter::FillKeyFilters>(),
     Codec::of::<key_filter::KeyFilterExec>(),
+    Codec::of::<key_filter::KeySets>(),
     Codec::of::<sort::SortWithinExec>(),
     Codec::of::<memory_table::MemoryScan>(),
     Codec::of::<NoPropertiesExec>(),

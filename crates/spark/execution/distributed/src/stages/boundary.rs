@@ -2,6 +2,7 @@
 //!
 //! The library numbers partitions within each task, and our operators over all tasks. [`StageInput`] converts the numbers.
 
+use std::collections::HashSet;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
@@ -92,13 +93,16 @@ impl Stage {
     }
 }
 
-/// A copy of a plan that reads the same run of its stages.
-pub(super) fn second_reader(plan: &Plan) -> Result<Plan> {
+/// Leaves the operators of a stage only below its first reader, since the library runs all that it finds.
+pub(super) fn each_stage_once(plan: Plan) -> Result<Plan> {
+    let mut seen = HashSet::new();
     let without_input = |node: Plan| match node.downcast_ref::<Exec<Stage>>() {
-        Some(stage) => Ok(Transformed::yes(Stage::clone(stage).into_plan(Vec::new(), Arc::clone(node.properties())))),
-        None => Ok(Transformed::no(node)),
+        Some(stage) if !seen.insert(stage.number) => {
+            Ok(Transformed::yes(Stage::clone(stage).into_plan(Vec::new(), Arc::clone(node.properties()))))
+        }
+        _ => Ok(Transformed::no(node)),
     };
-    Arc::clone(plan).transform_down(without_input).data()
+    plan.transform_down(without_input).data()
 }
 
 pub(super) fn is_stage_input(node: &Plan) -> bool {

@@ -5,11 +5,12 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use andiron_operators::codec::{Decoder, Plan, Reporters, external};
-use andiron_operators::compact_columns;
 use andiron_operators::operator::{Exec, Operator, lazy, partition_count, partitions_of, properties};
 use andiron_operators::stages::runnable;
 use andiron_operators::stored::{PendingRows, Rows, filled, in_schema};
+use andiron_operators::{coalesced, coalesced_to, compact_columns};
 use andiron_values::SparkError;
+use andiron_values::limits::BATCH_ROWS;
 use arrow::datatypes::DataType;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::{Result, internal_err};
@@ -30,6 +31,11 @@ use crate::message::{Envelope, Output, REPORT_LABEL, TaskSpec, by_hash};
 
 /// The library forgets a task that has had no request for ten minutes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A shuffle gathers so many values for each reader before it sends them.
+const MESSAGE_VALUES: usize = 8192;
+/// With more readers the messages become smaller, so that a batch of the widest values stays below `BATCH_BYTES`.
+const MESSAGES_MAX: usize = 32;
 
 /// The worker of a task.
 pub(super) struct Owner {
@@ -103,16 +109,26 @@ impl Running {
         ExecuteTaskRequest { task_key, target_partition_start: 0, target_partition_end: 0, producer_head }
     }
 
+    fn rows(&self, partition: usize) -> Result<SendableRecordBatchStream> {
+        let (schema, context) = (self.plan.schema(), Arc::clone(&self.context));
+        match self.spec.output {
+            Output::Streamed => self.plan.execute(partition, context),
+            Output::Stored => {
+                let own = partitions_of(&self.plan, vec![partition]);
+                let store = || PendingRows::new(filled(&Rows::default(), own, self.plan.schema(), true, context));
+                Ok(coalesced(self.stored[partition].get_or_init(store).read(schema, 0, 1), &self.context))
+            }
+            // The library cuts each batch into a message for each reader.
+            Output::Shuffled { partitions, .. } => {
+                let rows = MESSAGE_VALUES * partitions.min(MESSAGES_MAX) / schema.fields().len().max(1);
+                Ok(coalesced_to(self.plan.execute(partition, context)?, rows.max(BATCH_ROWS), &self.context))
+            }
+        }
+    }
+
     async fn send(&self, partition: usize, output: Sender<Result<RecordBatch>>) -> Result<()> {
         OptionFuture::from(self.secrets_hidden.clone()).await;
-        let (schema, context) = (self.plan.schema(), Arc::clone(&self.context));
-        let mut rows = if let Output::Stored = self.spec.output {
-            let own = partitions_of(&self.plan, vec![partition]);
-            let store = || PendingRows::new(filled(&Rows::default(), own, self.plan.schema(), true, context));
-            self.stored[partition].get_or_init(store).read(self.plan.schema(), 0, 1)
-        } else {
-            self.plan.execute(partition, context)?
-        };
+        let (schema, mut rows) = (self.plan.schema(), self.rows(partition)?);
         // The library compacts only whole columns, and would send every buffer that a nested view refers to.
         while let Some(batch) = rows.try_next().await?
             && output.send(Ok(compact_columns(&in_schema(&batch, &schema)?, DataType::is_nested)?)).await.is_ok()

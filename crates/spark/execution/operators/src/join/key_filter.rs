@@ -21,13 +21,13 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 
 use crate::parquet_scan::{ROW_FILTER_SHARE_MAX, parquet_scan, with_flat_reader};
-use key_set::KeySet;
+use key_set::{KeySet, key_values};
 
 pub(super) use key_set::is_supported;
 pub use placement::with_key_filters;
-pub(crate) use remote::FillKeyFilter;
-pub(super) use remote::FilterSpec;
-pub use remote::{KeySource, key_sources, with_key_sources};
+pub(crate) use remote::{FillKeyFilters, KeySets};
+pub(super) use remote::{FilterSpec, SENT_KEYS_MAX};
+pub use remote::{KeySource, with_key_sources};
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -52,12 +52,18 @@ impl KeyFilter {
 
     /// Takes the values from the rows of the build side, if these are complete.
     pub(super) fn fill(&self, key: &Arc<dyn PhysicalExpr>, rows: Option<&[RecordBatch]>) -> Result<()> {
-        let values = rows.map(|rows| KeySet::of(key, rows)).transpose()?.map(|set| {
-            let share = self.domain.map_or(SHARE_MAX, |domain| set.len() as f64 / domain as f64);
-            (Arc::new(set), share)
-        });
-        *self.values.lock() = values.filter(|(_, share)| *share <= SHARE_MAX);
+        let values = rows.map(|rows| rows.iter().map(|batch| key_values(key, batch)).collect::<Result<Vec<_>>>());
+        self.set(values.transpose()?.as_deref().map(KeySet::of));
         Ok(())
+    }
+
+    fn set(&self, set: Option<KeySet>) {
+        *self.values.lock() = set.and_then(|set| self.share(&set).map(|share| (Arc::new(set), share)));
+    }
+
+    /// The share of rows that a set is expected to pass. None if it is not worth using.
+    fn share(&self, set: &KeySet) -> Option<f64> {
+        Some(self.domain.map_or(SHARE_MAX, |domain| set.len() as f64 / domain as f64)).filter(|it| *it <= SHARE_MAX)
     }
 }
 

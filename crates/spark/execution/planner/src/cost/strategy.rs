@@ -4,7 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use andiron_operators::join::{SpillingJoinExec, TABLE_ROW_BYTES, swapped};
+use andiron_operators::join::{JoinSizes, SpillingJoinExec, TABLE_ROW_BYTES, swapped};
 use andiron_operators::operator::with_children;
 use async_trait::async_trait;
 use datafusion::catalog::Session;
@@ -19,7 +19,7 @@ use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJo
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
 
-use super::estimate::Estimate;
+use super::estimate::{Estimate, matching_pairs};
 use crate::streaming::plan_of;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -41,6 +41,7 @@ struct Strategy {
     is_broadcast: bool,
     /// For each key, the distinct values in the table of the probe side, if they are counted.
     probe_domains: Vec<Option<u64>>,
+    sizes: JoinSizes,
 }
 
 pub(super) fn chosen(join: Join, [left, right]: [&Estimate; 2], order_matters: bool, pool_bytes: usize) -> LogicalPlan {
@@ -70,7 +71,14 @@ pub(super) fn chosen(join: Join, [left, right]: [&Estimate; 2], order_matters: b
         values.is_counted.then_some(values.domain as u64)
     });
     let is_broadcast = fits || for_order.is_some();
-    let strategy = Strategy { builds_right, is_broadcast, probe_domains: probe_domains.collect() };
+    let sizes = JoinSizes {
+        build_rows: build.rows as u64,
+        build_bytes: (build.rows * build.row_bytes()) as u64,
+        probe_bytes: (probe.rows * probe.row_bytes()) as u64,
+        matched_bytes: (probe.rows.min(matching_pairs(&join, left, right)) * probe.row_bytes()) as u64,
+        keeps_order: for_order.is_some(),
+    };
+    let strategy = Strategy { builds_right, is_broadcast, probe_domains: probe_domains.collect(), sizes };
     plan_of(WithStrategy { join: LogicalPlan::Join(join), strategy })
 }
 
@@ -98,7 +106,7 @@ impl Strategy {
             let mode = if self.is_broadcast { PartitionMode::CollectLeft } else { PartitionMode::Partitioned };
             let join = join.builder().with_partition_mode(mode).build()?;
             let join = if self.builds_right { swapped(&join)? } else { join };
-            return Ok(Arc::new(SpillingJoinExec::planned(join, &self.probe_domains)));
+            return Ok(Arc::new(SpillingJoinExec::planned(join, &self.probe_domains, self.sizes)));
         }
 
         match (plan.downcast_ref::<NestedLoopJoinExec>(), plan.downcast_ref::<CrossJoinExec>()) {

@@ -39,11 +39,14 @@ fn widened(values: &ArrayRef) -> Result<Int64Array> {
     })
 }
 
+/// The values of a key in some rows.
+pub(super) fn key_values(key: &Expression, rows: &RecordBatch) -> Result<Int64Array> {
+    widened(&key.evaluate(rows)?.into_array(rows.num_rows())?)
+}
+
 impl KeySet {
-    /// The values of a key, without null.
-    pub(super) fn of(key: &Expression, rows: &[RecordBatch]) -> Result<Self> {
-        let arrays = rows.iter().map(|batch| widened(&key.evaluate(batch)?.into_array(batch.num_rows())?));
-        let arrays = arrays.collect::<Result<Vec<_>>>()?;
+    /// Leaves out null.
+    pub(super) fn of(arrays: &[Int64Array]) -> Self {
         let min = arrays.iter().filter_map(min).min().unwrap_or(0);
         let max = arrays.iter().filter_map(max).max().unwrap_or(0);
 
@@ -54,7 +57,17 @@ impl KeySet {
             let (word, bit) = set.position(value);
             set.words[word] |= bit;
         }
-        Ok(set)
+        set
+    }
+
+    /// The bounds, and then the bits.
+    pub(super) fn encoded(&self) -> Vec<u64> {
+        [&[self.min.cast_unsigned(), self.max.cast_unsigned()], &self.words[..]].concat()
+    }
+
+    pub(super) fn decoded(encoded: &[u64]) -> Option<Self> {
+        let ([min, max], words) = encoded.split_first_chunk().filter(|(_, words)| words.len().is_power_of_two())?;
+        Some(Self { min: min.cast_signed(), max: max.cast_signed(), words: words.to_vec() })
     }
 
     fn position(&self, value: i64) -> (usize, u64) {
