@@ -2,15 +2,17 @@
 //! (`controller/balancer.rs`), and `andiron cluster` shows it.
 
 pub mod disks;
+mod peaks;
 pub mod planner;
 pub mod settings;
 
 use std::collections::BTreeMap;
 
+pub use self::peaks::Peaks;
 use self::planner::{Layout, Plan, Role};
 use self::settings::{Run, Settings};
 use crate::config::{BrokerConfig, Effective, TOPIC_TIER_ENABLE};
-use crate::image::{Image, NO_LEADER, Partition, Topic};
+use crate::image::{Broker, Image, NO_LEADER, Partition, Topic};
 use crate::internal_topics;
 use crate::limits::BALANCER_RESERVED_BYTES_MAX;
 
@@ -94,9 +96,20 @@ pub fn obstacle(image: &Image, settings: &Settings) -> Option<Obstacle> {
         }
         (partition.leader == NO_LEADER).then(|| Obstacle::NoLeader(name(), index))
     };
-    image.topics().find_map(|topic| {
+    let of_topic = |topic: &Topic| {
         (0..).zip(&topic.partitions).find_map(|(index, partition)| of_partition(topic, index, partition))
-    })
+    };
+    image
+        .topics()
+        .find_map(|topic| of_topic(topic))
+        .or_else(|| last_of_rack(image, settings).map(Obstacle::InactiveBroker))
+}
+
+/// A broker that is down while no other of its rack takes replicas. A plan would put them into the other racks.
+fn last_of_rack(image: &Image, settings: &Settings) -> Option<i32> {
+    let open = || image.brokers().filter(|broker| !broker.is_cordoned() && !settings.drained.contains(&broker.id));
+    let is_alone = |down: &Broker| !open().any(|other| other.is_active() && other.rack == down.rack);
+    open().find(|broker| !broker.is_active() && broker.rack.is_some() && is_alone(broker)).map(|broker| broker.id)
 }
 
 /// Whether moves could start now. Those of the last round must have ended, so that the sizes are complete.
@@ -108,8 +121,11 @@ pub fn needs_plan(image: &Image, settings: &Settings) -> bool {
 
 /// The moves of the next round. A run begins beyond the tolerance and goes on to half of it, so that sizes which vary a
 /// little move nothing.
-pub fn next_moves(image: &Image, config: &BrokerConfig, settings: &Settings, usage: &Usage) -> Plan {
-    let layout = layout(image, config, settings, usage);
+pub fn next_moves(image: &Image, config: &BrokerConfig, settings: &Settings, usage: &Usage, peaks: &mut Peaks) -> Plan {
+    let mut layout = layout(image, config, settings, usage);
+    if settings.is_enabled {
+        peaks.apply(&mut layout, &Effective::new(config, image));
+    }
     let tolerance = settings.tolerance;
     if settings.run.is_none() && !planner::is_uneven(&layout, tolerance) {
         return Plan::default();

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::planner::{Limit, Tolerance};
-use crate::config::{Effective, elements};
+use crate::config::{BrokerConfig, Effective, elements};
 use crate::image::{Image, Resource, ResourceKind};
 use crate::limits::{BALANCER_MOVES_PER_ROUND_MAX, ELECTIONS_PER_ROUND_MAX};
 
@@ -16,6 +16,7 @@ pub const REQUESTS: &str = "andiron.balancer.state.requests";
 pub const STATUS: &str = "andiron.balancer.state.status";
 pub const NEW_REPLICAS: &str = "andiron.balancer.state.new.replicas";
 pub const OWN_RATE: &str = "andiron.balancer.state.rate";
+pub const THROTTLED_RATE: &str = "follower.replication.throttled.rate";
 
 /// The status after a run that has left nothing to do.
 pub const DONE: &str = "done";
@@ -57,6 +58,8 @@ pub struct NewReplica {
     pub broker: i32,
     /// Whether it raises the replication factor.
     pub is_extra: bool,
+    /// Whether an operator had throttled it before.
+    pub was_throttled: bool,
 }
 
 impl NewReplica {
@@ -67,7 +70,8 @@ impl NewReplica {
                 topic: parts.next()?.to_owned(),
                 index: parts.next()?.parse().ok()?,
                 broker: parts.next()?.parse().ok()?,
-                is_extra: parts.next() == Some("extra"),
+                is_extra: parts.clone().any(|flag| flag == "extra"),
+                was_throttled: parts.any(|flag| flag == "throttled"),
             })
         };
         elements(list).filter_map(parse).collect()
@@ -81,8 +85,9 @@ impl NewReplica {
 
 impl std::fmt::Display for NewReplica {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let suffix = if self.is_extra { ":extra" } else { "" };
-        write!(f, "{}:{}:{}{suffix}", self.topic, self.index, self.broker)
+        let extra = if self.is_extra { ":extra" } else { "" };
+        let throttled = if self.was_throttled { ":throttled" } else { "" };
+        write!(f, "{}:{}:{}{extra}{throttled}", self.topic, self.index, self.broker)
     }
 }
 
@@ -166,6 +171,14 @@ pub fn is_enabled(effective: &Effective<'_>) -> bool {
 /// The least replication factor of a new topic whose creator names none; 0 if it is not set.
 pub fn default_factor(effective: &Effective<'_>) -> i32 {
     i32::try_from(effective.broker_long(DEFAULT_FACTOR)).unwrap_or(0)
+}
+
+/// The limit of one of a broker's throttles. A rate in its file holds before the one that the balancer has set for all.
+pub fn throttled_rate(config: &BrokerConfig, image: &Image, key: &str) -> Option<String> {
+    let effective = Effective::new(config, image);
+    let rate = effective.broker(key);
+    let is_own = key == THROTTLED_RATE && !effective.is_set_on_this_broker(key) && rate == effective.broker(OWN_RATE);
+    config.given(key).filter(|_| is_own).map(str::to_owned).or(rate)
 }
 
 /// The brokers that get no new replicas and no jobs.

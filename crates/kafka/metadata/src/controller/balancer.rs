@@ -8,7 +8,8 @@ use super::partition_change::{Election, PartitionChangeBuilder};
 use super::{configs, reassignments};
 use crate::balance::planner::{Change, Plan};
 use crate::balance::settings::{
-    DONE, MOVING, NEW_REPLICAS, NewReplica, OWN_RATE, RUN, Run, STATUS, Settings, cluster, list_value,
+    DONE, MOVING, NEW_REPLICAS, NewReplica, OWN_RATE, RUN, Run, STATUS, Settings, THROTTLED_RATE, cluster,
+    default_factor, list_value,
 };
 use crate::balance::{self, Round};
 use crate::config::{BrokerConfig, Effective, elements};
@@ -19,7 +20,6 @@ use crate::records::Record;
 
 /// Only the new replicas are throttled. A leader's quota would count its other followers too, and could leave nothing for a move.
 const THROTTLED_REPLICAS: &str = "follower.replication.throttled.replicas";
-const THROTTLED_RATE: &str = "follower.replication.throttled.rate";
 
 const MIN_ISR: &str = "min.insync.replicas";
 
@@ -85,11 +85,14 @@ impl Draft<'_> {
         }
     }
 
-    /// Such a broker may be down for good, and the move would never end.
+    /// Such a broker may be down for good, and the move would never end. One that an operator has changed is theirs.
     fn cancel_moves_to_leaving_brokers(&mut self) {
         for replica in self.settings.new_replicas.clone() {
-            if replica.is_adding(&self.image) && self.settings.is_leaving(&self.image, replica.broker) {
-                self.reassign(&replica.topic, replica.index, None);
+            let NewReplica { topic, index, broker, .. } = &replica;
+            let mut adding = self.image.partition(topic, *index).into_iter().flat_map(|it| &it.adding_replicas);
+            let is_own = replica.is_adding(&self.image) && adding.all(|id| self.settings.adds(topic, *index, *id));
+            if is_own && self.settings.is_leaving(&self.image, *broker) {
+                self.reassign(topic, *index, None);
             }
         }
     }
@@ -100,24 +103,27 @@ impl Draft<'_> {
                 self.settings.new_replicas.push(replica);
                 continue;
             }
-            self.throttle(&replica, false);
+            if !replica.was_throttled {
+                self.throttle(&replica.topic, replica.index, replica.broker, false);
+            }
             if replica.is_extra {
                 self.raise_min_isr(&replica.topic);
             }
         }
     }
 
-    /// Keeps the entries of an operator.
-    fn throttle(&mut self, replica: &NewReplica, is_throttled: bool) {
-        let topic = Resource::new(ResourceKind::TOPIC, &replica.topic);
+    /// Keeps the other entries. Returns whether the replica was throttled before.
+    fn throttle(&mut self, topic: &str, index: i32, broker: i32, is_throttled: bool) -> bool {
+        let topic = Resource::new(ResourceKind::TOPIC, topic);
         let list = self.image.config(&topic, THROTTLED_REPLICAS).unwrap_or_default();
-        if list.trim() == "*" {
-            return;
+        let own = format!("{index}:{broker}");
+        let was_throttled = elements(list).any(|entry| entry == own);
+        if list.trim() != "*" && was_throttled != is_throttled {
+            let others = elements(list).filter(|entry| *entry != own);
+            let list = list_value(others.chain(is_throttled.then_some(own.as_str())));
+            self.set(&topic, THROTTLED_REPLICAS, list);
         }
-        let own = format!("{}:{}", replica.index, replica.broker);
-        let others = elements(list).filter(|entry| *entry != own);
-        let list = list_value(others.chain(is_throttled.then_some(own.as_str())));
-        self.set(&topic, THROTTLED_REPLICAS, list);
+        was_throttled
     }
 
     /// Gives an internal topic that has grown the value of a new one, as far as it can still lose a broker.
@@ -143,14 +149,18 @@ impl Draft<'_> {
         for change in &plan.changes {
             self.reassign(&change.topic, change.index, Some(&change.to));
             for broker in change.added() {
-                let is_extra = change.to.len() > change.from.len();
-                let replica = NewReplica { topic: change.topic.to_string(), index: change.index, broker, is_extra };
-                self.throttle(&replica, true);
-                self.settings.new_replicas.push(replica);
+                self.note_replica(change, broker);
             }
         }
         self.settings.run.get_or_insert(Run::Automatic);
         self.report(MOVING.to_owned());
+    }
+
+    fn note_replica(&mut self, change: &Change, broker: i32) {
+        let was_throttled = self.throttle(&change.topic, change.index, broker, true);
+        let is_extra = change.to.len() > change.from.len();
+        let topic = change.topic.to_string();
+        self.settings.new_replicas.push(NewReplica { topic, index: change.index, broker, is_extra, was_throttled });
     }
 
     /// The plan was made from an earlier image.
@@ -178,8 +188,21 @@ impl Draft<'_> {
             self.push(election.into());
         }
         if is_complete {
-            self.end_run(plan.stranded.first().map_or_else(|| DONE.to_owned(), ToString::to_string));
+            let missed = if self.settings.run == Some(Run::Replicate) { self.finish_replication() } else { None };
+            self.end_run(plan.stranded.first().map(ToString::to_string).or(missed).unwrap_or_else(|| DONE.to_owned()));
         }
+    }
+
+    /// Returns what the run has missed, as when a broker was stopped or cordoned meanwhile.
+    fn finish_replication(&mut self) -> Option<String> {
+        let image = self.image.clone();
+        let factor = default_factor(&Effective::new(self.config, &image)) as usize;
+        let topics: Vec<_> = image.topics().filter(|topic| self.settings.balances(&topic.name)).collect();
+        for topic in &topics {
+            self.raise_min_isr(&topic.name);
+        }
+        let short = topics.iter().find(|topic| topic.partitions.iter().any(|it| it.replicas.len() < factor))?;
+        Some(format!("too few brokers take replicas, so {} has fewer than {factor}", short.name))
     }
 
     fn store_state(&mut self) {

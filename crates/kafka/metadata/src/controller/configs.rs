@@ -12,6 +12,7 @@ use andiron_protocol::messages::{
 };
 
 use super::{Refusal, words};
+use crate::balance::settings::is_dynamic_only;
 use crate::config::{self, BrokerConfig, Definition, Effective, Kind, Update};
 use crate::image::{Configs, Image, NO_LEADER, Partition, Resource, ResourceKind};
 use crate::records::{ConfigRecord, Record};
@@ -95,7 +96,7 @@ fn invalid_request(message: &str) -> Refusal {
     (ErrorCode::InvalidRequest, Some(message.to_owned()))
 }
 
-/// Sets the given configs and removes all others.
+/// Sets the given configs and removes all others, except for the balancer's state.
 fn replace_one(
     image: &Image,
     config: &BrokerConfig,
@@ -109,8 +110,8 @@ fn replace_one(
     if !nulls.is_empty() {
         return Err(null_values(&nulls));
     }
-    let mut wanted: BTreeMap<String, Option<String>> =
-        image.configs(resource).into_iter().flat_map(|set| set.keys()).map(|name| (name.clone(), None)).collect();
+    let earlier = image.configs(resource).into_iter().flat_map(|set| set.keys()).filter(|name| !is_dynamic_only(name));
+    let mut wanted: BTreeMap<String, Option<String>> = earlier.map(|name| (name.clone(), None)).collect();
     wanted.extend(asked.configs.iter().map(|c| (c.name.to_string(), c.value.as_ref().map(ToString::to_string))));
     write(image, config, resource, wanted)
 }

@@ -18,7 +18,8 @@ impl ReplicaManager {
             return;
         }
         let snapshot = self.snapshot();
-        let settings = Settings::read(&Effective::new(&self.config().settings, &snapshot.image));
+        let effective = Effective::new(&self.config().settings, &snapshot.image);
+        let settings = Settings::read(&effective);
         if !self.is_disk_round_due(&settings, now) || obstacle(&snapshot.image, &settings).is_some() {
             return;
         }
@@ -29,7 +30,8 @@ impl ReplicaManager {
             return;
         }
         let described = dirs.iter().enumerate().map(|(at, dir)| disk(dir, cordoned.contains(&at)));
-        let layout = disks::layout(described.collect(), &settings);
+        let mut layout = disks::layout(described.collect(), &settings);
+        self.maintenance.lock().peaks.apply(&mut layout, &effective);
         if !planner::is_uneven(&layout, settings.tolerance) {
             return;
         }

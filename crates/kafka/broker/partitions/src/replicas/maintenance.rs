@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use andiron_broker_context::Component as _;
 use andiron_broker_context::config::BrokerConfig;
+use andiron_metadata::balance::Peaks;
 use andiron_metadata::image::Broker;
 use andiron_storage::{DeletedFiles, LogCopy, LogDirError, TopicPartition};
 
@@ -39,6 +40,7 @@ pub(super) struct Maintenance {
     pub(super) copies: BTreeMap<(TopicPartition, usize), LogCopy>,
     pub(super) next_move_step: i64,
     pub(super) last_disk_round: Option<i64>,
+    pub(super) peaks: Peaks,
     pub(super) deleted_dirs: Vec<(i64, PathBuf)>,
     pub(super) deleted_files: Vec<DeletedFiles>,
     pub(super) next_retention: i64,

@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use andiron_broker_context::Component as _;
 use andiron_broker_context::config::BrokerConfig;
 use andiron_broker_context::quotas::{Rate, Windows};
-use andiron_metadata::config::Effective;
+use andiron_metadata::balance::settings::throttled_rate;
 
 use crate::replicas::ReplicaManager;
 
@@ -28,7 +28,7 @@ impl Throttle {
     }
 
     pub(crate) fn is_exceeded(&self, replicas: &ReplicaManager, now: i64) -> bool {
-        let limit = Effective::new(&replicas.config().settings, &replicas.snapshot().image).broker(self.key);
+        let limit = throttled_rate(&replicas.config().settings, &replicas.snapshot().image, self.key);
         let limit = limit.and_then(|limit| limit.parse().ok());
         limit.is_some_and(|limit| self.rate.lock().record(limit, 0.0, now, self.windows) > 0)
     }

@@ -3,13 +3,16 @@
 
 mod log_dirs;
 
+use std::sync::Arc;
+
 use andiron_broker_context::Component as _;
 use andiron_broker_context::gather::Gather;
 use andiron_metadata::balance::settings::Settings;
-use andiron_metadata::balance::{self, Obstacle, Round};
+use andiron_metadata::balance::{self, Obstacle, Peaks, Round};
 use andiron_metadata::config::Effective;
 use andiron_metadata::controller::Request;
 use andiron_metadata::image::Image;
+use parking_lot::Mutex;
 
 use super::{Driver, NEVER, Quorum};
 
@@ -24,6 +27,7 @@ pub(super) struct Balancer {
     is_in_round: bool,
     /// `None` unless this node is the active controller.
     schedule: Option<Schedule>,
+    peaks: Arc<Mutex<Peaks>>,
 }
 
 struct Schedule {
@@ -73,7 +77,7 @@ impl Driver {
         schedule.next_round = due_at(&settings, RETRY_MS, self.now);
         self.balancer.is_in_round = true;
         if balance::needs_plan(&schedule.image, &settings) {
-            plan(quorum, &schedule.image, settings);
+            plan(quorum, &schedule.image, settings, Arc::clone(&self.balancer.peaks));
         } else {
             self.end_round(quorum, Round { settings, plan: None });
         }
@@ -93,7 +97,7 @@ impl Driver {
     }
 }
 
-fn plan(quorum: &Quorum, image: &Image, settings: Settings) {
+fn plan(quorum: &Quorum, image: &Image, settings: Settings, peaks: Arc<Mutex<Peaks>>) {
     let weak = quorum.weak();
     let planned_image = image.clone();
     let gather = Gather::new(image.live_brokers().count(), move |reports: Vec<Result<log_dirs::Report, Obstacle>>| {
@@ -102,8 +106,8 @@ fn plan(quorum: &Quorum, image: &Image, settings: Settings) {
         quorum.load_in_background(Box::new(move || {
             let Some(quorum) = weak.upgrade() else { return };
             let config = &quorum.config().settings;
-            let plan =
-                log_dirs::usage(reports).map(|usage| balance::next_moves(&planned_image, config, &settings, &usage));
+            let plan = log_dirs::usage(reports)
+                .map(|usage| balance::next_moves(&planned_image, config, &settings, &usage, &mut peaks.lock()));
             quorum.post(move |driver, quorum| driver.end_round(quorum, Round { settings, plan: Some(plan) }));
         }));
     });

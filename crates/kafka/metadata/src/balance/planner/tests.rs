@@ -5,6 +5,9 @@ use std::collections::BTreeSet;
 use andiron_java::random::SplittableRandom;
 
 use super::*;
+use crate::balance::Peaks;
+use crate::config::{BrokerConfig, Effective};
+use crate::image::Image;
 
 const TOLERANCE: Tolerance = Tolerance { share: 0.1, bytes: 0 };
 const FEW: Limit = Limit { moves: 12, large_moves: 5, small_bytes: 100, leaders: 20 };
@@ -170,6 +173,31 @@ fn three_brokers_become_six_and_then_four_with_few_copies_and_stay_at_rest() {
                 partition.bytes += partition.bytes * u64::from(random.below(4)) / 100;
             }
             assert!(!is_uneven(&later, TOLERANCE), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_cluster_comes_to_rest_although_retention_deletes_whole_segments() {
+    const SEGMENT: u64 = 1 << 30;
+    const ROUNDS_PER_SEGMENT: u64 = 20;
+    let config = BrokerConfig::without_file();
+    let image = Image::new("");
+    for (seed, mut random) in seeds(20) {
+        let mut layout = Layout { brokers: brokers(4), partitions: Vec::new() };
+        add_topic(&mut layout, "t", 2, [0; 16]);
+        let retained = SEGMENT * u64::from(random.below(3));
+        let starts: Vec<u64> = (0..16).map(|_| random.below(ROUNDS_PER_SEGMENT as u32).into()).collect();
+        let mut peaks = Peaks::default();
+        for round in 0..5 * ROUNDS_PER_SEGMENT {
+            for (partition, start) in layout.partitions.iter_mut().zip(&starts) {
+                partition.bytes = retained + SEGMENT / ROUNDS_PER_SEGMENT * (1 + (start + round) % ROUNDS_PER_SEGMENT);
+            }
+            peaks.apply(&mut layout, &Effective::new(&config, &image));
+            if is_uneven(&layout, TOLERANCE) {
+                assert!(round <= ROUNDS_PER_SEGMENT, "seed {seed}, round {round}");
+                settle(&mut layout, seed);
+            }
         }
     }
 }

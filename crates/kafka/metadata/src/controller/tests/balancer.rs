@@ -1,9 +1,11 @@
 //! Rounds of the balancer, on brokers 2 to 5 with the partition `t-0` on 2, 3 and 4.
 
+use andiron_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
+
 use super::operators::reassign;
 use super::*;
 use crate::balance::settings::{self, DRAINED, ENABLE, NEW_REPLICAS, OWN_RATE, RUN, STATUS, Settings};
-use crate::balance::{self, Usage};
+use crate::balance::{self, Peaks, Usage};
 
 const RATE: &str = "follower.replication.throttled.rate";
 const REPLICAS: &str = "follower.replication.throttled.replicas";
@@ -33,7 +35,7 @@ impl Cluster {
         let image = self.image();
         let config = BrokerConfig::without_file();
         let settings = Settings::read(&Effective::new(&config, &image));
-        let plan = balance::next_moves(&image, &config, &settings, &Usage::default());
+        let plan = balance::next_moves(&image, &config, &settings, &Usage::default(), &mut Peaks::default());
         Request::Balance(Box::new(Round { settings, plan: Some(Ok(plan)) }))
     }
 
@@ -47,9 +49,12 @@ impl Cluster {
 
 #[test]
 fn a_move_is_throttled_until_it_ends_and_the_throttles_of_an_operator_stay() {
-    for (before, during) in
-        [(["", ""], ["52428800", "0:5"]), (["7", "0:3"], ["7", "0:3,0:5"]), (["7", "*"], ["7", "*"])]
-    {
+    for (before, during) in [
+        (["", ""], ["52428800", "0:5"]),
+        (["7", "0:3"], ["7", "0:3,0:5"]),
+        (["7", "*"], ["7", "*"]),
+        (["7", "0:5,0:3"], ["7", "0:5,0:3"]),
+    ] {
         let mut cluster = Cluster::draining("3");
         if !before[0].is_empty() {
             cluster.set_default(RATE, before[0]);
@@ -100,6 +105,72 @@ fn a_move_to_a_broker_that_dies_waits_until_that_is_drained_too() {
     assert_eq!(cluster.partition().replicas, [3, 4, 2]);
     assert_eq!(cluster.throttles(), ["", ""]);
     assert_eq!(cluster.default_of(STATUS), "t-0 has more replicas than there are brokers left to take them");
+}
+
+#[test]
+fn a_rate_in_the_file_holds_before_that_of_the_balancer_alone() {
+    let (config, _) = BrokerConfig::new(None, vec![(RATE.to_owned(), "7".to_owned())]).unwrap();
+    let mut cluster = Cluster::draining("3");
+    cluster.balance();
+    assert_eq!(settings::throttled_rate(&config, &cluster.image(), RATE).unwrap(), "7");
+    assert_eq!(settings::throttled_rate(&BrokerConfig::without_file(), &cluster.image(), RATE).unwrap(), "52428800");
+    cluster.set_default(RATE, "9");
+    assert_eq!(settings::throttled_rate(&config, &cluster.image(), RATE).unwrap(), "9");
+}
+
+#[test]
+fn a_run_outlasts_the_replacement_of_all_dynamic_configs() {
+    let mut cluster = Cluster::draining("3");
+    cluster.balance();
+    let needed = AlterableConfig::default().with_name(text("min.insync.replicas")).with_value(Some(text("1")));
+    let all = AlterConfigsResource::default().with_resource_type(ResourceKind::BROKER.0).with_configs(vec![needed]);
+    cluster.ask(Request::AlterConfigs(AlterConfigsRequest::default().with_resources(vec![all])));
+    assert_eq!(cluster.default_of(RATE), "");
+    cluster.balance();
+    assert_eq!(cluster.throttles(), ["52428800", "0:5"]);
+    assert_eq!([RUN, DRAINED].map(|key| cluster.default_of(key)), ["drain", "3"]);
+}
+
+#[test]
+fn a_drain_does_not_cancel_a_move_that_an_operator_has_changed() {
+    let mut cluster = Cluster::draining("2");
+    cluster.balance();
+    cluster.join(registration(6, 1));
+    reassign(&mut cluster, "t", 0, Some(&[5, 6, 3, 4]));
+    cluster.set_default(DRAINED, "2,5");
+    cluster.balance();
+    assert_eq!(cluster.partition().adding_replicas, [5, 6]);
+    assert_eq!(cluster.default_of(STATUS), "paused: an operator is reassigning t-0");
+}
+
+#[test]
+fn a_drain_waits_for_an_empty_broker_that_is_the_last_of_its_rack() {
+    let mut cluster = Cluster::draining("6");
+    for (id, rack) in [(6, "a"), (7, "a")] {
+        cluster.join(registration(id, 1).with_rack(Some(text(rack))));
+    }
+    cluster.create(vec![assigned("u", &[(0, &[6, 2])])]);
+    cluster.kill(&[7]);
+    cluster.balance();
+    assert_eq!(cluster.default_of(STATUS), "paused: broker 7 is down or shutting down");
+}
+
+#[test]
+fn a_run_for_more_replicas_raises_the_minimum_of_internal_topics_and_says_what_it_has_missed() {
+    let mut cluster = Cluster::replicated(features::fresh_cluster());
+    let state = Resource::new(ResourceKind::TOPIC, "__transaction_state");
+    let grown = assigned(&state.name, &[(0, &[3, 2, 4])]);
+    cluster.create(vec![with_configs(grown, &[("min.insync.replicas", Some("1"))])]);
+    cluster.kill(&[5]);
+    for (factor, status) in
+        [("3", "done"), ("4", "too few brokers take replicas, so __transaction_state has fewer than 4")]
+    {
+        cluster.set_default(settings::DEFAULT_FACTOR, factor);
+        cluster.set_default(RUN, "replicate");
+        cluster.balance();
+        assert_eq!(cluster.default_of(STATUS), status);
+        assert_eq!(cluster.image().config(&state, "min.insync.replicas"), Some("2"));
+    }
 }
 
 #[test]

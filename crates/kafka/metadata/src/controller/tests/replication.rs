@@ -22,7 +22,7 @@ impl Cluster {
         ErrorCode::from_code(response.error_code).unwrap()
     }
 
-    fn join(&mut self, request: BrokerRegistrationRequest) {
+    pub(super) fn join(&mut self, request: BrokerRegistrationRequest) {
         let id = request.broker_id.0;
         assert_eq!(self.try_register(request), ErrorCode::None);
         self.heartbeats(&[id]);

@@ -55,6 +55,14 @@ impl Balance {
                 open >= factor as usize,
                 "{factor} replicas need {factor} brokers that take replicas; the cluster has {open}"
             );
+            for topic in survey.settings().excluded_topics.iter().filter_map(|name| survey.image.topic(name)) {
+                if topic.partitions.iter().any(|partition| partition.replicas.len() < factor as usize) {
+                    print_line(format_args!(
+                        "{} is in andiron.balancer.excluded.topics, and keeps fewer replicas.",
+                        topic.name
+                    ));
+                }
+            }
             survey.set(&cluster(), DEFAULT_FACTOR, Some(factor.to_string()))?;
             changes.push((DEFAULT_FACTOR, Some(factor.to_string())));
             kind = Run::Replicate;

@@ -77,7 +77,8 @@ impl Drain {
                         "It is a voter of a static quorum too, so restart it with process.roles=controller.".to_owned()
                     }
                     Some(voter) => format!(
-                        "It is a voter too: run `andiron kafka-metadata-quorum remove-controller -i {id} -d {}`, and stop it.",
+                        "It is a voter too: run `andiron kafka-metadata-quorum remove-controller -i {id} -d {}`, and stop it. \
+                         With controller.quorum.auto.join.enable=true it adds itself again, so restart it without that first.",
                         voter.directory.to_kafka()
                     ),
                 };

@@ -1,5 +1,7 @@
 //! Prints the plan that the controller will follow, unless sizes or brokers change meanwhile.
 
+use std::collections::BTreeSet;
+
 use andiron_metadata::balance;
 use andiron_metadata::balance::planner::{self, Change, Layout, Limit, Plan};
 use andiron_metadata::balance::settings::{Run, list_value};
@@ -30,6 +32,13 @@ pub(super) fn show(survey: &Survey, run: Run, lists_all: bool) -> Result<()> {
     print_brokers(&layout, &plan);
     print_line("");
     print_changes(&plan.changes, if lists_all { usize::MAX } else { LISTED_CHANGES_MAX });
+    let racks = |ids: &[i32]| {
+        let brokers = layout.brokers.iter().filter(|broker| ids.contains(&broker.id));
+        brokers.map(|broker| &broker.rack).collect::<BTreeSet<_>>().len()
+    };
+    if let Some(Change { topic, index, .. }) = plan.changes.iter().find(|it| racks(&it.to) < racks(&it.from)) {
+        print_line(format_args!("The plan leaves partitions in fewer racks than now, such as {topic}-{index}."));
+    }
     if let Some(stranded) = plan.stranded.first() {
         print_line(format_args!("The plan is incomplete: {stranded}."));
     }
