@@ -17,6 +17,7 @@ use crate::memory::pool_bytes;
 struct Coalescer {
     input: SendableRecordBatchStream,
     batches: BatchCoalescer,
+    bytes_max: usize,
     is_exhausted: bool,
     pool: Arc<dyn MemoryPool>,
     reservation: MemoryReservation,
@@ -37,7 +38,7 @@ impl Coalescer {
                 None => self.is_exhausted = true,
             }
             let bytes = self.batches.size();
-            if !self.reserve(bytes.min(BATCH_BYTES)) || bytes >= BATCH_BYTES || self.is_exhausted {
+            if !self.reserve(bytes.min(self.bytes_max)) || bytes >= self.bytes_max || self.is_exhausted {
                 self.batches.finish_buffered_batch()?;
             }
         }
@@ -54,11 +55,16 @@ impl Coalescer {
 
 /// The same rows in batches of up to [`BATCH_ROWS`] rows and about [`BATCH_BYTES`] bytes. Large batches pass unchanged.
 pub fn coalesced(input: SendableRecordBatchStream, context: &TaskContext) -> SendableRecordBatchStream {
-    coalesced_to(input, BATCH_ROWS, context)
+    coalesced_to(input, BATCH_ROWS, BATCH_BYTES, context)
 }
 
-/// As [`coalesced`], with another number of rows.
-pub fn coalesced_to(input: SendableRecordBatchStream, rows: usize, context: &TaskContext) -> SendableRecordBatchStream {
+/// As [`coalesced`], with other limits.
+pub fn coalesced_to(
+    input: SendableRecordBatchStream,
+    rows: usize,
+    bytes_max: usize,
+    context: &TaskContext,
+) -> SendableRecordBatchStream {
     let schema = input.schema();
     // Batches without columns carry only a row count.
     if schema.fields().is_empty() {
@@ -69,6 +75,7 @@ pub fn coalesced_to(input: SendableRecordBatchStream, rows: usize, context: &Tas
     let coalescer = Coalescer {
         input,
         batches: batches.with_biggest_coalesce_batch_size(Some(rows / 2)),
+        bytes_max,
         is_exhausted: false,
         pool: Arc::clone(context.memory_pool()),
         reservation: MemoryConsumer::new("Coalescer").register(context.memory_pool()),

@@ -5,12 +5,13 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use andiron_operators::codec::{Decoder, Plan, Reporters, external};
+use andiron_operators::memory::pool_bytes;
 use andiron_operators::operator::{Exec, Operator, lazy, partition_count, partitions_of, properties};
 use andiron_operators::stages::runnable;
 use andiron_operators::stored::{PendingRows, Rows, filled, in_schema};
-use andiron_operators::{coalesced, coalesced_to, compact_columns};
+use andiron_operators::{coalesced_to, compact_columns};
 use andiron_values::SparkError;
-use andiron_values::limits::BATCH_ROWS;
+use andiron_values::limits::{BATCH_BYTES, BATCH_ROWS};
 use arrow::datatypes::DataType;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::{Result, internal_err};
@@ -36,6 +37,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 const MESSAGE_VALUES: usize = 8192;
 /// With more readers the messages become smaller, so that a batch of the widest values stays below `BATCH_BYTES`.
 const MESSAGES_MAX: usize = 32;
+/// What a task gathers takes at most this part of the memory pool.
+const POOL_DIVISOR: usize = 128;
 
 /// The worker of a task.
 pub(super) struct Owner {
@@ -111,17 +114,19 @@ impl Running {
 
     fn rows(&self, partition: usize) -> Result<SendableRecordBatchStream> {
         let (schema, context) = (self.plan.schema(), Arc::clone(&self.context));
+        let bytes_max = BATCH_BYTES.min(pool_bytes(context.memory_pool().as_ref()) / POOL_DIVISOR);
         match self.spec.output {
             Output::Streamed => self.plan.execute(partition, context),
             Output::Stored => {
                 let own = partitions_of(&self.plan, vec![partition]);
                 let store = || PendingRows::new(filled(&Rows::default(), own, self.plan.schema(), true, context));
-                Ok(coalesced(self.stored[partition].get_or_init(store).read(schema, 0, 1), &self.context))
+                let rows = self.stored[partition].get_or_init(store).read(schema, 0, 1);
+                Ok(coalesced_to(rows, BATCH_ROWS, bytes_max, &self.context))
             }
             // The library cuts each batch into a message for each reader.
             Output::Shuffled { partitions, .. } => {
                 let rows = MESSAGE_VALUES * partitions.min(MESSAGES_MAX) / schema.fields().len().max(1);
-                Ok(coalesced_to(self.plan.execute(partition, context)?, rows.max(BATCH_ROWS), &self.context))
+                Ok(coalesced_to(self.plan.execute(partition, context)?, rows.max(BATCH_ROWS), bytes_max, &self.context))
             }
         }
     }

@@ -15,8 +15,8 @@ use crate::operator::partition_count;
 
 /// Inserting a row into a hash table takes as long as sending so many bytes.
 const INSERT_BYTES: u64 = 10;
-/// The further tasks of a shuffled join take each worker as long as sending so many bytes.
-const SHUFFLE_TASK_BYTES: u64 = 2 << 20;
+/// The requests of a shuffled join take each pair of workers as long as sending so many bytes.
+const PAIR_BYTES: u64 = 256 << 10;
 /// One worker collects a build side and sends it to all, if it then sends no more than this.
 const RELAYED_BYTES_MAX: u64 = 64 << 20;
 /// With fewer, that saves no requests.
@@ -39,7 +39,7 @@ impl JoinSizes {
         let is_filtered = has_key_filters && self.build_rows <= SENT_KEYS_MAX as u64;
         // The task that makes the sets of keys reads the build side too.
         let sent = if is_filtered { self.build_bytes.saturating_add(self.matched_bytes) } else { self.probe_bytes };
-        let shuffle = sent.saturating_add(self.build_bytes).saturating_add(SHUFFLE_TASK_BYTES * workers as u64);
+        let shuffle = sent.saturating_add(self.build_bytes).saturating_add(PAIR_BYTES * (workers as u64).pow(2));
         let copy = self.build_rows.saturating_mul(INSERT_BYTES).saturating_add(self.build_bytes);
         !self.keeps_order && shuffle < copy.saturating_mul(workers as u64 - 1)
     }
