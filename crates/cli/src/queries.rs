@@ -135,9 +135,12 @@ fn given_remote(server: &Server) -> Option<String> {
 
 /// Spark Connect in the process of the broker that is asked, by the host where this one was reached.
 pub(crate) async fn beside_broker(admin: &Admin) -> Option<String> {
-    let host = &admin.client().config().bootstrap.first()?.host;
-    let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
-    for (broker, _) in admin.describe_cluster(false).await.ok()?.brokers {
+    let asked = admin.client().config().bootstrap.first()?;
+    let host = if asked.host.contains(':') { format!("[{}]", asked.host) } else { asked.host.clone() };
+    let mut brokers = admin.describe_cluster(false).await.ok()?.brokers;
+    // It may have been reached under another name, or through a forwarded port.
+    brokers.sort_by_key(|(broker, _)| (broker.address.port != asked.port, broker.address.host != asked.host));
+    for (broker, _) in brokers {
         // The port is empty where Spark Connect is off.
         if let Ok(Some(port)) = admin.describe_broker_config(broker.id, SPARK_CONNECT_PORT).await
             && !port.is_empty()

@@ -33,6 +33,14 @@ impl<'a> DrainedJobs<'a> {
         for job in jobs.remaining().await? {
             print_line(format_args!("The job {} leaves node {}.", job.name, job.node));
         }
+        for job in jobs.client.list().await.context(UNKNOWN)? {
+            if drain.brokers.contains(&job.node) && !job.is_movable {
+                print_line(format_args!(
+                    "The job {} is done. To run it on another node, remove it and submit it again.",
+                    job.name
+                ));
+            }
+        }
         Ok(Some(jobs))
     }
 
@@ -41,8 +49,8 @@ impl<'a> DrainedJobs<'a> {
         while let Some(JobStatus { name, node, .. }) = self.remaining().await?.first() {
             ensure!(
                 began.elapsed() < WAIT_MAX,
-                "the job {name} is still on node {node}: it is starting or rewinding, or no other node runs jobs; see \
-                 `andiron jobs`, and repeat this command"
+                "the job {name} is still on node {node}: it is starting or rewinding, it is a script that ends by itself, or no \
+                 other node runs jobs and shares its folders; see `andiron jobs`, and repeat this command"
             );
             tokio::time::sleep(POLL_INTERVAL).await;
         }

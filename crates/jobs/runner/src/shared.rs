@@ -42,7 +42,8 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub(crate) fn new(options: RunnerOptions) -> Shared {
-        let agent = Mutex::new(Agent::new(options.member.clone()));
+        let paths = options.shared_paths.iter().map(|path| path.display().to_string()).collect();
+        let agent = Mutex::new(Agent::new(options.member.clone()).with_shared_paths(paths));
         Shared { options, agent, answered: watch::Sender::new(()), news: Notify::new(), started: Instant::now() }
     }
 

@@ -16,6 +16,7 @@ pub struct Agent {
     sent_at: i64,
     lease_until: i64,
     is_leaving: bool,
+    shared_paths: Option<Vec<String>>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -73,7 +74,19 @@ struct UnconfirmedLog {
 
 impl Agent {
     pub fn new(member: Member) -> Agent {
-        Agent { member, runs: BTreeMap::new(), sent_at: i64::MIN, lease_until: i64::MIN, is_leaving: false }
+        Agent {
+            member,
+            runs: BTreeMap::new(),
+            sent_at: i64::MIN,
+            lease_until: i64::MIN,
+            is_leaving: false,
+            shared_paths: None,
+        }
+    }
+
+    /// Jobs with local files outside these folders do not move to its node.
+    pub fn with_shared_paths(self, paths: Vec<String>) -> Agent {
+        Agent { shared_paths: Some(paths), ..self }
     }
 
     pub fn member(&self) -> &Member {
@@ -96,7 +109,16 @@ impl Agent {
             runs.into_iter().filter_map(|(id, run)| run.report(id, now, self.is_leaving, &mut budget)).collect();
         let held = self.runs.keys().cloned().collect();
         let stalls = self.runs.iter().filter_map(|(id, run)| Some((id.clone(), run.stall.clone()?))).collect();
-        Heartbeat { member: self.member.clone(), held, level: LEVEL, reports, is_leaving: self.is_leaving, stalls }
+        let shared_paths = self.shared_paths.clone();
+        Heartbeat {
+            member: self.member.clone(),
+            held,
+            level: LEVEL,
+            reports,
+            is_leaving: self.is_leaving,
+            stalls,
+            shared_paths,
+        }
     }
 
     /// Takes the response to the latest heartbeat.

@@ -103,6 +103,16 @@ impl TokenHolder {
 }
 
 impl Request {
+    /// The node that is to run what it submits or asks for.
+    pub fn node(&self) -> Option<i32> {
+        match self {
+            Self::Submit { node, .. } => Some(*node),
+            Self::Heartbeat(heartbeat) => Some(heartbeat.member.node),
+            Self::By { request, .. } => request.node(),
+            _ => None,
+        }
+    }
+
     /// Adds the holder, if this is a change.
     pub fn by(self, holder: Option<TokenHolder>) -> Request {
         match holder.filter(|_| self.change().is_some()) {

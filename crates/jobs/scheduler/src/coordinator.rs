@@ -99,6 +99,7 @@ struct Soft {
     searches: Searches,
     /// Those of the latest heartbeat of each node.
     stalls: BTreeMap<i32, Vec<(RunId, String)>>,
+    shared_paths: BTreeMap<i32, Option<Vec<String>>>,
     /// The ids of submissions and rewinds that failed, with the reason.
     refusals: VecDeque<(String, String)>,
 }

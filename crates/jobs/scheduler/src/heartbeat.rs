@@ -49,6 +49,9 @@ pub struct Heartbeat {
     /// The runs with a batch that takes unusually long. Each text completes "The job ...".
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stalls: Vec<(RunId, String)>,
+    /// The node's `andiron.query.shared.paths`. An earlier release does not tell them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_paths: Option<Vec<String>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Draft, JobEventKind};
+use super::{Draft, JobEventKind, NodePolicy};
 use crate::api::JobError;
 use crate::definition::{Definition, check_name, json_bytes};
 use crate::job::{Goal, Job, Rewind, Trial, Version};
@@ -28,6 +28,9 @@ impl Draft<'_> {
             Some(_) => self.check_replaceable(name, &definition)?,
             None if self.jobs.len() >= JOBS_MAX => {
                 return Err(JobError::Conflict(format!("a cluster has at most {JOBS_MAX} jobs; remove one first")));
+            }
+            None if self.policy(node) == NodePolicy::Drain => {
+                return Err(JobError::Conflict(format!("node {node} is drained; submit the job through another")));
             }
             None => {}
         }

@@ -1,9 +1,13 @@
 //! Stops runs that belong on another node. A job starts there as after any stop, so it never has two runs.
 
+use std::path::Path;
+
 use super::placement::Loads;
 use super::{Draft, NodePolicy};
+use crate::definition::Kind;
+use crate::endpoint::Endpoint;
 use crate::heartbeat::Member;
-use crate::job::{Goal, Job};
+use crate::job::{Goal, Job, Query};
 use crate::limits::{SPREAD_AFTER_FAILURE_MS, STABLE_RUN_MS};
 
 impl Draft<'_> {
@@ -16,12 +20,13 @@ impl Draft<'_> {
         if policy == NodePolicy::Keep || !self.soft.members.has_heard_all(member, self.now) {
             return;
         }
-        let loads = self.loads();
+        let loads = self.lasting_loads();
         for name in self.names(|job| job.node == member.node && can_move_now(job)) {
             let Some(fewest) = self.targets(&name, &loads).into_values().min() else { continue };
             let has_too_many = loads.get(&member.node).is_some_and(|runs| *runs > fewest + 1);
             let evens_out = has_too_many && self.soft.moving.is_empty() && self.is_steady(&name);
             if (policy == NodePolicy::Drain || evens_out)
+                && self.may_repeat(&name)
                 && let Ok(job) = self.job_mut(&name)
             {
                 job.stop_run();
@@ -34,23 +39,58 @@ impl Draft<'_> {
         self.soft.policies.get(&node).copied().unwrap_or_default()
     }
 
-    /// The nodes to which a job may move.
-    pub(super) fn targets(&self, name: &str, loads: &Loads) -> Loads {
+    /// Without the runs of schedules, which come and go.
+    pub(super) fn lasting_loads(&self) -> Loads {
+        self.loads(|name| !self.has_schedule(name))
+    }
+
+    /// The other nodes that could start a job.
+    pub(super) fn other_nodes(&self, name: &str, loads: &Loads) -> Loads {
         let capable = self.soft.members.live(self.level(name), self.now);
         let own = self.job(name).ok().map(|job| job.node);
-        let mut targets = loads.clone();
-        targets
+        let mut others = loads.clone();
+        others
             .retain(|node, _| capable.contains(node) && Some(*node) != own && self.policy(*node) != NodePolicy::Drain);
+        others
+    }
+
+    /// Those of them that share its folders.
+    pub(super) fn targets(&self, name: &str, loads: &Loads) -> Loads {
+        let queries = self.job(name).into_iter().flat_map(|job| job.queries.values());
+        let paths: Vec<String> = queries.flat_map(local_paths).collect();
+        let has_all = |folders: &Vec<String>| {
+            paths.iter().all(|path| folders.iter().any(|folder| Path::new(path).starts_with(folder)))
+        };
+        let mut targets = self.other_nodes(name, loads);
+        targets.retain(|node, _| self.soft.shared_paths.get(node).and_then(Option::as_ref).is_none_or(has_all));
         targets
     }
 
-    /// A job that has failed lately may have left the other node for that reason. A scheduled run ends by itself.
+    /// A script that is going to end may have made writes that it would make again.
+    fn may_repeat(&self, name: &str) -> bool {
+        let Ok(Job { run: Some(run), queries, .. }) = self.job(name) else { return false };
+        self.has_schedule(name)
+            || self.definition(name).is_ok_and(|definition| definition.program.kind() != Kind::Python)
+            || run.checkpoints.iter().filter_map(|checkpoint| queries.get(checkpoint)).any(|query| !query.is_finite)
+    }
+
+    /// A job that has failed lately may have left the other node for that reason. A scheduled run ends by itself. Where a
+    /// function writes is unknown.
     fn is_steady(&self, name: &str) -> bool {
         let Ok(job) = self.job(name) else { return false };
         let age_ms = job.run.as_ref().map_or(0, |run| self.wall_ms.saturating_sub(run.started_ms));
         let age_ms_min = if job.failures > 0 { SPREAD_AFTER_FAILURE_MS } else { STABLE_RUN_MS };
-        age_ms >= age_ms_min && !self.has_schedule(name)
+        let has_unknown_sink = |query: &Query| {
+            query.endpoints.as_ref().is_some_and(|ends| matches!(ends.sink, Endpoint::Function | Endpoint::Other))
+        };
+        age_ms >= age_ms_min && !self.has_schedule(name) && !job.queries.values().any(has_unknown_sink)
     }
+}
+
+fn local_paths(query: &Query) -> Vec<String> {
+    let endpoints = query.endpoints();
+    let all = endpoints.locations().chain([&query.checkpoint]);
+    all.filter(|path| path.starts_with('/')).cloned().collect()
 }
 
 fn can_move_now(job: &Job) -> bool {

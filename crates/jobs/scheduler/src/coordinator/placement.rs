@@ -44,7 +44,7 @@ impl Draft<'_> {
         if !self.soft.members.takes_runs(&member.incarnation, 0, self.now) {
             return;
         }
-        let mut loads = self.loads();
+        let mut loads = self.loads(|_| true);
         let may_move = self.soft.members.has_heard_all(member, self.now);
         for name in self.names(|job| job.run.is_none() && job.needs_run()) {
             let is_paused = self.soft.restarts_at.get(&name).is_some_and(|at| self.now < *at);
@@ -80,9 +80,9 @@ impl Draft<'_> {
         self.jobs.iter().filter(|(_, job)| is_wanted(job)).map(|(name, _)| name.clone()).collect()
     }
 
-    pub(super) fn loads(&self) -> Loads {
+    pub(super) fn loads(&self, counts: impl Fn(&str) -> bool) -> Loads {
         let mut loads: Loads = self.soft.members.live(0, self.now).into_iter().map(|node| (node, 0)).collect();
-        for job in self.jobs.values().filter(|job| job.run.is_some()) {
+        for (_, job) in self.jobs.iter().filter(|(name, job)| job.run.is_some() && counts(name)) {
             loads.entry(job.node).and_modify(|runs| *runs += 1);
         }
         loads
@@ -101,6 +101,10 @@ impl Draft<'_> {
         if !may_move || !job.is_movable() || (own.is_some() && !keeps_failing && !is_moving) {
             return own;
         }
-        self.targets(name, loads).into_iter().min_by_key(|(_, runs)| *runs).map(|(node, _)| node).or(own)
+        let is_spreading = self.soft.moving.contains(name) && self.policy(job.node) == NodePolicy::Spread;
+        let targets = if is_spreading { self.targets(name, &self.lasting_loads()) } else { self.targets(name, loads) };
+        let fewest = |loads: Loads| loads.into_iter().min_by_key(|(_, runs)| *runs).map(|(node, _)| node);
+        // A node may have the folders without the setting. Without them, the job's queries are refused there.
+        fewest(targets).or(own).or_else(|| fewest(self.other_nodes(name, loads)))
     }
 }

@@ -9,7 +9,8 @@ use crate::limits::{ASSIGNED_BYTES_MAX, CULPRIT_REWIND_PAUSE_MS, RESTART, STABLE
 
 impl Draft<'_> {
     pub(super) fn heartbeat(&mut self, heartbeat: Heartbeat, is_replicated: bool) -> Response {
-        let Heartbeat { member, held, level, reports, is_leaving, stalls } = heartbeat;
+        let Heartbeat { member, held, level, reports, is_leaving, stalls, shared_paths } = heartbeat;
+        self.soft.shared_paths.insert(member.node, shared_paths);
         self.soft.stalls.insert(member.node, stalls);
         member.exits.iter().for_each(|exit| self.engine_ended(member.node, exit));
         self.soft.members.renew(&member, level, self.now);

@@ -1,15 +1,19 @@
 //! Jobs that move because their node is drained, or has more than its share.
 
-use andiron_jobs::api::State;
+use andiron_jobs::agent::Agent;
+use andiron_jobs::api::{JobError, Request, State};
 use andiron_jobs::coordinator::{JobEventKind, NodePolicy};
+use andiron_jobs::definition::Program;
+use andiron_jobs::endpoint::{Endpoint, Endpoints};
+use andiron_jobs::job::Query;
 
-use crate::stage::Stage;
+use crate::stage::{Engine, Stage, definition, query, scheduled};
 
 /// Seven jobs that run on node 0, in a cluster of three.
 fn start(folder: &str, policy: NodePolicy) -> Stage {
     let mut stage = Stage::default();
-    (0..3).for_each(|node| stage.coordinator.set_policy(node, policy));
     (0..7).for_each(|job| drop(stage.submit(&job.to_string(), "v1", 0, "").unwrap()));
+    (0..3).for_each(|node| stage.coordinator.set_policy(node, policy));
     assert_eq!(run(&mut stage, &[0, 1, 2], folder, 5), [7, 0, 0]);
     stage
 }
@@ -61,4 +65,69 @@ fn a_drained_node_gives_up_its_jobs_and_gets_none_of_a_lost_node() {
     stage.coordinator.set_policy(0, NodePolicy::Drain);
     assert_eq!(run(&mut stage, &[0, 1, 2], "s3://b/", 5), [0, 4, 3]);
     assert_eq!(run(&mut stage, &[0, 1], "s3://b/", 10), [0, 7, 0]);
+}
+
+/// Lets the runs of node 0 change their queries.
+fn change_queries(stage: &mut Stage, change: impl Fn(&mut Query)) {
+    let Engine { agent, runs, .. } = stage.engine(0);
+    for id in runs.values() {
+        let mut query = query(&format!("s3://b/{}", id.job));
+        change(&mut query);
+        agent.register(id, query);
+    }
+}
+
+fn with_sink(sink: Endpoint) -> impl Fn(&mut Query) {
+    move |query| query.endpoints = Some(Endpoints { sources: Vec::new(), sink: sink.clone() })
+}
+
+#[test]
+fn jobs_spread_only_to_nodes_that_share_their_folders() {
+    let mut stage = start("s3://b/", NodePolicy::Spread);
+    for (node, folder) in [(1, "/srv/la"), (2, "/srv")] {
+        let agent = &mut stage.engine(node).agent;
+        *agent = Agent::new(agent.member().clone()).with_shared_paths(vec![folder.to_owned()]);
+    }
+    for _ in 0..80 {
+        change_queries(&mut stage, with_sink(Endpoint::table_at("delta", "/srv/lake/t")));
+        run(&mut stage, &[0, 1, 2], "s3://b/", 1);
+    }
+    assert_eq!(run(&mut stage, &[0, 1, 2], "s3://b/", 0), [4, 0, 3]);
+}
+
+#[test]
+fn a_job_that_writes_with_a_function_does_not_spread() {
+    let mut stage = start("s3://b/", NodePolicy::Spread);
+    change_queries(&mut stage, with_sink(Endpoint::Function));
+    assert_eq!(run(&mut stage, &[0, 1, 2], "s3://b/", 100), [7, 0, 0]);
+}
+
+#[test]
+fn a_drained_node_takes_no_new_job_and_lets_a_script_end_that_has_only_finite_queries() {
+    let mut stage = Stage::default();
+    let mut script = definition("");
+    let files = serde_json::json!({"main": "a.py", "arguments": [], "archives": [], "sparkFiles": [], "files": {"a.py": {"text": ""}}});
+    script.program = Program::Python(serde_json::from_value(files).unwrap());
+    stage.call(Request::Submit { name: "once".to_owned(), id: "v1".to_owned(), node: 0, definition: script }).unwrap();
+    run(&mut stage, &[0, 1], "s3://b/", 5);
+    change_queries(&mut stage, |query| query.is_finite = true);
+    stage.coordinator.set_policy(0, NodePolicy::Drain);
+    assert_eq!(run(&mut stage, &[0, 1], "s3://b/", 100), [1, 0, 0]);
+    assert!(matches!(stage.submit("new", "v1", 0, ""), Err(JobError::Conflict(_))));
+
+    change_queries(&mut stage, |_| {});
+    assert_eq!(run(&mut stage, &[0, 1], "s3://b/", 5), [0, 1, 0]);
+}
+
+#[test]
+fn scheduled_runs_move_no_other_job() {
+    let mut stage = start("s3://b/", NodePolicy::Spread);
+    run(&mut stage, &[0, 1, 2], "s3://b/", 200);
+    let before = stops(&stage);
+    for name in ["a", "b", "c"] {
+        let definition = scheduled("", "1m");
+        stage.call(Request::Submit { name: name.to_owned(), id: "v1".to_owned(), node: 0, definition }).unwrap();
+    }
+    assert_eq!(run(&mut stage, &[0, 1, 2], "s3://b/", 30), [6, 2, 2]);
+    assert_eq!(stops(&stage), before);
 }

@@ -118,8 +118,7 @@ impl Jobs {
         let refused = |error: ErrorCode| unavailable(error.message());
         match self.runtimes.get(0) {
             Ok(coordinator) => {
-                if let Request::Heartbeat(heartbeat) = &request {
-                    let node = heartbeat.member.node;
+                if let Some(node) = request.node() {
                     let policy = self.policy(node);
                     coordinator.decide(now, |machine| {
                         machine.set_policy(node, policy);

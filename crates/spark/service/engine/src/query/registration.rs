@@ -105,8 +105,9 @@ impl JobQuery<'_> {
             let stored =
                 Query { has_batches, ..self.stored(&**job, conf, &static_locations(session, self.rows).await?) };
             if !has_batches && let Some(lost) = path.as_ref().and_then(|path| job.lost_query(&stored, path)) {
-                let is_repeated = self.keeps_rows() && sink.has_output(&lost.id).await?;
-                if is_repeated {
+                // The job has moved to a node that lacks its folders.
+                let is_elsewhere = lost.is_shared && !stored.is_shared && lost.checkpoint == stored.checkpoint;
+                if self.keeps_rows() && (is_elsewhere || sink.has_output(&lost.id).await?) {
                     return Err(self.refuse(&**job, conf, self.lost_checkpoint(session, &lost)));
                 }
                 job.print(&format!(
