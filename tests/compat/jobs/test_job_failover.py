@@ -3,6 +3,7 @@
 On a loaded machine any node may be silent for longer than its lease, so no case relies on a job staying where it is.
 """
 import signal
+import subprocess
 
 import job_faults
 import pytest
@@ -165,3 +166,21 @@ def test_a_drain_moves_a_job_and_names_one_that_cannot_move(binary, tmp_path):
         send_ids(cluster, "moving", range(1, 10), without=node)
         wait_for_ids(cluster, log.url, 10, without=node)
         log.assert_each_batch_once()
+
+
+@pytest.mark.wide
+def test_a_job_starts_beside_the_named_broker_and_does_not_start_over_on_a_node_without_its_folder(binary, tmp_path):
+    lake = tmp_path / "lake"
+    with JobCluster(binary, tmp_path) as cluster:
+        node = cluster.nodes[2]
+        node.properties["andiron.query.shared.paths"] = lake
+        cluster.start().create("ids", 3)
+        send_ids(cluster, "ids", [0])
+        subprocess.run([binary, "mirror", "--bootstrap-server", node.bootstrap, "--name", "ids", "ids", lake / "ids"], check=True)
+        assert cluster.owner("ids") is node
+        wait_for_ids(cluster, lake / "ids", 1)
+
+        with paused(with_descendants(node.process.pid)):
+            lake.rename(tmp_path / "unmounted")
+            cluster.jobs(node).wait("ids", lambda job: "JOB_CHECKPOINT_LOST" in str(job["error"]))
+            assert not list(lake.rglob("*.parquet"))
