@@ -123,7 +123,9 @@ impl Mirror {
             definition.options.push((BOOTSTRAP_SERVERS.to_owned(), self.server.bootstrap_server.clone()));
         }
         let is_empty = || print_line(format_args!("{} has no records yet", self.topic));
-        let Some(planned) = mirror::plan(&definition, admin, session, None, &is_empty).await? else { return Ok(()) };
+        let Some(planned) = mirror::plan(&definition, admin, session, None, false, &is_empty).await? else {
+            return Ok(());
+        };
 
         stop_earlier_run(remote, &planned.query.query_name).await?;
         let is_strict = planned.strict_query.is_some();

@@ -169,18 +169,32 @@ def test_a_drain_moves_a_job_and_names_one_that_cannot_move(binary, tmp_path):
 
 
 @pytest.mark.wide
-def test_a_job_starts_beside_the_named_broker_and_does_not_start_over_on_a_node_without_its_folder(binary, tmp_path):
-    lake = tmp_path / "lake"
-    with JobCluster(binary, tmp_path) as cluster:
+def test_a_job_starts_beside_the_named_broker_and_stays_away_from_nodes_without_the_folder_of_its_join(binary, tmp_path):
+    lake, names = tmp_path / "lake", tmp_path / "names"
+    names.mkdir()
+    (names / "names.csv").write_text("0,zero\n")
+    with JobCluster(binary, tmp_path, {"andiron.query.shared.paths": lake}) as cluster:
+        cluster.add()
         node = cluster.nodes[2]
-        node.properties["andiron.query.shared.paths"] = lake
+        node.properties["andiron.query.shared.paths"] = f"{lake},{names}"
         cluster.start().create("ids", 3)
         send_ids(cluster, "ids", [0])
-        subprocess.run([binary, "mirror", "--bootstrap-server", node.bootstrap, "--name", "ids", "ids", lake / "ids"], check=True)
+        script = cluster.jobs().write("join.py", f"""
+            from pyspark.sql import SparkSession
+            spark = SparkSession.builder.getOrCreate()
+            joined = spark.readStream.table("kafka.ids").select("id").join(spark.read.csv("{names}", "id long, name string"), "id")
+            joined.writeStream.start("{lake}/ids", "delta", checkpointLocation="{lake}/checkpoint").awaitTermination()""")
+        subprocess.run([binary, "submit", "--bootstrap-server", node.bootstrap, "--name", "ids", script], check=True)
         assert cluster.owner("ids") is node
-        wait_for_ids(cluster, lake / "ids", 1)
+        assert "no other node has its folders" in cluster.jobs().error("cluster", "--bootstrap-server", node.bootstrap, "drain", node.id)
 
-        with paused(with_descendants(node.process.pid)):
-            lake.rename(tmp_path / "unmounted")
-            cluster.jobs(node).wait("ids", lambda job: "JOB_CHECKPOINT_LOST" in str(job["error"]))
-            assert not list(lake.rglob("*.parquet"))
+        cluster.kill_node(node)
+        cluster.jobs(node).wait("ids", lambda job: "andiron.query.shared.paths" in str(job["detail"]), state="waiting", node=node.id)
+
+
+def test_a_mirror_from_the_latest_offsets_of_an_empty_topic_has_its_first_records(cluster):
+    log = DeltaLog(cluster.minio, "first")
+    cluster.create("first", 3)
+    cluster.jobs().ok("mirror", "--name", "first", "--interval", "200ms", "--option", "startingOffsets=latest", *cluster.job_options, "first", log.url)
+    send_ids(cluster, "first", [0, 1])
+    wait_for_ids(cluster, log.url, 2)

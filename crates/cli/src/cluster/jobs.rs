@@ -67,6 +67,12 @@ impl<'a> DrainedJobs<'a> {
                  with --ignore-jobs"
             );
         }
+        if let Some(JobStatus { name, node, .. }) = jobs.iter().find(|job| job.has_unshared_folders) {
+            bail!(
+                "the job {name} cannot leave node {node}, because no other node has its folders in andiron.query.shared.paths; \
+                 add them, or go on with --ignore-jobs"
+            );
+        }
         jobs.retain(|job| !matches!(job.state, State::Stopped | State::Done | State::SetAside));
         Ok(jobs)
     }

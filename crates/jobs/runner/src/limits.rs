@@ -19,6 +19,12 @@ pub(crate) const START_MS_MAX: i64 = 30_000;
 /// A script that does not wait for its queries has started them all if no further one comes for so long.
 pub(crate) const LAST_QUERY_MS: i64 = 5_000;
 
+/// A longer wait for memory counts as a stall.
+pub(crate) const MEMORY_WAIT_SHOWN: Duration = Duration::from_secs(10);
+
+/// The local paths that are stored with a query.
+pub(crate) const LOCAL_PATHS_MAX: usize = 20;
+
 /// The time between SIGTERM and SIGKILL for a script, and that for the rest of its output.
 pub(crate) const SCRIPT_STOP_MAX: Duration = Duration::from_millis(500);
 

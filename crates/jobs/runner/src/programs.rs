@@ -158,7 +158,10 @@ async fn execute_mirror(
         run.report_ready();
     };
     let memory_bytes = run.memory().unwrap_or(run.shared.options.engine.memory()).bytes();
-    let Some(planned) = mirror::plan(mirror, &client.admin(), &session, Some(memory_bytes), &on_empty).await? else {
+    let was_empty = !task.awaited_topics.is_empty();
+    let Some(planned) =
+        mirror::plan(mirror, &client.admin(), &session, Some(memory_bytes), was_empty, &on_empty).await?
+    else {
         return empty_topic::check(run, &client, &options, task).await;
     };
 

@@ -1,7 +1,7 @@
 //! A run as the engine sees it: the settings, lease and log of all sessions of one user.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 use andiron_connector_api::checkpoint::CheckpointStore;
@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::checkpoints::Checkpoints;
+use crate::limits::LOCAL_PATHS_MAX;
 use crate::memory::MemoryLimits;
 use crate::packages::Packages;
 use crate::secrets::{Redactor, new_token};
@@ -193,6 +194,21 @@ fn resolved(path: &Path) -> PathBuf {
     path.ancestors().find_map(of_ancestor).unwrap_or_else(|| path.clone())
 }
 
+impl Run {
+    /// The paths as they are, or the shared folders that have them if they are many or not in their shortest form.
+    fn shared_folders(&self, paths: BTreeSet<String>) -> BTreeSet<String> {
+        let is_many = paths.len() > LOCAL_PATHS_MAX;
+        let stored = |text: String| {
+            let path = Path::new(&text);
+            let mut folders = self.shared.options.shared_paths.iter();
+            let folder = folders.find(|folder| is_shared(std::slice::from_ref(folder), path));
+            let is_plain = path.is_absolute() && !path.components().any(|part| part == Component::ParentDir);
+            folder.filter(|_| is_many || !is_plain).map_or_else(|| text.clone(), |folder| folder.display().to_string())
+        };
+        paths.into_iter().map(stored).collect()
+    }
+}
+
 impl JobLease for Run {
     fn check(&self) -> BoxFuture<'_, Result<(), SparkError>> {
         Box::pin(async move {
@@ -245,6 +261,8 @@ impl JobRun for Run {
 
     fn register(&self, mut query: Query) {
         query.is_shared &= self.packages().paths_on_node().all(|path| self.is_shared(path));
+        query.local_paths.extend(self.packages().paths_on_node().map(|path| path.display().to_string()));
+        query.local_paths = if query.is_shared { self.shared_folders(query.local_paths) } else { BTreeSet::new() };
         if let Some(checkpoints) = &mut *self.checkpoints.lock() {
             checkpoints.add(&query);
         }

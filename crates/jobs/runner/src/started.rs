@@ -73,6 +73,10 @@ impl StartedQueries {
         self.0.iter().any(|entry| entry.is_finite && entry.query.is_active())
     }
 
+    pub(crate) fn has_endless(&self) -> bool {
+        self.0.iter().any(|entry| !entry.is_finite && entry.query.is_active())
+    }
+
     /// A batch beyond its timeout, or else the oldest one beyond its warning.
     pub(crate) fn stall(&self) -> Option<Stall> {
         self.0.iter().filter_map(Entry::stall).min_by_key(|stall| (!stall.is_timeout, stall.since))

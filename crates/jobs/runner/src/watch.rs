@@ -11,7 +11,7 @@ use andiron_values::datetime::now_ms;
 use andiron_values::settings::JOB_BATCH_TIMEOUT;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
-use crate::limits::{LAST_QUERY_MS, RUNNING_CHECK_MS, START_MS_MAX, STARTING_CHECK};
+use crate::limits::{LAST_QUERY_MS, MEMORY_WAIT_SHOWN, RUNNING_CHECK_MS, START_MS_MAX, STARTING_CHECK};
 use crate::run::Run;
 use crate::started::Stall;
 
@@ -23,6 +23,8 @@ pub(crate) struct QueryWatch<'a> {
     logged: BTreeMap<String, i64>,
     /// The beginning of the last batch that was logged as stalled.
     logged_stall: Option<Instant>,
+    /// Since when each check has found a query that waits for memory.
+    waiting_since: Option<Instant>,
 }
 
 /// Its name, or the beginning of its id.
@@ -42,7 +44,7 @@ pub(crate) fn unhandled_failure(run: &Run) -> Option<anyhow::Error> {
 
 impl<'a> QueryWatch<'a> {
     pub(crate) fn new(run: &'a Run) -> Self {
-        Self { run, starting_since: Some(now_ms()), logged: BTreeMap::new(), logged_stall: None }
+        Self { run, starting_since: Some(now_ms()), logged: BTreeMap::new(), logged_stall: None, waiting_since: None }
     }
 
     /// For a run whose queries have all been started. The first failure ends it.
@@ -94,6 +96,8 @@ impl<'a> QueryWatch<'a> {
             let queries = self.run.queries();
             let now = now_ms();
             let has_finite = self.run.started.lock().has_finite();
+            let has_endless = self.run.started.lock().has_endless();
+            self.run.shared.agent.lock().set_finishing(&self.run.id, !has_endless);
             let is_awaited = queries.iter().any(|query| query.is_awaited() && query.is_active());
             let starts = queries.iter().map(|query| query.started_ms());
             unsettled_ms = if has_finite { Some(now) } else { starts.chain(unsettled_ms).max() };
@@ -131,7 +135,7 @@ impl<'a> QueryWatch<'a> {
     /// Reports a batch that takes unusually long. Returns an error if it has exceeded its timeout.
     fn check_stall(&mut self) -> Option<anyhow::Error> {
         let stall = self.run.started.lock().stall();
-        let mut detail = None;
+        let mut detail = self.memory_wait();
         if let Some(Stall { query, since, is_timeout }) = stall {
             let text =
                 format!("has been in one batch of the query {} for {} s", label(&query), since.elapsed().as_secs());
@@ -146,6 +150,13 @@ impl<'a> QueryWatch<'a> {
         }
         self.run.shared.agent.lock().set_stall(&self.run.id, detail);
         None
+    }
+
+    fn memory_wait(&mut self) -> Option<String> {
+        let query = self.run.queries().into_iter().find(|query| query.is_waiting_for_memory());
+        self.waiting_since = query.as_ref().map(|_| self.waiting_since.unwrap_or_else(Instant::now));
+        let seconds = self.waiting_since.map(|since| since.elapsed()).filter(|it| *it >= MEMORY_WAIT_SHOWN)?.as_secs();
+        Some(self.run.without_secrets(format!("has waited {seconds} s for memory in the query {}", label(&*query?))))
     }
 
     /// Logs the latest batch of each query.

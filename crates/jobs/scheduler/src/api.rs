@@ -233,6 +233,9 @@ pub struct JobStatus {
     /// Where it runs or ran last.
     pub node: i32,
     pub is_movable: bool,
+    /// Whether it could move but for the `andiron.query.shared.paths` of the other nodes.
+    #[serde(default)]
+    pub has_unshared_folders: bool,
     /// The epoch and the start of its run, if it has one.
     pub epoch: Option<i64>,
     pub started_ms: Option<i64>,

@@ -97,11 +97,17 @@ struct Soft {
     /// When failed jobs start again.
     restarts_at: BTreeMap<String, i64>,
     searches: Searches,
-    /// Those of the latest heartbeat of each node.
-    stalls: BTreeMap<i32, Vec<(RunId, String)>>,
-    shared_paths: BTreeMap<i32, Option<Vec<String>>>,
+    /// Of the latest heartbeat of each node.
+    reported: BTreeMap<i32, Reported>,
     /// The ids of submissions and rewinds that failed, with the reason.
     refusals: VecDeque<(String, String)>,
+}
+
+/// The fields of a heartbeat that no record keeps.
+struct Reported {
+    stalls: Vec<(RunId, String)>,
+    finishing: Vec<RunId>,
+    shared_paths: Option<Vec<String>>,
 }
 
 /// The state as a request changes it. Its difference from the coordinator's gives the records.

@@ -49,6 +49,9 @@ pub struct Heartbeat {
     /// The runs with a batch that takes unusually long. Each text completes "The job ...".
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stalls: Vec<(RunId, String)>,
+    /// The scripts without an active query that goes on forever.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub finishing: Vec<RunId>,
     /// The node's `andiron.query.shared.paths`. An earlier release does not tell them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared_paths: Option<Vec<String>>,
@@ -115,6 +118,9 @@ pub struct Task {
     /// Those of earlier versions that this one has not started.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unused: Vec<Query>,
+    /// See [`crate::job::Job::awaited_topics`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub awaited_topics: Vec<String>,
     /// Whether a failure rejects the version, until the run is ready.
     #[serde(default)]
     pub is_trial: bool,

@@ -1,6 +1,6 @@
 //! The durable state of a job. It is stored as JSON, so fields may be added but not renamed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -144,6 +144,9 @@ pub struct Query {
     pub checkpoint: String,
     /// Whether every node reaches its checkpoint, and the files that it streams from and to.
     pub is_shared: bool,
+    /// If it is shared, the local paths that another node must share too. An earlier release has stored none.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub local_paths: BTreeSet<String>,
     /// The texts of progress reports, to be shown.
     pub sources: Vec<String>,
     pub sink: String,

@@ -4,7 +4,6 @@ use std::path::Path;
 
 use super::placement::Loads;
 use super::{Draft, NodePolicy};
-use crate::definition::Kind;
 use crate::endpoint::Endpoint;
 use crate::heartbeat::Member;
 use crate::job::{Goal, Job, Query};
@@ -26,7 +25,7 @@ impl Draft<'_> {
             let has_too_many = loads.get(&member.node).is_some_and(|runs| *runs > fewest + 1);
             let evens_out = has_too_many && self.soft.moving.is_empty() && self.is_steady(&name);
             if (policy == NodePolicy::Drain || evens_out)
-                && self.may_repeat(&name)
+                && self.may_repeat(&name, member.node)
                 && let Ok(job) = self.job_mut(&name)
             {
                 job.stop_run();
@@ -45,7 +44,7 @@ impl Draft<'_> {
     }
 
     /// The other nodes that could start a job.
-    pub(super) fn other_nodes(&self, name: &str, loads: &Loads) -> Loads {
+    fn other_nodes(&self, name: &str, loads: &Loads) -> Loads {
         let capable = self.soft.members.live(self.level(name), self.now);
         let own = self.job(name).ok().map(|job| job.node);
         let mut others = loads.clone();
@@ -56,22 +55,28 @@ impl Draft<'_> {
 
     /// Those of them that share its folders.
     pub(super) fn targets(&self, name: &str, loads: &Loads) -> Loads {
-        let queries = self.job(name).into_iter().flat_map(|job| job.queries.values());
-        let paths: Vec<String> = queries.flat_map(local_paths).collect();
-        let has_all = |folders: &Vec<String>| {
-            paths.iter().all(|path| folders.iter().any(|folder| Path::new(path).starts_with(folder)))
-        };
         let mut targets = self.other_nodes(name, loads);
-        targets.retain(|node, _| self.soft.shared_paths.get(node).and_then(Option::as_ref).is_none_or(has_all));
+        targets.retain(|node, _| self.shares_folders(*node, name));
         targets
     }
 
+    fn shares_folders(&self, node: i32, name: &str) -> bool {
+        let Some(folders) = self.soft.reported.get(&node).and_then(|it| it.shared_paths.as_ref()) else { return true };
+        let queries = self.job(name).into_iter().flat_map(|job| job.queries.values());
+        let mut paths = queries.flat_map(|query| &query.local_paths);
+        paths.all(|path| folders.iter().any(|folder| Path::new(path).starts_with(folder)))
+    }
+
+    pub(super) fn has_unshared_folders(&self, name: &str) -> bool {
+        let live = self.soft.members.live(0, self.now).into_iter().map(|node| (node, 0)).collect();
+        let others = self.other_nodes(name, &live);
+        !others.is_empty() && !others.keys().any(|node| self.shares_folders(*node, name))
+    }
+
     /// A script that is going to end may have made writes that it would make again.
-    fn may_repeat(&self, name: &str) -> bool {
-        let Ok(Job { run: Some(run), queries, .. }) = self.job(name) else { return false };
-        self.has_schedule(name)
-            || self.definition(name).is_ok_and(|definition| definition.program.kind() != Kind::Python)
-            || run.checkpoints.iter().filter_map(|checkpoint| queries.get(checkpoint)).any(|query| !query.is_finite)
+    fn may_repeat(&self, name: &str, node: i32) -> bool {
+        let mut finishing = self.soft.reported.get(&node).into_iter().flat_map(|reported| &reported.finishing);
+        self.has_schedule(name) || finishing.all(|run| run.job != name)
     }
 
     /// A job that has failed lately may have left the other node for that reason. A scheduled run ends by itself. Where a
@@ -85,12 +90,6 @@ impl Draft<'_> {
         };
         age_ms >= age_ms_min && !self.has_schedule(name) && !job.queries.values().any(has_unknown_sink)
     }
-}
-
-fn local_paths(query: &Query) -> Vec<String> {
-    let endpoints = query.endpoints();
-    let all = endpoints.locations().chain([&query.checkpoint]);
-    all.filter(|path| path.starts_with('/')).cloned().collect()
 }
 
 fn can_move_now(job: &Job) -> bool {

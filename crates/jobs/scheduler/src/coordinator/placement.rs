@@ -103,8 +103,6 @@ impl Draft<'_> {
         }
         let is_spreading = self.soft.moving.contains(name) && self.policy(job.node) == NodePolicy::Spread;
         let targets = if is_spreading { self.targets(name, &self.lasting_loads()) } else { self.targets(name, loads) };
-        let fewest = |loads: Loads| loads.into_iter().min_by_key(|(_, runs)| *runs).map(|(node, _)| node);
-        // A node may have the folders without the setting. Without them, the job's queries are refused there.
-        fewest(targets).or(own).or_else(|| fewest(self.other_nodes(name, loads)))
+        targets.into_iter().min_by_key(|(_, runs)| *runs).map(|(node, _)| node).or(own)
     }
 }

@@ -1,7 +1,7 @@
 //! Handles a heartbeat: takes in how runs and engine processes have fared, and lists the sender's runs.
 
 use super::logs::Log;
-use super::{Draft, JobEventKind};
+use super::{Draft, JobEventKind, Reported};
 use crate::api::Response;
 use crate::heartbeat::{Assignment, Ending, Exit, Heartbeat, Member, Report, RunId, Task};
 use crate::job::{Goal, Job, Line, Run, shortened};
@@ -9,9 +9,8 @@ use crate::limits::{ASSIGNED_BYTES_MAX, CULPRIT_REWIND_PAUSE_MS, RESTART, STABLE
 
 impl Draft<'_> {
     pub(super) fn heartbeat(&mut self, heartbeat: Heartbeat, is_replicated: bool) -> Response {
-        let Heartbeat { member, held, level, reports, is_leaving, stalls, shared_paths } = heartbeat;
-        self.soft.shared_paths.insert(member.node, shared_paths);
-        self.soft.stalls.insert(member.node, stalls);
+        let Heartbeat { member, held, level, reports, is_leaving, stalls, finishing, shared_paths } = heartbeat;
+        self.soft.reported.insert(member.node, Reported { stalls, finishing, shared_paths });
         member.exits.iter().for_each(|exit| self.engine_ended(member.node, exit));
         self.soft.members.renew(&member, level, self.now);
         reports.into_iter().for_each(|report| self.report(&member, report));
@@ -54,6 +53,7 @@ impl Draft<'_> {
                     rewind: job.rewind.clone(),
                     queries: job.queries.values().cloned().collect(),
                     unused: job.unused.values().cloned().collect(),
+                    awaited_topics: job.awaited_topics.clone(),
                     is_trial: job.trial.is_some(),
                 })
             });

@@ -23,6 +23,7 @@ impl Draft<'_> {
             detail: detail.or_else(|| stall.map(str::to_owned)),
             node: job.node,
             is_movable: job.is_movable(),
+            has_unshared_folders: self.has_unshared_folders(name),
             epoch: job.run.as_ref().map(|run| run.epoch),
             started_ms: job.run.as_ref().map(|run| run.started_ms),
             restarts: job.restarts,
@@ -39,7 +40,7 @@ impl Draft<'_> {
 
     fn stall(&self, name: &str, job: &Job) -> Option<&str> {
         let run = job.run.as_ref().filter(|run| self.soft.members.may_hold_lease(&run.incarnation, self.now))?;
-        let mut stalls = self.soft.stalls.get(&job.node).into_iter().flatten();
+        let mut stalls = self.soft.reported.get(&job.node).into_iter().flat_map(|reported| &reported.stalls);
         let reported = stalls.find(|(id, _)| id.job == name && id.epoch == run.epoch).map(|(_, text)| text.as_str());
         // A script that hangs outside a query would otherwise end its schedule unnoticed.
         let is_overdue = job.next_run_ms.is_some_and(|at| self.wall_ms.saturating_sub(at) >= SCHEDULE_DELAY_MS_MAX);
@@ -53,13 +54,17 @@ impl Draft<'_> {
             Some(run) => !members.may_hold_lease(&run.incarnation, self.now),
             None => {
                 let live = members.live(level, self.now);
-                job.needs_run() && !live.contains(&node) && (!job.is_movable() || live.is_empty())
+                let can_move = job.is_movable() && !live.is_empty() && !self.has_unshared_folders(name);
+                job.needs_run() && !live.contains(&node) && !can_move
             }
         };
         if is_node_missing {
             let is_candidate = |other: &i32| *other == node || job.is_movable();
             let needs_upgrade = job.run.is_none() && members.live(0, self.now).iter().any(is_candidate);
             let detail = match job.queries.values().find(|query| !query.is_shared) {
+                _ if self.has_unshared_folders(name) => {
+                    format!("waits for node {node}, or another whose andiron.query.shared.paths have its folders")
+                }
                 _ if needs_upgrade => "waits for a node whose release knows its options".to_owned(),
                 Some(query) => {
                     format!("waits for node {node}, which has the files of the checkpoint {}", query.checkpoint)

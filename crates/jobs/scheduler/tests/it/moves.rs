@@ -3,11 +3,10 @@
 use andiron_jobs::agent::Agent;
 use andiron_jobs::api::{JobError, Request, State};
 use andiron_jobs::coordinator::{JobEventKind, NodePolicy};
-use andiron_jobs::definition::Program;
 use andiron_jobs::endpoint::{Endpoint, Endpoints};
 use andiron_jobs::job::Query;
 
-use crate::stage::{Engine, Stage, definition, query, scheduled};
+use crate::stage::{Engine, Stage, query, scheduled};
 
 /// Seven jobs that run on node 0, in a cluster of three.
 fn start(folder: &str, policy: NodePolicy) -> Stage {
@@ -77,10 +76,6 @@ fn change_queries(stage: &mut Stage, change: impl Fn(&mut Query)) {
     }
 }
 
-fn with_sink(sink: Endpoint) -> impl Fn(&mut Query) {
-    move |query| query.endpoints = Some(Endpoints { sources: Vec::new(), sink: sink.clone() })
-}
-
 #[test]
 fn jobs_spread_only_to_nodes_that_share_their_folders() {
     let mut stage = start("s3://b/", NodePolicy::Spread);
@@ -89,34 +84,33 @@ fn jobs_spread_only_to_nodes_that_share_their_folders() {
         *agent = Agent::new(agent.member().clone()).with_shared_paths(vec![folder.to_owned()]);
     }
     for _ in 0..80 {
-        change_queries(&mut stage, with_sink(Endpoint::table_at("delta", "/srv/lake/t")));
+        change_queries(&mut stage, |query| query.local_paths = ["/srv/lake/t".to_owned()].into());
         run(&mut stage, &[0, 1, 2], "s3://b/", 1);
     }
     assert_eq!(run(&mut stage, &[0, 1, 2], "s3://b/", 0), [4, 0, 3]);
+
+    assert_eq!(run(&mut stage, &[1], "s3://b/", 10)[0], 0);
+    let waiting = stage.list().into_iter().filter(|job| job.state == State::Waiting && job.has_unshared_folders);
+    assert_eq!(Vec::from_iter(waiting.map(|job| job.node)), [0; 4]);
 }
 
 #[test]
 fn a_job_that_writes_with_a_function_does_not_spread() {
     let mut stage = start("s3://b/", NodePolicy::Spread);
-    change_queries(&mut stage, with_sink(Endpoint::Function));
+    change_queries(&mut stage, |query| {
+        query.endpoints = Some(Endpoints { sources: Vec::new(), sink: Endpoint::Function })
+    });
     assert_eq!(run(&mut stage, &[0, 1, 2], "s3://b/", 100), [7, 0, 0]);
 }
 
 #[test]
-fn a_drained_node_takes_no_new_job_and_lets_a_script_end_that_has_only_finite_queries() {
-    let mut stage = Stage::default();
-    let mut script = definition("");
-    let files = serde_json::json!({"main": "a.py", "arguments": [], "archives": [], "sparkFiles": [], "files": {"a.py": {"text": ""}}});
-    script.program = Program::Python(serde_json::from_value(files).unwrap());
-    stage.call(Request::Submit { name: "once".to_owned(), id: "v1".to_owned(), node: 0, definition: script }).unwrap();
-    run(&mut stage, &[0, 1], "s3://b/", 5);
-    change_queries(&mut stage, |query| query.is_finite = true);
+fn a_drained_node_takes_no_new_job_and_lets_a_script_finish() {
+    let mut stage = start("s3://b/", NodePolicy::Keep);
+    let Engine { agent, runs, .. } = stage.engine(0);
+    agent.set_finishing(&runs["3"], true);
     stage.coordinator.set_policy(0, NodePolicy::Drain);
-    assert_eq!(run(&mut stage, &[0, 1], "s3://b/", 100), [1, 0, 0]);
+    assert_eq!(run(&mut stage, &[0, 1, 2], "s3://b/", 10), [1, 3, 3]);
     assert!(matches!(stage.submit("new", "v1", 0, ""), Err(JobError::Conflict(_))));
-
-    change_queries(&mut stage, |_| {});
-    assert_eq!(run(&mut stage, &[0, 1], "s3://b/", 5), [0, 1, 0]);
 }
 
 #[test]

@@ -63,12 +63,14 @@ pub fn divergence(error: &anyhow::Error) -> Option<String> {
 }
 
 /// Waits for the first record of an empty topic, after a call of `on_empty`. None if the mirror is to stop at the topic's end
-/// instead. `memory_bytes` is what its query may use, if the caller knows that.
+/// instead. `memory_bytes` is what its query may use, if the caller knows that, and `was_empty` says that an earlier run has
+/// found the topic empty.
 pub async fn plan(
     mirror: &Mirror,
     admin: &Admin,
     session: &SparkSession,
     memory_bytes: Option<usize>,
+    was_empty: bool,
     on_empty: &(dyn Fn() + Sync),
 ) -> anyhow::Result<Option<Planned>> {
     let Mirror { topic, path, .. } = mirror;
@@ -85,7 +87,8 @@ pub async fn plan(
     // Producers register their schema with their first record, and there is no sample before it.
     let offset_ranges = || admin.client().offset_ranges(&partitions, Isolation::ReadCommitted);
     let mut ranges = offset_ranges().await?;
-    if ranges.iter().all(Range::is_empty) {
+    let is_empty = ranges.iter().all(Range::is_empty);
+    if is_empty {
         on_empty();
         if mirror.interval.is_none() {
             return Ok(None);
@@ -99,6 +102,11 @@ pub async fn plan(
     let is_captured = is_captured(mirror, session, &existing).await?;
     let upserts = if is_captured && existing.is_empty() { mirror.upsert != Some(false) } else { upserts };
     let mut options = read_options(mirror, &existing, upserts, is_captured);
+    if is_empty || was_empty {
+        // All records have come since the mirror began.
+        let starts = options.iter_mut().filter(|(key, _)| key.eq_ignore_ascii_case("startingOffsets"));
+        starts.filter(|(_, it)| it.trim().eq_ignore_ascii_case("latest")).for_each(|(_, it)| "earliest".clone_into(it));
+    }
     if upserts && is_captured && !options.keys().any(|key| key.eq_ignore_ascii_case(BATCH_LIMIT)) {
         let changes = memory_bytes.unwrap_or(usize::MAX).div_ceil(BYTES_PER_CHANGE).min(CHANGES_PER_BATCH_MAX);
         options.insert(BATCH_LIMIT.to_owned(), changes.to_string());

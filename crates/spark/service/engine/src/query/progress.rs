@@ -94,7 +94,7 @@ impl ProgressReporter {
     /// The wait does not count towards the timeout of a job's batch.
     pub async fn waiting_for_memory<T>(&self, wait: impl Future<Output = T>) -> T {
         self.query.set_busy_since(None);
-        self.query.set_status(|status| status.message = "Waiting for memory".to_owned());
+        self.query.set_status(|status| status.message = StreamingQuery::WAITING_FOR_MEMORY.to_owned());
         let result = wait.await;
         self.query.set_busy_since(Some(Instant::now()));
         self.processing();

@@ -105,9 +105,8 @@ impl JobQuery<'_> {
             let stored =
                 Query { has_batches, ..self.stored(&**job, conf, &static_locations(session, self.rows).await?) };
             if !has_batches && let Some(lost) = path.as_ref().and_then(|path| job.lost_query(&stored, path)) {
-                // The job has moved to a node that lacks its folders.
-                let is_elsewhere = lost.is_shared && !stored.is_shared && lost.checkpoint == stored.checkpoint;
-                if self.keeps_rows() && (is_elsewhere || sink.has_output(&lost.id).await?) {
+                let is_repeated = self.keeps_rows() && sink.has_output(&lost.id).await?;
+                if is_repeated {
                     return Err(self.refuse(&**job, conf, self.lost_checkpoint(session, &lost)));
                 }
                 job.print(&format!(
@@ -214,11 +213,13 @@ impl JobQuery<'_> {
             .locations()
             .chain(static_locations)
             .filter_map(|path| Location::parse(path, conf).ok());
+        let locations = Vec::from_iter(locations.chain([self.store.root().clone()]));
         Query {
             id: self.query.id().to_owned(),
             name: self.query.name().map(str::to_owned),
             checkpoint: self.store.root().plain(),
-            is_shared: locations.chain([self.store.root().clone()]).all(|location| !is_local(job, &location)),
+            is_shared: locations.iter().all(|location| !is_local(job, location)),
+            local_paths: locations.iter().filter_map(Location::local).map(|path| path.display().to_string()).collect(),
             sources: descriptions.sources.clone(),
             sink: descriptions.sink.clone(),
             sink_topic: descriptions.sink_topic.clone(),

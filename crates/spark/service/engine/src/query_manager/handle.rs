@@ -156,6 +156,12 @@ impl StreamingQuery {
         self.state.lock().status.clone()
     }
 
+    pub(crate) const WAITING_FOR_MEMORY: &str = "Waiting for memory";
+
+    pub fn is_waiting_for_memory(&self) -> bool {
+        self.is_active() && self.state.lock().status.message == Self::WAITING_FOR_MEMORY
+    }
+
     /// When its recovery or its current trigger began. None between two triggers, and after its end.
     pub fn busy_since(&self) -> Option<Instant> {
         self.state.lock().busy_since
