@@ -55,6 +55,8 @@ pub fn room(total_bytes: i64, usable_bytes: i64) -> Option<u64> {
 pub enum Obstacle {
     #[error("broker {0} is down or shutting down")]
     InactiveBroker(i32),
+    #[error("broker {0} has no broker.rack, but others have")]
+    NoRack(i32),
     #[error("{0}-{1} has no leader")]
     NoLeader(String, i32),
     #[error("a replica of {0}-{1} is not in sync")]
@@ -74,8 +76,13 @@ pub struct Round {
     pub plan: Option<Result<Plan, Obstacle>>,
 }
 
-/// The first obstacle in the metadata. A broker that is leaving may be down.
+/// The first obstacle in the metadata to moves between brokers.
 pub fn obstacle(image: &Image, settings: &Settings) -> Option<Obstacle> {
+    partition_obstacle(image, settings).or_else(|| rack_obstacle(image, settings))
+}
+
+/// The first partition that is not healthy. A broker that is leaving may be down.
+pub fn partition_obstacle(image: &Image, settings: &Settings) -> Option<Obstacle> {
     let of_partition = |topic: &Topic, index: i32, partition: &Partition| {
         let name = || topic.name.to_string();
         if partition.adding_replicas.iter().any(|id| !settings.adds(&topic.name, index, *id))
@@ -96,20 +103,19 @@ pub fn obstacle(image: &Image, settings: &Settings) -> Option<Obstacle> {
         }
         (partition.leader == NO_LEADER).then(|| Obstacle::NoLeader(name(), index))
     };
-    let of_topic = |topic: &Topic| {
+    image.topics().find_map(|topic| {
         (0..).zip(&topic.partitions).find_map(|(index, partition)| of_partition(topic, index, partition))
-    };
-    image
-        .topics()
-        .find_map(|topic| of_topic(topic))
-        .or_else(|| last_of_rack(image, settings).map(Obstacle::InactiveBroker))
+    })
 }
 
-/// A broker that is down while no other of its rack takes replicas. A plan would put them into the other racks.
-fn last_of_rack(image: &Image, settings: &Settings) -> Option<i32> {
+/// A plan would give up racks if all brokers of one are down, or if that of a broker is unknown.
+fn rack_obstacle(image: &Image, settings: &Settings) -> Option<Obstacle> {
     let open = || image.brokers().filter(|broker| !broker.is_cordoned() && !settings.drained.contains(&broker.id));
+    open().find(|broker| broker.rack.is_some())?;
     let is_alone = |down: &Broker| !open().any(|other| other.is_active() && other.rack == down.rack);
-    open().find(|broker| !broker.is_active() && broker.rack.is_some() && is_alone(broker)).map(|broker| broker.id)
+    let down = open().find(|broker| !broker.is_active() && broker.rack.is_some() && is_alone(broker));
+    let without_rack = || open().find(|broker| broker.is_active() && broker.rack.is_none());
+    down.map(|broker| Obstacle::InactiveBroker(broker.id)).or_else(|| Some(Obstacle::NoRack(without_rack()?.id)))
 }
 
 /// Whether moves could start now. Those of the last round must have ended, so that the sizes are complete.

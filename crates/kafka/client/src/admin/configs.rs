@@ -146,11 +146,35 @@ impl Admin {
                 .with_config_operation(if value.is_some() { SET } else { DELETE })
                 .with_value(Some(text(value.as_deref().unwrap_or_default())))
         };
+        self.alter_incrementally(resource, changes.iter().map(change).collect()).await
+    }
 
+    /// Adds elements to a config that is a list, or else removes them. Other changes at the same time are not lost.
+    pub async fn alter_config_list(
+        &self,
+        resource: &ConfigResource,
+        name: &str,
+        elements: &[String],
+        adds: bool,
+    ) -> Result<Result<(), Refusal>, AdminError> {
+        const APPEND: i8 = 2;
+        const SUBTRACT: i8 = 3;
+        let change = AlterableConfig::default()
+            .with_name(text(name))
+            .with_config_operation(if adds { APPEND } else { SUBTRACT })
+            .with_value(Some(text(&elements.join(","))));
+        self.alter_incrementally(resource, vec![change]).await
+    }
+
+    async fn alter_incrementally(
+        &self,
+        resource: &ConfigResource,
+        changes: Vec<AlterableConfig>,
+    ) -> Result<Result<(), Refusal>, AdminError> {
         let altered = AlterConfigsResource::default()
             .with_resource_type(resource.kind as i8)
             .with_resource_name(text(&resource.name))
-            .with_configs(changes.iter().map(change).collect());
+            .with_configs(changes);
         let request = |_| IncrementalAlterConfigsRequest::default().with_resources(vec![altered.clone()]);
         let is_per_broker = matches!(resource.kind, ConfigKind::Broker | ConfigKind::BrokerLogger);
         let call = "incrementalAlterConfigs";

@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 
 use super::planner::{Limit, Tolerance};
 use crate::config::{BrokerConfig, Effective, elements};
+use crate::controller::invalid_topic_name;
 use crate::image::{Image, Resource, ResourceKind};
 use crate::limits::{BALANCER_MOVES_PER_ROUND_MAX, ELECTIONS_PER_ROUND_MAX};
 
 pub const ENABLE: &str = "andiron.balancer.enable";
 pub const DEFAULT_FACTOR: &str = "andiron.default.replication.factor";
 pub const DRAINED: &str = "andiron.balancer.drained.brokers";
+pub const EXCLUDED: &str = "andiron.balancer.excluded.topics";
 pub const RUN: &str = "andiron.balancer.state.run";
 pub const REQUESTS: &str = "andiron.balancer.state.requests";
 pub const STATUS: &str = "andiron.balancer.state.status";
@@ -119,7 +121,7 @@ impl Settings {
                 share: number("andiron.balancer.tolerance.percent") as f64 / 100.0,
                 bytes: number("andiron.balancer.tolerance.bytes"),
             },
-            excluded_topics: elements(&text("andiron.balancer.excluded.topics")).map(str::to_owned).collect(),
+            excluded_topics: elements(&text(EXCLUDED)).map(str::to_owned).collect(),
             drained: broker_ids(&text(DRAINED)),
             run: Run::parse(&text(RUN)),
             requests: effective.broker_long(REQUESTS),
@@ -213,6 +215,9 @@ pub(crate) fn check(resource: &Resource, key: &str, value: &str) -> Result<(), S
     match key {
         _ if !resource.name.is_empty() => Err(format!("{key} can be set only for all brokers, with --entity-default")),
         DRAINED if elements(value).any(|id| id.parse::<i32>().is_err()) => invalid("the ids of brokers"),
+        EXCLUDED if elements(value).any(|name| invalid_topic_name(name).is_some()) => {
+            invalid("names of topics, without patterns")
+        }
         RUN if Run::parse(value.trim()).is_none() => invalid("automatic, drain, balance or replicate"),
         _ => Ok(()),
     }

@@ -6,6 +6,7 @@ use super::definition::{self, Definition, elements};
 use super::security::AUTHORIZER_KEYS;
 use super::support::{ListenerKey, check_cordoned, refusal};
 use super::tier;
+use crate::balance::settings as balancer;
 
 /// Why a broker cannot be started with these settings.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -142,10 +143,13 @@ impl BrokerConfig {
                 self.node_id
             ));
         }
-        if let Some(key) = self.given.keys().find(|key| crate::balance::settings::is_dynamic_only(key)) {
+        if let Some(key) = self.given.keys().find(|key| balancer::is_dynamic_only(key)) {
             return conflict(format!(
                 "{key} is set by `andiron cluster` and the controller; remove it from this node's settings"
             ));
+        }
+        if let Some(topics) = self.given(balancer::EXCLUDED) {
+            balancer::check(&balancer::cluster(), balancer::EXCLUDED, topics).map_err(ConfigError::Conflict)?;
         }
         if let Some(cordoned) = self.given("cordoned.log.dirs").filter(|_| self.has_role("broker")) {
             check_cordoned(cordoned, &self.log_dirs()).map_err(ConfigError::Conflict)?;

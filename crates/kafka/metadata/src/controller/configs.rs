@@ -179,7 +179,7 @@ fn change_one(
                         _ => {}
                     }
                 }
-                Some(elements.join(","))
+                (!elements.is_empty() || !is_dynamic_only(&name)).then(|| elements.join(","))
             }
             (operation, _) => {
                 let message = format!("Unknown operations type {operation}");

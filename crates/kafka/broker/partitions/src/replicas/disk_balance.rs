@@ -5,7 +5,7 @@ use std::sync::Arc;
 use andiron_broker_context::Component as _;
 use andiron_metadata::balance::disks::{self, Disk};
 use andiron_metadata::balance::settings::Settings;
-use andiron_metadata::balance::{obstacle, planner, room};
+use andiron_metadata::balance::{partition_obstacle, planner, room};
 use andiron_metadata::config::Effective;
 
 use super::ReplicaManager;
@@ -20,7 +20,7 @@ impl ReplicaManager {
         let snapshot = self.snapshot();
         let effective = Effective::new(&self.config().settings, &snapshot.image);
         let settings = Settings::read(&effective);
-        if !self.is_disk_round_due(&settings, now) || obstacle(&snapshot.image, &settings).is_some() {
+        if !self.is_disk_round_due(&settings, now) || partition_obstacle(&snapshot.image, &settings).is_some() {
             return;
         }
 

@@ -178,24 +178,26 @@ fn three_brokers_become_six_and_then_four_with_few_copies_and_stay_at_rest() {
 }
 
 #[test]
-fn a_cluster_comes_to_rest_although_retention_deletes_whole_segments() {
+fn a_cluster_comes_to_rest_although_retention_and_compaction_make_its_logs_swing() {
     const SEGMENT: u64 = 1 << 30;
-    const ROUNDS_PER_SEGMENT: u64 = 20;
-    let config = BrokerConfig::without_file();
+    const ROUNDS_PER_SWING: u64 = 20;
     let image = Image::new("");
-    for (seed, mut random) in seeds(20) {
+    for (seed, mut random) in seeds(40) {
+        // A compacted log doubles before it is cleaned.
+        let (policy, swing) = [("delete", SEGMENT), ("compact", 6 * SEGMENT)][seed as usize % 2];
+        let (config, _) = BrokerConfig::new(None, vec![("log.cleanup.policy".to_owned(), policy.to_owned())]).unwrap();
         let mut layout = Layout { brokers: brokers(4), partitions: Vec::new() };
         add_topic(&mut layout, "t", 2, [0; 16]);
-        let retained = SEGMENT * u64::from(random.below(3));
-        let starts: Vec<u64> = (0..16).map(|_| random.below(ROUNDS_PER_SEGMENT as u32).into()).collect();
+        let retained = if policy == "compact" { swing } else { SEGMENT * u64::from(random.below(3)) };
+        let starts: Vec<u64> = (0..16).map(|_| random.below(ROUNDS_PER_SWING as u32).into()).collect();
         let mut peaks = Peaks::default();
-        for round in 0..5 * ROUNDS_PER_SEGMENT {
+        for round in 0..5 * ROUNDS_PER_SWING {
             for (partition, start) in layout.partitions.iter_mut().zip(&starts) {
-                partition.bytes = retained + SEGMENT / ROUNDS_PER_SEGMENT * (1 + (start + round) % ROUNDS_PER_SEGMENT);
+                partition.bytes = retained + swing / ROUNDS_PER_SWING * (1 + (start + round) % ROUNDS_PER_SWING);
             }
             peaks.apply(&mut layout, &Effective::new(&config, &image));
             if is_uneven(&layout, TOLERANCE) {
-                assert!(round <= ROUNDS_PER_SEGMENT, "seed {seed}, round {round}");
+                assert!(round <= ROUNDS_PER_SWING, "seed {seed}, round {round}");
                 settle(&mut layout, seed);
             }
         }

@@ -144,12 +144,14 @@ fn a_drain_does_not_cancel_a_move_that_an_operator_has_changed() {
 }
 
 #[test]
-fn a_drain_waits_for_an_empty_broker_that_is_the_last_of_its_rack() {
+fn a_drain_waits_for_brokers_without_a_rack_and_for_the_last_one_of_a_rack() {
     let mut cluster = Cluster::draining("6");
-    for (id, rack) in [(6, "a"), (7, "a")] {
-        cluster.join(registration(id, 1).with_rack(Some(text(rack))));
+    for (id, rack) in [(6, Some("a")), (7, Some("a")), (8, None)] {
+        cluster.join(registration(id, 1).with_rack(rack.map(text)));
     }
     cluster.create(vec![assigned("u", &[(0, &[6, 2])])]);
+    cluster.balance();
+    assert_eq!(cluster.default_of(STATUS), "paused: broker 8 has no broker.rack, but others have");
     cluster.kill(&[7]);
     cluster.balance();
     assert_eq!(cluster.default_of(STATUS), "paused: broker 7 is down or shutting down");
@@ -206,9 +208,17 @@ fn a_new_topic_avoids_drained_brokers_and_those_that_register_as_cordoned() {
 #[test]
 fn invalid_settings_are_refused() {
     let mut cluster = Cluster::up();
-    for (broker, key, value) in [("1", ENABLE, "true"), ("", ENABLE, "yes"), ("", DRAINED, "a"), ("", RUN, "now")] {
+    for (broker, key, value) in [
+        ("1", ENABLE, "true"),
+        ("", ENABLE, "yes"),
+        ("", DRAINED, "a"),
+        ("", RUN, "now"),
+        ("", settings::EXCLUDED, "a.*"),
+    ] {
         let (code, message) = cluster.alter(ResourceKind::BROKER, broker, &[(key, 0, Some(value))]);
         assert!(code == ErrorCode::InvalidRequest.code() && message.contains(key), "{message}");
     }
-    assert!(BrokerConfig::new(None, vec![(RUN.to_owned(), "balance".to_owned())]).is_err());
+    for (key, value) in [(RUN, "balance"), (settings::EXCLUDED, "a.*")] {
+        assert!(BrokerConfig::new(None, vec![(key.to_owned(), value.to_owned())]).is_err());
+    }
 }

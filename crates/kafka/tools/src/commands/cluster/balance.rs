@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use futures::future::LocalBoxFuture;
 
+use super::run::ClusterConfigs;
 use super::survey::{MIN_ISR, Survey};
 use super::{disks, preview, run};
 use crate::print::print_line;
@@ -72,8 +73,16 @@ impl Balance {
         if self.dry_run {
             return Ok(());
         }
+        let raises_min_isr = self.replication_factor >= Some(3);
+        if raises_min_isr {
+            print_line(format_args!("{MIN_ISR} is raised at the end, so repeat this command if it is interrupted."));
+        }
         run::perform(admin, kind, changes).await?;
-        if self.replication_factor >= Some(3) {
+        if let Some(factor) = self.replication_factor {
+            let current = ClusterConfigs::ask(admin).await?.number(DEFAULT_FACTOR);
+            ensure!(current >= factor.into(), "{DEFAULT_FACTOR} was changed to {current} during the run");
+        }
+        if raises_min_isr {
             require_two_copies(admin, &survey).await?;
         }
         print_line("The cluster is balanced.");

@@ -3,7 +3,7 @@
 use andiron_client::{Admin, TopicPartition};
 use andiron_metadata::balance::disks::{self, Disk};
 use andiron_metadata::balance::planner::{self, Limit};
-use andiron_metadata::balance::{obstacle, room};
+use andiron_metadata::balance::{partition_obstacle, room};
 use anyhow::{Result, bail, ensure};
 
 use super::run::POLL_INTERVAL;
@@ -14,7 +14,7 @@ use crate::print::table::bytes;
 pub(super) async fn balance(admin: &Admin, survey: &Survey, is_dry_run: bool) -> Result<()> {
     let settings = survey.settings();
     ensure!(!settings.is_busy(), "the balancer is moving replicas; `andiron cluster balance` waits for it");
-    if let Some(obstacle) = obstacle(&survey.image, &settings) {
+    if let Some(obstacle) = partition_obstacle(&survey.image, &settings) {
         bail!("nothing can move while {obstacle}");
     }
 

@@ -55,9 +55,8 @@ impl Drain {
 
     pub fn move_replicas<'a>(&'a self, admin: &'a Admin) -> Step<'a> {
         Box::pin(async move {
-            let mut drained = broker_ids(ClusterConfigs::ask(admin).await?.text(DRAINED));
-            drained.extend(&self.brokers);
-            let done = run::perform(admin, Run::Drain, vec![(DRAINED, list_value(drained))]).await;
+            run::set_drained(admin, &self.brokers, true).await?;
+            let done = run::perform(admin, Run::Drain, Vec::new()).await;
             done.context("the brokers take no partitions or jobs until this command is repeated, or given --cancel")
         })
     }
@@ -90,11 +89,7 @@ impl Drain {
 
     /// Takes the brokers off the list of drained ones.
     pub fn withdraw<'a>(&'a self, admin: &'a Admin) -> Step<'a> {
-        Box::pin(async move {
-            let mut drained = broker_ids(ClusterConfigs::ask(admin).await?.text(DRAINED));
-            drained.retain(|id| !self.brokers.contains(id));
-            run::set(admin, vec![(DRAINED, list_value(drained))]).await
-        })
+        Box::pin(run::set_drained(admin, &self.brokers, false))
     }
 
     /// Another command may have cancelled the drain, or assigned a partition since the run. A broker may also lag.

@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 
 use andiron_client::Admin;
 use andiron_client::admin::{ConfigKind, ConfigResource, Refusal};
-use andiron_metadata::balance::settings::{DONE, MOVING, NEW_REPLICAS, NewReplica, REQUESTS, RUN, Run, STATUS};
+use andiron_metadata::balance::settings::{
+    DONE, DRAINED, MOVING, NEW_REPLICAS, NewReplica, REQUESTS, RUN, Run, STATUS,
+};
 use anyhow::{Result, anyhow, bail, ensure};
 
 use crate::print::print_line;
@@ -51,6 +53,11 @@ pub(super) fn refused((code, message): Refusal) -> anyhow::Error {
 pub(super) async fn set(admin: &Admin, changes: Vec<(&str, Option<String>)>) -> Result<()> {
     let changes: Vec<_> = changes.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
     admin.alter_configs(&all_brokers(), &changes).await?.map_err(refused)
+}
+
+pub(super) async fn set_drained(admin: &Admin, brokers: &[i32], is_drained: bool) -> Result<()> {
+    let ids: Vec<String> = brokers.iter().map(ToString::to_string).collect();
+    admin.alter_config_list(&all_brokers(), DRAINED, &ids, is_drained).await?.map_err(refused)
 }
 
 pub(super) async fn cancel(admin: &Admin) -> Result<()> {
