@@ -195,6 +195,7 @@ def test_a_job_starts_beside_the_named_broker_and_stays_away_from_nodes_without_
 def test_a_mirror_from_the_latest_offsets_of_an_empty_topic_has_its_first_records(cluster):
     log = DeltaLog(cluster.minio, "first")
     cluster.create("first", 3)
-    cluster.jobs().ok("mirror", "--name", "first", "--interval", "200ms", "--option", "startingOffsets=latest", *cluster.job_options, "first", log.url)
+    options = ["--interval", "200ms", "--option", "startingOffsets=latest", *cluster.job_options]
+    cluster.jobs().ok("mirror", "--name", "first", *options, "first", log.url)
     send_ids(cluster, "first", [0, 1])
     wait_for_ids(cluster, log.url, 2)
