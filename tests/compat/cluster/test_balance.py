@@ -210,6 +210,23 @@ def test_a_drain_says_what_prevents_it_and_replaces_a_dead_broker_under_the_thro
     assert [it["brokerId"] for it in metadata_records(cluster, "UNREGISTER_BROKER_RECORD")] == [2]
 
 
+@wide
+def test_commands_at_the_same_time_do_not_take_the_result_of_another_for_their_own(new_cluster: NewCluster) -> None:
+    cluster = new_cluster(roles=["broker,controller", *["broker"] * 4], settings={**SMALL, RATE: 1, "replica.fetch.max.bytes": 30_000}).start()
+    cluster.create("orders", replica_assignment=[[4]])
+    assert not write(cluster.bootstrap, "orders")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        growth = pool.submit(refusal, cluster, "balance", "--replication-factor", 3)
+        wait_for("the moves", lambda: "state.new.replicas" in configs(cluster))
+        configure(cluster, f"andiron.default.replication.factor=2,{RATE}=10000000")
+        assert "was changed to 2 during the run" in growth.result()
+
+        for drain in [pool.submit(cluster.tool, "cluster", "drain", broker) for broker in (4, 5)]:
+            assert "is empty and unregistered" in drain.result()
+    wait_for("an empty list", lambda: "drained.brokers" not in configs(cluster))
+    assert read(cluster.nodes[1].bootstrap, "orders") == VALUES
+
+
 def with_a_new_disk(new_cluster: NewCluster) -> tuple[Cluster, Callable[[], float]]:
     """One node, and a function for the deviation of its disks."""
     cluster = new_cluster(roles=["broker,controller"], settings={**SMALL, "default.replication.factor": 1}).start()

@@ -5,6 +5,7 @@ import random
 import time
 
 import pytest
+from job_commands import Jobs
 from nodes import wait_for
 from pyspark.sql import SparkSession
 from server import Andiron
@@ -101,6 +102,22 @@ def test_a_batch_with_state_waits_and_goes_on_from_the_state_before_it(spark, th
     query.processAllAvailable()
     query.stop()
     assert spark.read.load(sink, "delta").selectExpr("count(*)", "count(DISTINCT id)").first() == (60_000, 60_000)
+
+
+@wide
+def test_a_job_says_that_it_waits(binary, server, spark, threads, tmp_path):
+    jobs = Jobs(binary, server.remote, tmp_path)
+    spark.range(10).write.save(f"{tmp_path}/source", "delta")
+    jobs.submit("waiting", "job.py", f"""
+        from pyspark.sql import SparkSession
+        rows = SparkSession.builder.getOrCreate().readStream.load("{tmp_path}/source", "delta")
+        rows = rows.selectExpr("id", "repeat(' ', 495) || id AS text").dropDuplicates(["id"])
+        rows.writeStream.start("{tmp_path}/sink", "delta", checkpointLocation="{tmp_path}/checkpoint").awaitTermination()""")
+    with memory_taken(spark, threads, tmp_path):
+        spark.range(60_000).write.save(f"{tmp_path}/source", "delta", "append")
+        jobs.wait("waiting", lambda job: "for memory" in str(job["detail"]))
+    jobs.wait("waiting", state="running", detail=None, restarts=0)
+    jobs.remove_all()
 
 
 def test_a_query_that_does_not_fit_alone_fails_without_waiting(server, spark):
