@@ -126,8 +126,10 @@ def test_many_workers_shuffle_a_large_build_side_and_relay_a_small_one(spark, bi
         assert "mode=CollectLeft" in spark.sql(shuffled)._explain_string()
         assert re.search("(?s)mode=Partitioned.*FillKeyFilterExec.*KeySetsExec", spread.sql(shuffled)._explain_string())
         assert re.search(r"broadcast: partitions=\[1 on [^,]*\]\n.*Coalesce", spread.sql(relayed)._explain_string())
-        # Spark broadcasts this build side, and so keeps the order of the other.
-        ordered = f"SELECT l.id FROM {large} l JOIN {medium} r ON l.a = r.id WHERE r.b = 3 AND l.b = 4"
+        # Spark broadcasts this build side, and so keeps the order of the other. Without that order a shuffle is cheaper.
+        ordered = f"SELECT l.id FROM {large} l JOIN {medium} r ON l.a = r.id WHERE l.b = 4"
+        assert "mode=CollectLeft" in spread.sql(ordered)._explain_string()
+        assert "mode=Partitioned" in spread.sql(ordered.replace("SELECT l.id", "SELECT sum(l.id)").replace("l.b = 4", "l.b < 15"))._explain_string()
         for query in shuffled, relayed, ordered, *(random_joins(random.Random(seed), tables) for seed in seeds):
             assert spread.sql(query).collect() == spark.sql(query).collect(), query
         assert (cluster.fallbacks(), cluster.retries()) == (0, 0)
