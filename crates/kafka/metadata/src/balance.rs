@@ -109,7 +109,7 @@ pub fn partition_obstacle(image: &Image, settings: &Settings) -> Option<Obstacle
 }
 
 /// A plan would give up racks if all brokers of one are down, or if that of a broker is unknown.
-fn rack_obstacle(image: &Image, settings: &Settings) -> Option<Obstacle> {
+pub fn rack_obstacle(image: &Image, settings: &Settings) -> Option<Obstacle> {
     let open = || image.brokers().filter(|broker| !broker.is_cordoned() && !settings.drained.contains(&broker.id));
     open().find(|broker| broker.rack.is_some())?;
     let is_alone = |down: &Broker| !open().any(|other| other.is_active() && other.rack == down.rack);

@@ -22,7 +22,10 @@ pub(crate) const NEW_PARTITION_WAIT_MS: i64 = 500;
 
 /// Before a fetcher abandons a long poll for a new partition, it waits 1 ms for so many of its partitions, because it must
 /// then send them all again.
-pub(crate) const FULL_FETCH_PARTITIONS_PER_MS: usize = 50;
+pub(crate) const FULL_FETCH_PARTITIONS_PER_MS: usize = 2;
+
+/// The longest such wait.
+pub(crate) const FULL_FETCH_DELAY_MS_MAX: usize = 100;
 
 /// The delay before ISR proposals are sent again, and before a throttled replica is fetched again.
 pub const REPLICATION_RETRY_MS: i64 = 100;

@@ -19,7 +19,7 @@ use andiron_protocol::messages::{BrokerId, FetchResponse, ListOffsetsRequest, Li
 
 use super::fetch_state::{FetchState, Progress, backoff_ms};
 use super::throttle::Throttle;
-use crate::limits::FULL_FETCH_PARTITIONS_PER_MS;
+use crate::limits::{FULL_FETCH_DELAY_MS_MAX, FULL_FETCH_PARTITIONS_PER_MS};
 use crate::partition::{FetchPosition, Partition, PartitionId, Truncation};
 use crate::replicas::ReplicaManager;
 
@@ -85,7 +85,8 @@ impl Fetchers {
             let state = fetcher.state.lock();
             if state.has_new_partitions {
                 let resent = if state.phase == Phase::Polling { state.partitions.len() } else { 0 };
-                fetcher.wake_at(replicas, &state, now + (resent / FULL_FETCH_PARTITIONS_PER_MS) as i64);
+                let delay_ms = (resent / FULL_FETCH_PARTITIONS_PER_MS).min(FULL_FETCH_DELAY_MS_MAX);
+                fetcher.wake_at(replicas, &state, now + delay_ms as i64);
             }
             state.partitions.len() > 0
         });

@@ -80,7 +80,7 @@ impl Driver {
             plan(quorum, &schedule.image, settings, Arc::clone(&self.balancer.peaks));
         } else {
             // The others show in the metrics of partitions.
-            if let Some(obstacle @ Obstacle::NoRack(_)) = balance::obstacle(&schedule.image, &settings) {
+            if let Some(obstacle @ Obstacle::NoRack(_)) = balance::rack_obstacle(&schedule.image, &settings) {
                 self.warn_rarely(format_args!("the balancer is paused: {obstacle}"));
             }
             self.end_round(quorum, Round { settings, plan: None });

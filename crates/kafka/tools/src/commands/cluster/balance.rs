@@ -8,7 +8,6 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use futures::future::LocalBoxFuture;
 
-use super::run::ClusterConfigs;
 use super::survey::{MIN_ISR, Survey};
 use super::{disks, preview, run};
 use crate::print::print_line;
@@ -77,9 +76,9 @@ impl Balance {
         if raises_min_isr {
             print_line(format_args!("{MIN_ISR} is raised at the end, so repeat this command if it is interrupted."));
         }
-        run::perform(admin, kind, changes).await?;
+        let configs = run::perform(admin, kind, changes).await?;
         if let Some(factor) = self.replication_factor {
-            let current = ClusterConfigs::ask(admin).await?.number(DEFAULT_FACTOR);
+            let current = configs.number(DEFAULT_FACTOR);
             ensure!(current >= factor.into(), "{DEFAULT_FACTOR} was changed to {current} during the run");
         }
         if raises_min_isr {

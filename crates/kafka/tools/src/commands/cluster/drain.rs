@@ -56,7 +56,7 @@ impl Drain {
     pub fn move_replicas<'a>(&'a self, admin: &'a Admin) -> Step<'a> {
         Box::pin(async move {
             run::set_drained(admin, &self.brokers, true).await?;
-            let done = run::perform(admin, Run::Drain, Vec::new()).await;
+            let done = run::perform(admin, Run::Drain, Vec::new()).await.map(drop);
             done.context("the brokers take no partitions or jobs until this command is repeated, or given --cancel")
         })
     }

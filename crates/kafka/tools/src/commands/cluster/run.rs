@@ -64,8 +64,13 @@ pub(super) async fn cancel(admin: &Admin) -> Result<()> {
     set(admin, vec![(RUN, None), (STATUS, Some("it was cancelled".to_owned()))]).await
 }
 
-/// Sets these configs together with the request, and returns when the run is complete. It joins a run in progress.
-pub(super) async fn perform(admin: &Admin, run: Run, mut changes: Vec<(&str, Option<String>)>) -> Result<()> {
+/// Sets these configs together with the request, and returns all configs as they were when the run was complete.
+/// It joins a run in progress.
+pub(super) async fn perform(
+    admin: &Admin,
+    run: Run,
+    mut changes: Vec<(&str, Option<String>)>,
+) -> Result<ClusterConfigs> {
     let before = ClusterConfigs::ask(admin).await?;
     let run = Run::parse(before.text(RUN)).map_or(run, |current| current.max(run));
     let request = before.number(REQUESTS).saturating_add(1);
@@ -91,7 +96,7 @@ pub(super) async fn perform(admin: &Admin, run: Run, mut changes: Vec<(&str, Opt
         heard = Instant::now();
         if configs.text(RUN).is_empty() {
             ensure!(configs.text(STATUS) == DONE, "the run is incomplete: {}", configs.text(STATUS));
-            return Ok(());
+            return Ok(configs);
         }
         progress.print(&configs);
     }
