@@ -1,6 +1,7 @@
 //! The worker port. The library serves its requests; here they are checked, and a task ends with the request that
 //! brought it.
 
+mod gather;
 mod task;
 
 use std::collections::HashMap;

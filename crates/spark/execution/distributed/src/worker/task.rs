@@ -5,13 +5,11 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use andiron_operators::codec::{Decoder, Plan, Reporters, external};
-use andiron_operators::memory::pool_bytes;
+use andiron_operators::compact_columns;
 use andiron_operators::operator::{Exec, Operator, lazy, partition_count, partitions_of, properties};
 use andiron_operators::stages::runnable;
 use andiron_operators::stored::{PendingRows, Rows, filled, in_schema};
-use andiron_operators::{coalesced_to, compact_columns};
 use andiron_values::SparkError;
-use andiron_values::limits::{BATCH_BYTES, BATCH_ROWS};
 use arrow::datatypes::DataType;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::{Result, internal_err};
@@ -26,19 +24,13 @@ use futures::{FutureExt, TryStreamExt};
 use tokio::sync::mpsc::Sender;
 use uuid::Uuid;
 
+use super::gather::gathered;
 use super::{Ended, Worker};
 use crate::failure::{for_sending, lost, refused, with_reporter};
 use crate::message::{Envelope, Output, REPORT_LABEL, TaskSpec, by_hash};
 
 /// The library forgets a task that has had no request for ten minutes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
-
-/// A shuffle gathers so many values for each reader before it sends them.
-const MESSAGE_VALUES: usize = 8192;
-/// With more readers the messages become smaller, so that a batch of the widest values stays below `BATCH_BYTES`.
-const MESSAGES_MAX: usize = 32;
-/// What a task gathers takes at most this part of the memory pool.
-const POOL_DIVISOR: usize = 128;
 
 /// The worker of a task.
 pub(super) struct Owner {
@@ -114,19 +106,16 @@ impl Running {
 
     fn rows(&self, partition: usize) -> Result<SendableRecordBatchStream> {
         let (schema, context) = (self.plan.schema(), Arc::clone(&self.context));
-        let bytes_max = BATCH_BYTES.min(pool_bytes(context.memory_pool().as_ref()) / POOL_DIVISOR);
         match self.spec.output {
             Output::Streamed => self.plan.execute(partition, context),
             Output::Stored => {
                 let own = partitions_of(&self.plan, vec![partition]);
                 let store = || PendingRows::new(filled(&Rows::default(), own, self.plan.schema(), true, context));
                 let rows = self.stored[partition].get_or_init(store).read(schema, 0, 1);
-                Ok(coalesced_to(rows, BATCH_ROWS, bytes_max, &self.context))
+                Ok(gathered(rows, 1, &self.context))
             }
-            // The library cuts each batch into a message for each reader.
             Output::Shuffled { partitions, .. } => {
-                let rows = MESSAGE_VALUES * partitions.min(MESSAGES_MAX) / schema.fields().len().max(1);
-                Ok(coalesced_to(self.plan.execute(partition, context)?, rows.max(BATCH_ROWS), bytes_max, &self.context))
+                Ok(gathered(self.plan.execute(partition, context)?, partitions, &self.context))
             }
         }
     }
