@@ -87,6 +87,21 @@ def test_a_corrected_pipeline_gives_its_chain_of_empty_tables_other_types(jobs, 
     jobs.wait_for_rows("SELECT * FROM later", [{"zip": "SW1A"}])
 
 
+def test_a_flow_from_the_latest_offsets_of_an_empty_topic_has_its_first_records(jobs, andiron):
+    admin = AdminClient({"bootstrap.servers": andiron.bootstrap})
+    admin.create_topics([NewTopic("firsts", 1)])["firsts"].result()
+    produce(andiron.bootstrap, "olds", [{"id": -1}])
+    flow = "CREATE STREAMING TABLE {0} AS SELECT id FROM STREAM kafka.{0} WITH (startingOffsets = 'latest');"
+    jobs.submit("firsts", "p.sql", flow.format("firsts") + flow.format("olds"))
+    produce(andiron.bootstrap, "firsts", [{"id": 0}])
+    jobs.wait_for_rows("SELECT * FROM firsts", [{"id": 0}])
+    jobs.ok("jobs", "stop", "firsts")
+    produce(andiron.bootstrap, "firsts", [{"id": 1}])
+    jobs.ok("jobs", "start", "firsts")
+    jobs.wait_for_rows("SELECT * FROM firsts ORDER BY id", [{"id": 0}, {"id": 1}])
+    assert jobs.rows("SELECT * FROM olds") == []
+
+
 def test_a_removed_query_is_unused_until_it_is_forgotten(jobs, andiron):
     produce(andiron.bootstrap, "both", [{"id": 1}])
     kept, removed = (f"CREATE STREAMING TABLE {name} AS SELECT id FROM STREAM kafka.`both`;" for name in ["kept", "removed"])

@@ -31,6 +31,8 @@ pub(super) struct Analyser {
     prepared: BTreeMap<Name, StructType>,
     /// The reads of topics whose columns are unknown until they have a record.
     pub awaited: Vec<(Context, TableRead)>,
+    /// The topics that have been among them in this run.
+    were_awaited: BTreeSet<String>,
     /// Whether flows of a pipeline that ends are left for an analysis after the prepared ones have run.
     pub has_postponed: bool,
     /// Whether it stores nothing, and returns no flow.
@@ -66,6 +68,7 @@ impl Analyser {
             sampled: BTreeMap::new(),
             prepared: BTreeMap::new(),
             awaited,
+            were_awaited: BTreeSet::new(),
             has_postponed: false,
             is_dry: false,
             starting_over: BTreeSet::new(),
@@ -79,6 +82,7 @@ impl Analyser {
         set_settings(conf, &self.job_settings);
         context.settings.iter().for_each(|(key, value)| conf.insert(key, value));
         self.sampled.iter().for_each(|(topic, types)| sampled::keep(conf, topic, types));
+        self.were_awaited.iter().for_each(|topic| sampled::note_awaited(conf, topic));
         session.catalog().set_database(context.database.clone());
     }
 
@@ -212,6 +216,7 @@ impl Analyser {
                 has_all = false;
             } else if name.is_topic() && !self.sample(session, graph, &edge.flow.context, read).await? {
                 self.awaited.push((edge.flow.context.clone(), read.clone()));
+                self.were_awaited.extend(read.name.last().cloned());
                 has_all = false;
             }
         }

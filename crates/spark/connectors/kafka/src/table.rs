@@ -83,6 +83,9 @@ async fn table_query(session: &dyn ConnectorSession, read: NamedRead<'_>) -> Res
 
     let topic = find_topic(&*connect(session, &options).await?, table).await?;
     let sample = sample(session, &topic, &options).await?;
+    if is_streaming {
+        sampled::apply_awaited(session.conf(), table, &mut options);
+    }
     if debezium::is_wanted(&topic, &sample, &options)? {
         options.set(debezium::OPTION, "true");
         debezium::name_hinted_columns(&topic, &mut options)?;

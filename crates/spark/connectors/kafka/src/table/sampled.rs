@@ -24,6 +24,23 @@ pub fn keep(conf: &Conf, table: &str, types: &StructType) {
     conf.insert(setting(table), to_json(&DataType::Struct(types.clone())));
 }
 
+fn awaited_setting(table: &str) -> String {
+    format!("spark.andiron.kafka.awaited.{table}")
+}
+
+/// Notes that the session has waited for the first record of a table.
+pub fn note_awaited(conf: &Conf, table: &str) {
+    conf.insert(awaited_setting(table), "true");
+}
+
+/// A stream that has waited for the first record begins before it, also with `startingOffsets=latest`.
+pub(super) fn apply_awaited(conf: &Conf, table: &str, options: &mut Options) {
+    let is_latest = options.value(topic_table::STARTING_OFFSETS).trim().eq_ignore_ascii_case("latest");
+    if is_latest && conf.get(&awaited_setting(table)).is_some() {
+        options.set(topic_table::STARTING_OFFSETS.key, "earliest");
+    }
+}
+
 /// Adds the options that stand for the kept types. Those of the user take precedence.
 pub(super) fn apply(conf: &Conf, table: &str, options: &mut Options) -> Result<(), SparkError> {
     let Some(types) = conf.get(&setting(table)) else { return Ok(()) };
