@@ -1,6 +1,7 @@
 """Finds the anomalies in a history. docs/development/soak.md says what each of them means."""
 from __future__ import annotations
 
+import bisect
 import collections
 import graphlib
 import itertools
@@ -25,11 +26,16 @@ FENCED = {"_FENCED", "PRODUCER_FENCED", "INVALID_PRODUCER_EPOCH"}
 
 def check(history: History) -> dict[str, list[str]]:
     found = collections.defaultdict(list)
-    for find in (offsets, outcomes, write_order, read_cycles, read_order, groups, resumptions, share_group, progress,
-                 copies, restarts, tables, leaks):
-        for name, example in find(history):
-            found[name].append(example)
+    for name, example in anomalies(history):
+        found[name].append(example)
     return dict(found)
+
+
+def anomalies(history: History) -> Anomalies:
+    """The quickest checks come first."""
+    for find in (restarts, leaks, copies, share_group, progress, tables, resumptions, outcomes, write_order, groups, read_order,
+                 offsets, read_cycles):
+        yield from find(history)
 
 
 def records_read(history: History) -> set[Record]:
@@ -124,8 +130,12 @@ def resumptions(history: History) -> Anomalies:
     """A member resumes behind the last confirmed commit, or at one in doubt, which may take effect late."""
     in_doubt = {commit.record for commit in history.commits if commit.seconds == math.inf}
     allowed = {following for log in by_log(history.final) for record, following in itertools.pairwise(log) if record in in_doubt}
+    commits = collections.defaultdict(list)
+    for commit in sorted(history.commits):
+        commits[commit.record.log].append(commit)
     for assigned, record in history.resumptions:
-        last = max((commit for commit in history.commits if commit.seconds < assigned and commit.record.log == record.log), default=None)
+        earlier = bisect.bisect_left(commits[record.log], assigned, key=lambda commit: commit.seconds)
+        last = commits[record.log][earlier - 1] if earlier else None
         if last and record.offset <= last.record.offset and record not in allowed:
             yield "lost commit", f"{record}, assigned at {assigned}, after {last}"
 

@@ -5,7 +5,7 @@ import math
 import pickle
 from collections.abc import Callable
 
-from soak_checker import LEAK_SECONDS_MIN, by_log, check
+from soak_checker import LEAK_SECONDS_MIN, anomalies, by_log
 from soak_history import COPIES, PAYMENTS, Delivery, History, Position, Reading, Record, Restart, Sample, Write
 
 Mutant = Callable[[History], None]
@@ -19,7 +19,7 @@ def survivors(history: History) -> list[str]:
     for anomaly, mutate in MUTANTS:
         changed = pickle.loads(stored)
         mutate(changed)
-        if anomaly not in check(changed):
+        if all(name != anomaly for name, _ in anomalies(changed)):
             names.append(mutate.__name__)
     return names
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 import argparse
 import collections
 import contextlib
+import gc
 import pathlib
 import signal
 import sys
@@ -131,6 +132,8 @@ def report(history: History) -> bool:
         if process.endswith("node 1"):
             print(f"{process}: from", " to ".join(f"{it.megabytes:.0f} MB and {it.descriptors} descriptors" for it in (samples[0], samples[-1])))
 
+    # A history has millions of objects and no cycles, and collections would take most of the time.
+    gc.disable()
     anomalies = soak_checker.check(history)
     for name, examples in anomalies.items():
         print(f"ANOMALY {name}, {len(examples):,} times", *examples[:3], sep="\n  ")
