@@ -45,4 +45,18 @@ pub(super) const MUTANTS: &[Mutant] = &[
         mutated: "None => {}",
         found_by: Check::Jobs,
     },
+    Mutant {
+        name: "a job moves to a node that lacks its folders",
+        file: "crates/jobs/scheduler/src/coordinator/moves.rs",
+        original: "self.shares_folders(*node, name));\n        targets",
+        mutated: "self.shares_folders(*node, name) || true);\n        targets",
+        found_by: Check::Jobs,
+    },
+    Mutant {
+        name: "jobs move back and forth between nodes that differ by one",
+        file: "crates/jobs/scheduler/src/coordinator/moves.rs",
+        original: "*runs > fewest + 1",
+        mutated: "*runs > fewest",
+        found_by: Check::Jobs,
+    },
 ];

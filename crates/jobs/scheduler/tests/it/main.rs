@@ -5,6 +5,7 @@ mod endpoints;
 mod limits;
 mod model;
 mod moves;
+mod moves_model;
 mod records;
 mod scenarios;
 mod schedules;
