@@ -117,7 +117,8 @@ impl Node {
         let sources = changed.into_iter().map(|(partition, registration)| {
             let image::Partition { leader, leader_epoch, .. } = *registration;
             if leader != node {
-                let role = Following { leader_epoch, in_sync: registration.isr.contains(&node) };
+                let syncs_first = self.config().fsync && registration.may_leave_alone(node);
+                let role = Following { leader_epoch, in_sync: registration.isr.contains(&node), syncs_first };
                 partition.follow(now, role, registration.replicas.len(), self.replicas.take_high_watermark(&partition));
             } else if registration.leader_recovery_state != 0 {
                 // A new log made its proposal before the partition could be looked up.

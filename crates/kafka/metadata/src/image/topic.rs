@@ -90,6 +90,13 @@ impl Partition {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
 
+    /// Whether the end of its reassignment may leave this replica as the only one in sync.
+    pub fn may_leave_alone(&self, broker: i32) -> bool {
+        let stays = |id: &&i32| !self.removing_replicas.contains(id);
+        let mut staying = self.isr.iter().chain(&self.adding_replicas).filter(stays).peekable();
+        !self.removing_replicas.is_empty() && staying.peek().is_some() && staying.all(|id| *id == broker)
+    }
+
     pub(super) fn from_record(record: &PartitionRecord) -> Self {
         let mut directories = record.directories.clone();
         directories.resize(record.replicas.len(), Uuid::nil());

@@ -43,6 +43,8 @@ pub(crate) struct Brokers {
     pub(crate) isolated: BTreeSet<i32>,
     /// Brokers whose requests to the controller fail.
     pub(crate) without_controller: BTreeSet<i32>,
+    /// Nodes whose syncs of logs do not end.
+    pub(crate) without_sync: BTreeSet<i32>,
     /// The node that gets the requests that are meant for another.
     pub(crate) misrouted: BTreeMap<i32, i32>,
     /// Of the nodes that start with empty directories.
@@ -76,6 +78,7 @@ impl Brokers {
             now: START,
             isolated: BTreeSet::new(),
             without_controller: BTreeSet::new(),
+            without_sync: BTreeSet::new(),
             misrouted: BTreeMap::new(),
             cluster_id: "AAAAAAAAAAAAAAAAAAAAQQ",
             failing_api: None,
@@ -202,10 +205,10 @@ impl Brokers {
         while !condition(self) {
             assert!(self.now < deadline, "not within a minute");
             self.now += STEP_MS;
-            for node in self.nodes.values() {
+            for (id, node) in &self.nodes {
                 node.tick(self.now);
                 node.run_maintenance(self.now);
-                while node.metadata_due(self.now) | node.sync_due(self.now) {}
+                while node.metadata_due(self.now) | (!self.without_sync.contains(id) && node.sync_due(self.now)) {}
                 self.deliver_all();
             }
         }

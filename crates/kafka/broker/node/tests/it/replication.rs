@@ -322,6 +322,26 @@ fn reassigned_replicas_are_deleted_also_if_their_broker_was_down() {
 }
 
 #[test]
+fn a_move_waits_for_the_sync_of_a_replica_that_it_leaves_alone() {
+    let cases: [(&str, &[i32], &[i32], bool); 4] = [
+        ("true", &[1], &[2], true),
+        ("true", &[1, 3], &[2], true),
+        ("true", &[1, 3], &[2, 3], false),
+        ("false", &[1], &[2], false),
+    ];
+    for (fsync, from, to, waits) in cases {
+        let mut brokers = with_orders(&format!("andiron.fsync={fsync}"), from, &[]);
+        assert_eq!(brokers.produce(1, ALL, 2), Ok(0));
+        brokers.without_sync.insert(2);
+        brokers.reassign(to);
+        brokers.run_for(2_000);
+        assert_eq!(brokers.dir(1).join(SEGMENT).exists(), waits, "{from:?} to {to:?}");
+        brokers.without_sync.clear();
+        brokers.await_isr(to);
+    }
+}
+
+#[test]
 fn a_topic_created_again_while_a_broker_was_down_has_none_of_the_old_records() {
     let mut brokers = with_orders("", &[1, 2, 3], &[]);
     assert_eq!(brokers.produce(1, ALL, 2), Ok(0));

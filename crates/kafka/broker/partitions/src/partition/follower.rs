@@ -14,6 +14,8 @@ use crate::sync::SyncedLog as _;
 pub struct Following {
     pub leader_epoch: i32,
     pub in_sync: bool,
+    /// Whether it must sync before it tells the leader that it has caught up, since no other copy may remain.
+    pub syncs_first: bool,
 }
 
 /// How a follower's log must be cut to match the leader's.
@@ -99,6 +101,13 @@ impl Partition {
     /// Whether the log is online and has records that are not durable.
     pub(crate) fn has_unsynced_records(&self) -> bool {
         self.core.lock().unsynced_records() > 0
+    }
+
+    /// Whether a fetch from here could end a reassignment that leaves this replica alone with records that are not durable.
+    pub(crate) fn must_sync_first(&self) -> bool {
+        let core = self.core.lock();
+        let has_caught_up = || core.log.as_ref().is_some_and(|log| log.log_end_offset() >= core.leader_high_watermark);
+        core.following.is_some_and(|role| role.syncs_first) && core.unsynced_records() > 0 && has_caught_up()
     }
 
     /// Appends the leader's records and adopts its high watermark and log start offset.

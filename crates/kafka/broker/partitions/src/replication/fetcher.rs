@@ -224,8 +224,13 @@ impl Fetcher {
     /// With `andiron.fsync=always` a fetch may report only what is durable, and otherwise less than `flush.messages`
     /// beyond that. Returns true if the fetch must wait for a sync.
     fn sync_first(self: &Arc<Self>, replicas: &ReplicaManager, state: &State) -> bool {
-        let is_due =
-            if replicas.config().fsync_always { Partition::has_unsynced_records } else { Partition::is_flush_due };
+        let is_due = |partition: &Partition| {
+            if replicas.config().fsync_always {
+                partition.has_unsynced_records()
+            } else {
+                partition.is_flush_due() || partition.must_sync_first()
+            }
+        };
         let mut unsynced = state.partitions.changed().filter(|partition| is_due(partition)).peekable();
         let waits = unsynced.peek().is_some();
         if waits {
