@@ -211,6 +211,21 @@ def test_a_drain_says_what_prevents_it_and_replaces_a_dead_broker_under_the_thro
 
 
 @wide
+def test_a_drain_says_that_a_move_makes_no_progress(new_cluster: NewCluster) -> None:
+    cluster = new_cluster(roles=["controller", "broker", "broker"], settings=SMALL)
+    cluster.start().create("orders", replica_assignment=[[2]])
+    assert not write(cluster.bootstrap, "orders")
+    with (cluster.nodes[2].log_dir / "orders-0" / f"{0:020}.log").open("r+b") as segment:
+        segment.seek(70)
+        segment.write(b"rotten")
+
+    command = ["timeout", "60", cluster.binary, "cluster", "--bootstrap-server", cluster.bootstrap, "drain", "2"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as drain:
+        assert any(line.startswith("No progress in copying orders-0 to broker 3.") for line in drain.stdout or [])
+        drain.terminate()
+
+
+@wide
 def test_commands_at_the_same_time_do_not_take_the_result_of_another_for_their_own(new_cluster: NewCluster) -> None:
     cluster = new_cluster(roles=["broker,controller", *["broker"] * 4], settings={**SMALL, RATE: 1, "replica.fetch.max.bytes": 30_000}).start()
     cluster.create("orders", replica_assignment=[[4]])

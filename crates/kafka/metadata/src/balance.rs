@@ -127,10 +127,17 @@ pub fn needs_plan(image: &Image, settings: &Settings) -> bool {
 
 /// The moves of the next round. A run begins beyond the tolerance and goes on to half of it, so that sizes which vary a
 /// little move nothing.
-pub fn next_moves(image: &Image, config: &BrokerConfig, settings: &Settings, usage: &Usage, peaks: &mut Peaks) -> Plan {
+pub fn next_moves(
+    image: &Image,
+    config: &BrokerConfig,
+    settings: &Settings,
+    usage: &Usage,
+    peaks: &mut Peaks,
+    now: i64,
+) -> Plan {
     let mut layout = layout(image, config, settings, usage);
     if settings.is_enabled {
-        peaks.apply(&mut layout, &Effective::new(config, image));
+        peaks.apply(&mut layout, &Effective::new(config, image), settings, now);
     }
     let tolerance = settings.tolerance;
     if settings.run.is_none() && !planner::is_uneven(&layout, tolerance) {

@@ -66,7 +66,7 @@ pub struct Tolerance {
     pub bytes: u64,
 }
 
-/// Where a plan is cut off. The next plan continues it.
+/// Where a plan is cut off. The next plan continues it. Only the last partition may exceed it, if it needs several moves at once.
 #[derive(Clone, Copy, Debug)]
 pub struct Limit {
     pub moves: usize,

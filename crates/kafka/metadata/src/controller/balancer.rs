@@ -77,12 +77,14 @@ impl Draft<'_> {
     }
 
     /// Without replicas it cancels. A change that is refused is planned again in the next round.
-    fn reassign(&mut self, topic: &str, index: i32, replicas: Option<&[i32]>) {
+    fn reassign(&mut self, topic: &str, index: i32, replicas: Option<&[i32]>) -> Result<(), String> {
         let replicas = replicas.map(|ids| ids.iter().copied().map(BrokerId).collect());
         let asked = ReassignablePartition::default().with_partition_index(index).with_replicas(replicas);
-        if let Ok(Some(change)) = reassignments::alter_one(&self.image, self.config, topic, &asked, true) {
+        let change = reassignments::alter_one(&self.image, self.config, topic, &asked, true);
+        if let Some(change) = change.map_err(|(code, message)| message.unwrap_or_else(|| code.message()))? {
             self.push(change.into());
         }
+        Ok(())
     }
 
     /// Such a broker may be down for good, and the move would never end. One that an operator has changed is theirs.
@@ -92,7 +94,7 @@ impl Draft<'_> {
             let mut adding = self.image.partition(topic, *index).into_iter().flat_map(|it| &it.adding_replicas);
             let is_own = replica.is_adding(&self.image) && adding.all(|id| self.settings.adds(topic, *index, *id));
             if is_own && self.settings.is_leaving(&self.image, *broker) {
-                self.reassign(topic, *index, None);
+                let _ = self.reassign(topic, *index, None);
             }
         }
     }
@@ -146,14 +148,15 @@ impl Draft<'_> {
         if !plan.changes.iter().all(|change| self.is_current(change)) {
             return;
         }
+        let mut status = MOVING.to_owned();
         for change in &plan.changes {
-            self.reassign(&change.topic, change.index, Some(&change.to));
-            for broker in change.added() {
-                self.note_replica(change, broker);
+            match self.reassign(&change.topic, change.index, Some(&change.to)) {
+                Ok(()) => change.added().for_each(|broker| self.note_replica(change, broker)),
+                Err(reason) => status = format!("paused: {}-{} cannot move: {reason}", change.topic, change.index),
             }
         }
         self.settings.run.get_or_insert(Run::Automatic);
-        self.report(MOVING.to_owned());
+        self.report(status);
     }
 
     fn note_replica(&mut self, change: &Change, broker: i32) {

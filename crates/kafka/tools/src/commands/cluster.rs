@@ -5,6 +5,7 @@ mod balance;
 mod disks;
 mod drain;
 mod preview;
+mod progress;
 mod run;
 mod survey;
 

@@ -31,7 +31,7 @@ impl ReplicaManager {
         }
         let described = dirs.iter().enumerate().map(|(at, dir)| disk(dir, cordoned.contains(&at)));
         let mut layout = disks::layout(described.collect(), &settings);
-        self.maintenance.lock().peaks.apply(&mut layout, &effective);
+        self.maintenance.lock().peaks.apply(&mut layout, &effective, &settings, now);
         if !planner::is_uneven(&layout, settings.tolerance) {
             return;
         }

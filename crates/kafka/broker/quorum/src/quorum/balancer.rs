@@ -77,7 +77,7 @@ impl Driver {
         schedule.next_round = due_at(&settings, RETRY_MS, self.now);
         self.balancer.is_in_round = true;
         if balance::needs_plan(&schedule.image, &settings) {
-            plan(quorum, &schedule.image, settings, Arc::clone(&self.balancer.peaks));
+            plan(quorum, &schedule.image, settings, Arc::clone(&self.balancer.peaks), self.now);
         } else {
             // The others show in the metrics of partitions.
             if let Some(obstacle @ Obstacle::NoRack(_)) = balance::rack_obstacle(&schedule.image, &settings) {
@@ -101,7 +101,7 @@ impl Driver {
     }
 }
 
-fn plan(quorum: &Quorum, image: &Image, settings: Settings, peaks: Arc<Mutex<Peaks>>) {
+fn plan(quorum: &Quorum, image: &Image, settings: Settings, peaks: Arc<Mutex<Peaks>>, now: i64) {
     let weak = quorum.weak();
     let planned_image = image.clone();
     let gather = Gather::new(image.live_brokers().count(), move |reports: Vec<Result<log_dirs::Report, Obstacle>>| {
@@ -111,7 +111,7 @@ fn plan(quorum: &Quorum, image: &Image, settings: Settings, peaks: Arc<Mutex<Pea
             let Some(quorum) = weak.upgrade() else { return };
             let config = &quorum.config().settings;
             let plan = log_dirs::usage(reports)
-                .map(|usage| balance::next_moves(&planned_image, config, &settings, &usage, &mut peaks.lock()));
+                .map(|usage| balance::next_moves(&planned_image, config, &settings, &usage, &mut peaks.lock(), now));
             quorum.post(move |driver, quorum| driver.end_round(quorum, Round { settings, plan: Some(plan) }));
         }));
     });

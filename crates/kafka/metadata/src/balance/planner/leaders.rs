@@ -70,7 +70,7 @@ impl Leaders {
         let mut best = BTreeMap::new();
         for &at in &state.brokers[from].partitions {
             let partition = &state.partitions[at];
-            if partition.given.is_pinned || partition.replicas[0] != from {
+            if partition.replicas[0] != from || !state.may_change(at) {
                 continue;
             }
             let of_topic = |broker| self.by_topic.get(&(broker, partition.topic)).copied().unwrap_or(0);

@@ -16,14 +16,19 @@ pub(super) fn place_required(state: &mut State<'_>) -> Vec<Stranded> {
         let given = state.partitions[at].given;
         let mut leaving = state.partitions[at].replicas.clone();
         leaving.retain(|broker| state.brokers[*broker].role == Role::Leaving);
+        leaving.sort_by_key(|broker| state.brokers[*broker].is_registered);
         let missing = std::iter::repeat_n(None, given.replicas_min.saturating_sub(given.replicas.len()));
 
-        for from in leaving.into_iter().map(Some).chain(missing) {
-            if state.is_at_limit() {
+        for (step, from) in leaving.into_iter().map(Some).chain(missing).enumerate() {
+            // The replicas of brokers that are not registered can be replaced only all at once.
+            let unregistered = state.unregistered_replicas(at);
+            if state.is_at_limit() && (step == 0 || unregistered == 0) {
                 return stranded;
             }
-            let Some(to) = best_target(state, at, from) else {
-                let lacks_room = state.open_brokers().any(|broker| !state.partitions[at].replicas.contains(&broker));
+            let has_targets = state.open_brokers().filter(|to| state.can_take(at, *to)).count() >= unregistered;
+            let Some(to) = best_target(state, at, from).filter(|_| has_targets) else {
+                let others = state.open_brokers().filter(|broker| !state.partitions[at].replicas.contains(broker));
+                let lacks_room = others.count() >= unregistered.max(1);
                 if from.is_some() || lacks_room {
                     stranded.push(Stranded { topic: given.topic.clone(), index: given.index, lacks_room });
                 }
@@ -49,7 +54,7 @@ fn best_target(state: &State<'_>, at: usize, from: Option<usize>) -> Option<usiz
 
 fn move_to_other_rack(state: &State<'_>, at: usize) -> Option<(usize, usize)> {
     let partition = &state.partitions[at];
-    if partition.given.is_pinned {
+    if !state.may_change(at) {
         return None;
     }
     let sources = partition.replicas.iter().copied().filter(|from| state.brokers[*from].role == Role::Open);
@@ -131,7 +136,7 @@ impl Pair<'_> {
     fn movable(&self) -> impl Iterator<Item = usize> {
         let Pair { state, from, to } = *self;
         self.source().partitions.iter().copied().filter(move |at| {
-            !state.partitions[*at].given.is_pinned
+            state.may_change(*at)
                 && state.can_take(*at, to)
                 && state.in_rack(*at, to, Some(from)) <= state.in_rack(*at, from, Some(from))
         })

@@ -17,6 +17,8 @@ pub(super) struct State<'a> {
 pub(super) struct BrokerState {
     id: i32,
     pub(super) role: Role,
+    /// A reassignment that names any other broker is refused.
+    pub(super) is_registered: bool,
     rack: usize,
     room: u64,
     /// The sum of its partitions' weights.
@@ -76,6 +78,15 @@ impl<'a> State<'a> {
         self.limit.moves == 0 || self.limit.large_moves == 0
     }
 
+    /// Whether a step may change a partition although no broker leaves.
+    pub(super) fn may_change(&self, partition: usize) -> bool {
+        !self.partitions[partition].given.is_pinned && self.unregistered_replicas(partition) == 0
+    }
+
+    pub(super) fn unregistered_replicas(&self, partition: usize) -> usize {
+        self.partitions[partition].replicas.iter().filter(|broker| !self.brokers[**broker].is_registered).count()
+    }
+
     pub(super) fn can_take(&self, partition: usize, broker: usize) -> bool {
         let partition = &self.partitions[partition];
         !partition.replicas.contains(&broker) && partition.given.bytes <= self.brokers[broker].room
@@ -103,10 +114,9 @@ impl<'a> State<'a> {
         }
 
         self.brokers[to].room -= partition.given.bytes;
-        self.limit.moves -= 1;
-        if partition.given.bytes > self.limit.small_bytes {
-            self.limit.large_moves -= 1;
-        }
+        let is_large = partition.given.bytes > self.limit.small_bytes;
+        self.limit.moves = self.limit.moves.saturating_sub(1);
+        self.limit.large_moves = self.limit.large_moves.saturating_sub(is_large.into());
     }
 
     pub(super) fn changes(&self) -> Vec<Change> {
@@ -136,6 +146,7 @@ fn brokers(layout: &Layout, topics: usize) -> Vec<BrokerState> {
         BrokerState {
             id,
             role: given.map_or(Role::Leaving, |given| given.role),
+            is_registered: given.is_some(),
             rack: first_of_rack.filter(|_| has_racks).unwrap_or(0),
             room: given.and_then(|given| given.room).unwrap_or(u64::MAX),
             bytes: 0,

@@ -6,10 +6,12 @@ use andiron_java::random::SplittableRandom;
 
 use super::*;
 use crate::balance::Peaks;
+use crate::balance::settings::Settings;
 use crate::config::{BrokerConfig, Effective};
 use crate::image::Image;
 
 const TOLERANCE: Tolerance = Tolerance { share: 0.1, bytes: 0 };
+const DAY_MS: i64 = 86_400_000;
 const FEW: Limit = Limit { moves: 12, large_moves: 5, small_bytes: 100, leaders: 20 };
 
 fn seeds(default: u64) -> impl Iterator<Item = (u64, SplittableRandom)> {
@@ -29,7 +31,7 @@ fn add_topic(layout: &mut Layout, name: &str, factor: i32, sizes: impl IntoItera
     }
 }
 
-/// Any roles, racks, factors and sizes, and replicas on a broker that is not registered.
+/// Any roles, racks, factors and sizes, and replicas on two brokers that are not registered.
 fn arbitrary(random: &mut SplittableRandom) -> Layout {
     let count = 1 + random.below(8);
     let racks = random.below(4);
@@ -40,7 +42,7 @@ fn arbitrary(random: &mut SplittableRandom) -> Layout {
         broker.room = (random.below(8) == 0).then(|| random.below(50_000).into());
     }
     for index in 0..random.below(50) as i32 {
-        let used = 1 + random.below(count + 1);
+        let used = 1 + random.below(count + 2);
         let replicas: BTreeSet<i32> = (0..=random.below(4)).map(|_| random.below(used) as i32).collect();
         let bytes_max = 10_u32.pow(random.below(7));
         layout.partitions.push(Partition {
@@ -60,6 +62,10 @@ fn role(layout: &Layout, id: i32) -> Role {
     layout.brokers.get(id as usize).map_or(Role::Leaving, |broker| broker.role)
 }
 
+fn unregistered(layout: &Layout, ids: &[i32]) -> usize {
+    ids.iter().filter(|id| **id as usize >= layout.brokers.len()).count()
+}
+
 fn racks(layout: &Layout, ids: &[i32]) -> usize {
     let staying = ids.iter().filter(|id| role(layout, **id) != Role::Leaving);
     staying.map(|id| &layout.brokers[*id as usize].rack).collect::<BTreeSet<_>>().len()
@@ -72,6 +78,7 @@ fn apply(layout: &mut Layout, change: &Change, seed: u64) {
     let factors = change.from.len()..=change.from.len().max(partition.replicas_min);
     assert_eq!(partition.replicas, change.from, "seed {seed}");
     assert_eq!(BTreeSet::from_iter(&change.to).len(), change.to.len(), "seed {seed}: {change:?}");
+    assert_eq!(unregistered(layout, &change.to), 0, "seed {seed}: {change:?}");
     assert!(factors.contains(&change.to.len()), "seed {seed}: {change:?}");
     assert!(racks(layout, &change.to) >= racks(layout, &change.from), "seed {seed}: {change:?}");
     for (old, new) in change.from.iter().zip(&change.to) {
@@ -97,8 +104,9 @@ fn settle(layout: &mut Layout, seed: u64) -> u64 {
             return copied;
         }
         let copies = || changes.iter().flat_map(|change| change.added().map(|_| change.bytes));
-        assert!(copies().count() <= FEW.moves, "seed {seed}");
-        assert!(copies().filter(|bytes| *bytes > FEW.small_bytes).count() <= FEW.large_moves, "seed {seed}");
+        let excess = usize::from(changes.iter().any(|change| unregistered(layout, &change.from) > 1));
+        let large = copies().filter(|bytes| *bytes > FEW.small_bytes).count();
+        assert!(copies().count() <= FEW.moves + excess && large <= FEW.large_moves + excess, "seed {seed}");
         copied += copies().sum::<u64>();
         changes.iter().for_each(|change| apply(layout, change, seed));
     }
@@ -134,7 +142,8 @@ fn any_cluster_comes_to_rest_with_all_that_is_required_and_possible() {
             let is_leaving = replicas.iter().any(|id| role(&layout, *id) == Role::Leaving);
             assert!(!is_leaving || stranded.iter().any(|it| it.index == *index), "seed {seed}");
             let others = layout.brokers.iter().filter(|it| it.role == Role::Open && !replicas.contains(&it.id));
-            for other in others.filter(|broker| broker.room.is_none_or(|room| room >= *bytes)) {
+            let targets: Vec<_> = others.filter(|broker| broker.room.is_none_or(|room| room >= *bytes)).collect();
+            for other in targets.iter().filter(|_| targets.len() >= unregistered(&layout, replicas)) {
                 assert!(!is_leaving && replicas.len() >= *replicas_min, "seed {seed}");
                 for at in (0..replicas.len()).filter(|at| !is_pinned && role(&layout, replicas[*at]) == Role::Open) {
                     let mut moved = replicas.clone();
@@ -195,13 +204,30 @@ fn a_cluster_comes_to_rest_although_retention_and_compaction_make_its_logs_swing
             for (partition, start) in layout.partitions.iter_mut().zip(&starts) {
                 partition.bytes = retained + swing / ROUNDS_PER_SWING * (1 + (start + round) % ROUNDS_PER_SWING);
             }
-            peaks.apply(&mut layout, &Effective::new(&config, &image));
+            let effective = Effective::new(&config, &image);
+            peaks.apply(&mut layout, &effective, &Settings::read(&effective), round as i64 * DAY_MS / 4);
             if is_uneven(&layout, TOLERANCE) {
                 assert!(round <= ROUNDS_PER_SWING, "seed {seed}, round {round}");
                 settle(&mut layout, seed);
             }
         }
     }
+}
+
+#[test]
+fn a_peak_is_forgotten_after_two_rolls_or_a_command() {
+    let config = BrokerConfig::without_file();
+    let image = Image::new("");
+    let effective = Effective::new(&config, &image);
+    let mut peaks = Peaks::default();
+    let mut counted = |day: i64, requests: i64, bytes: u64| {
+        let mut layout = Layout::default();
+        add_topic(&mut layout, "t", 1, [bytes]);
+        peaks.apply(&mut layout, &effective, &Settings { requests, ..Settings::read(&effective) }, day * DAY_MS);
+        layout.partitions[0].bytes
+    };
+    assert_eq!([counted(0, 0, 900), counted(7, 0, 1), counted(13, 0, 1), counted(14, 0, 1)], [900, 900, 900, 1]);
+    assert_eq!([counted(15, 0, 900), counted(15, 1, 5), counted(15, 1, 1)], [900, 5, 5]);
 }
 
 #[test]

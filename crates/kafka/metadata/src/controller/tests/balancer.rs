@@ -35,7 +35,7 @@ impl Cluster {
         let image = self.image();
         let config = BrokerConfig::without_file();
         let settings = Settings::read(&Effective::new(&config, &image));
-        let plan = balance::next_moves(&image, &config, &settings, &Usage::default(), &mut Peaks::default());
+        let plan = balance::next_moves(&image, &config, &settings, &Usage::default(), &mut Peaks::default(), 0);
         Request::Balance(Box::new(Round { settings, plan: Some(Ok(plan)) }))
     }
 

@@ -5,12 +5,10 @@ use std::time::{Duration, Instant};
 
 use andiron_client::Admin;
 use andiron_client::admin::{ConfigKind, ConfigResource, Refusal};
-use andiron_metadata::balance::settings::{
-    DONE, DRAINED, MOVING, NEW_REPLICAS, NewReplica, REQUESTS, RUN, Run, STATUS,
-};
+use andiron_metadata::balance::settings::{DONE, DRAINED, REQUESTS, RUN, Run, STATUS};
 use anyhow::{Result, anyhow, bail, ensure};
 
-use crate::print::print_line;
+use super::progress::Progress;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -80,7 +78,7 @@ pub(super) async fn perform(
     set(admin, changes).await?;
 
     let mut heard = Instant::now();
-    let mut progress = Progress::default();
+    let mut progress = Progress::new();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let configs = match ClusterConfigs::ask(admin).await {
@@ -98,30 +96,6 @@ pub(super) async fn perform(
             ensure!(configs.text(STATUS) == DONE, "the run is incomplete: {}", configs.text(STATUS));
             return Ok(configs);
         }
-        progress.print(&configs);
-    }
-}
-
-/// What was printed last.
-#[derive(Default)]
-struct Progress {
-    status: String,
-    replicas: Vec<NewReplica>,
-}
-
-impl Progress {
-    fn print(&mut self, configs: &ClusterConfigs) {
-        let status = configs.text(STATUS);
-        if status != self.status && status != MOVING {
-            print_line(format_args!("The run is {status}. It goes on if you end this command."));
-        }
-        status.clone_into(&mut self.status);
-
-        let replicas = NewReplica::parse_list(configs.text(NEW_REPLICAS));
-        if let Some(NewReplica { topic, index, broker, .. }) = replicas.iter().find(|it| !self.replicas.contains(it)) {
-            let others = if replicas.len() > 1 { format!(", and {} more", replicas.len() - 1) } else { String::new() };
-            print_line(format_args!("Copying {topic}-{index} to broker {broker}{others}"));
-            self.replicas = replicas;
-        }
+        progress.print(admin, &configs).await;
     }
 }
