@@ -307,13 +307,16 @@ def test_jdbc_is_read_on_workers_and_written_once(same):
 def test_a_path_that_is_not_shared_stays_in_the_driver(start_workers, tmp_path):
     cluster = start_workers(count=1, settings={"andiron.query.shared.paths": tmp_path / "shared"})
     spark = cluster.session()
+    for folder in ["shared", "target"]:
+        (tmp_path / folder).mkdir(exist_ok=True)
+    (tmp_path / "shared/link").symlink_to(tmp_path / "target")
     for format in ["parquet", "json", "delta"]:
         # The driver's working directory is `tmp_path`, and the worker has another.
-        for folder in ["shared", "own"]:
+        for folder in ["shared", "own", "shared/link"]:
             rows(spark).write.save(f"{folder}/{format}", format)
             frame = spark.read.load(f"{folder}/{format}", format)
             plan = frame._explain_string()
-            assert ("OnWorkers" in plan, "outside andiron.query.shared.paths" in plan) == (folder == "shared", folder == "own"), plan
+            assert ("OnWorkers" in plan, "outside andiron.query.shared.paths" in plan) == (folder == "shared", folder != "shared"), plan
             assert sorted(row.id for row in frame.collect()) == list(range(120))
     assert cluster.fallbacks() == 0
 

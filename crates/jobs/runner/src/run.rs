@@ -186,14 +186,6 @@ fn session_settings(given: &Settings) -> Result<Settings, SparkError> {
     Ok(conf.all())
 }
 
-/// The path without the symbolic links in the part of it that exists.
-#[expect(clippy::disallowed_methods, reason = "it reads no user data")]
-fn resolved(path: &Path) -> PathBuf {
-    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let of_ancestor = |ancestor: &Path| Some(ancestor.canonicalize().ok()?.join(path.strip_prefix(ancestor).ok()?));
-    path.ancestors().find_map(of_ancestor).unwrap_or_else(|| path.clone())
-}
-
 impl Run {
     /// The paths as they are, or the shared folders that have them if they are many or not in their shortest form.
     fn shared_folders(&self, paths: BTreeSet<String>) -> BTreeSet<String> {
@@ -253,10 +245,8 @@ impl JobRun for Run {
         &self.own_secrets
     }
 
-    /// A symbolic link may lead out of the shared folders.
     fn is_shared(&self, path: &Path) -> bool {
-        let folders = &self.shared.options.shared_paths;
-        is_shared(folders, path) && is_shared(&Vec::from_iter(folders.iter().map(|it| resolved(it))), &resolved(path))
+        is_shared(&self.shared.options.shared_paths, path)
     }
 
     fn register(&self, mut query: Query) {

@@ -55,8 +55,21 @@ impl Receivers {
     }
 }
 
-/// Whether a path is within one of the directories.
+/// Whether a path is within one of the directories, both as it is written and where its symbolic links lead.
 pub fn is_shared(directories: &[PathBuf], path: &Path) -> bool {
+    is_within(directories, path)
+        && is_within(&Vec::from_iter(directories.iter().map(|it| resolved(it))), &resolved(path))
+}
+
+/// The path without the symbolic links in the part of it that exists.
+#[expect(clippy::disallowed_methods, reason = "it reads no user data")]
+fn resolved(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let of_ancestor = |ancestor: &Path| Some(ancestor.canonicalize().ok()?.join(path.strip_prefix(ancestor).ok()?));
+    path.ancestors().find_map(of_ancestor).unwrap_or_else(|| path.clone())
+}
+
+fn is_within(directories: &[PathBuf], path: &Path) -> bool {
     let Ok(absolute) = std::path::absolute(path) else { return false };
     let mut path = PathBuf::new();
     for part in absolute.components() {
