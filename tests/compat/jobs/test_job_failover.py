@@ -192,6 +192,27 @@ def test_a_job_starts_beside_the_named_broker_and_stays_away_from_nodes_without_
         cluster.jobs(node).wait("ids", lambda job: "andiron.query.shared.paths" in str(job["detail"]), state="waiting", node=node.id)
 
 
+@pytest.mark.wide
+def test_a_drain_restarts_no_query_that_would_start_over(binary, tmp_path):
+    lake = tmp_path / "lake"
+    with JobCluster(binary, tmp_path, {"andiron.query.shared.paths": lake}) as cluster:
+        cluster.start().create("ids", 3)
+        send_ids(cluster, "ids", [0])
+        for name, option in {"anew": "", "lasting": f', checkpointLocation="{lake}/lasting-checkpoint"'}.items():
+            cluster.jobs().submit(name, "copy_ids.py", f"""
+                from pyspark.sql import SparkSession
+                spark = SparkSession.builder.getOrCreate()
+                spark.conf.set("spark.sql.streaming.checkpointLocation", "{lake}/checkpoints")
+                spark.readStream.table("kafka.ids").select("id").writeStream.start("{lake}/{name}", "delta"{option}).awaitTermination()""")
+        node = cluster.owner("anew")
+        assert cluster.owner("lasting") is node
+        drained = f"andiron.balancer.drained.brokers={node.id}"
+        cluster.tool("kafka-configs", "--alter", "--entity-type", "brokers", "--entity-default", "--add-config", drained)
+        cluster.jobs().wait("lasting", lambda job: job["node"] != node.id, state="running")
+        assert cluster.owner("anew") is node
+        assert "Stopped" not in str(cluster.jobs().log("anew"))
+
+
 def test_a_mirror_from_the_latest_offsets_of_an_empty_topic_has_its_first_records(cluster):
     log = DeltaLog(cluster.minio, "first")
     cluster.create("first", 3)

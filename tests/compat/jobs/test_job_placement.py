@@ -42,6 +42,12 @@ SCRIPT = """
     def joined(rows):
         return dropped(spark.readStream.format("rate").load().selectExpr("value AS id").join(rows, "id"))
 
+    def with_partition(path):
+        name = "parted_" + os.path.basename(shared)
+        spark.sql(f"CREATE TABLE {name} (id LONG, p INT) USING parquet PARTITIONED BY (p) LOCATION '{shared}/parted'")
+        spark.sql(f"ALTER TABLE {name} ADD PARTITION (p = 1) LOCATION '{path}'")
+        return spark.table(name)
+
     def linked():
         os.makedirs(f"{folder}/target")
         os.makedirs(shared, exist_ok=True)
@@ -56,6 +62,7 @@ SCRIPT = """
         "joined with a version of iceberg": lambda: joined(first_version("lake.db.i")),
         "joined with iceberg's data path": lambda: joined(spark.table(created("apart.db.j"))),
         "joined with iceberg's metadata": lambda: joined(spark.table(created("lake.db.k") + ".snapshots").selectExpr("snapshot_id AS id")),
+        "joined with a partition": lambda: joined(with_partition(saved("parquet", "partition"))),
         "joined with a cache": lambda: joined(spark.read.parquet(saved("parquet", "cached")).cache()),
         "through a link": lambda: written("delta", path=linked()),
         "from delta": lambda: dropped(spark.readStream.load(saved("delta"), "delta")),
@@ -77,7 +84,8 @@ SCRIPT = """
     spark.streams.awaitAnyTermination()
 """
 KINDS = [line.split('"')[1] for line in SCRIPT.splitlines() if '": lambda:' in line]
-SAMPLED_KINDS = ["into iceberg by name", "into a new mirror by name", "from iceberg by name", "joined with a version of delta"]
+SAMPLED_KINDS = ["into iceberg by name", "into a new mirror by name", "from iceberg by name", "joined with a version of delta",
+                 "joined with a partition"]
 
 
 @pytest.fixture(scope="module")

@@ -49,8 +49,8 @@ impl<'a> DrainedJobs<'a> {
         while let Some(JobStatus { name, node, .. }) = self.remaining().await?.first() {
             ensure!(
                 began.elapsed() < WAIT_MAX,
-                "the job {name} is still on node {node}: it is starting or rewinding, it is a script that ends by itself, or no \
-                 other node runs jobs and shares its folders; see `andiron jobs`, and repeat this command"
+                "the job {name} is still on node {node}: it is starting or rewinding, it is a script that ends by itself or has \
+                 a query without a checkpoint, or no other node runs jobs and shares its folders; see `andiron jobs`, and repeat this command"
             );
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -65,6 +65,12 @@ impl<'a> DrainedJobs<'a> {
             bail!(
                 "the job {name} cannot leave node {node}, because it has local files or no streaming query; remove it, or go on \
                  with --ignore-jobs"
+            );
+        }
+        if let Some(JobStatus { name, node, .. }) = jobs.iter().find(|job| job.unused.iter().any(|it| !it.is_shared)) {
+            bail!(
+                "the job {name} cannot leave node {node}, because an earlier version had a query with local files; run \
+                 `andiron jobs forget {name}` if that is gone for good, or go on with --ignore-jobs"
             );
         }
         if let Some(JobStatus { name, node, .. }) = jobs.iter().find(|job| job.has_unshared_folders) {

@@ -20,6 +20,7 @@ struct Entry {
     warning_ms: i64,
     timeout_ms: i64,
     is_finite: bool,
+    keeps_rows: bool,
     /// When the script began to start it again after failures, with no batch between them.
     first_retry: Option<Instant>,
 }
@@ -47,11 +48,18 @@ fn limit_ms(conf: &Conf, setting: Setting<String>) -> Result<i64, SparkError> {
 impl StartedQueries {
     /// Returns the errors of the failed queries that it replaces.
     pub(crate) fn add(&mut self, started: StartedQuery<'_>) -> Result<Vec<String>, SparkError> {
-        let StartedQuery { query, checkpoint, batch_ms, is_finite, conf } = started;
+        let StartedQuery { query, checkpoint, batch_ms, is_finite, keeps_rows, conf } = started;
         let warning_ms = limit_ms(conf, JOB_BATCH_WARNING)?.saturating_add(batch_ms);
         let timeout_ms = limit_ms(conf, JOB_BATCH_TIMEOUT)?.saturating_add(batch_ms);
-        let mut new =
-            Entry { query: Arc::clone(query), checkpoint, warning_ms, timeout_ms, is_finite, first_retry: None };
+        let mut new = Entry {
+            query: Arc::clone(query),
+            checkpoint,
+            warning_ms,
+            timeout_ms,
+            is_finite,
+            keeps_rows,
+            first_retry: None,
+        };
         let replaced = Vec::from_iter(self.0.iter().filter(|old| old.has_failed() && new.repeats(old)));
         let errors = replaced.iter().filter_map(|old| Some(old.query.exception()?.cause.to_string())).collect();
         new.first_retry = replaced.iter().map(|old| old.retried_since().unwrap_or_else(Instant::now)).min();
@@ -73,8 +81,10 @@ impl StartedQueries {
         self.0.iter().any(|entry| entry.is_finite && entry.query.is_active())
     }
 
-    pub(crate) fn has_endless(&self) -> bool {
-        self.0.iter().any(|entry| !entry.is_finite && entry.query.is_active())
+    /// Whether the script is not about to end, and its queries would go on from their checkpoints after a restart.
+    pub(crate) fn is_repeatable(&self) -> bool {
+        let active = || self.0.iter().filter(|entry| entry.query.is_active());
+        active().any(|entry| !entry.is_finite) && active().all(|entry| entry.checkpoint.is_some() || !entry.keeps_rows)
     }
 
     /// A batch beyond its timeout, or else the oldest one beyond its warning.

@@ -96,8 +96,8 @@ impl<'a> QueryWatch<'a> {
             let queries = self.run.queries();
             let now = now_ms();
             let has_finite = self.run.started.lock().has_finite();
-            let has_endless = self.run.started.lock().has_endless();
-            self.run.shared.agent.lock().set_finishing(&self.run.id, !has_endless);
+            let is_repeatable = self.run.started.lock().is_repeatable();
+            self.run.shared.agent.lock().set_unrepeatable(&self.run.id, !is_repeatable);
             let is_awaited = queries.iter().any(|query| query.is_awaited() && query.is_active());
             let starts = queries.iter().map(|query| query.started_ms());
             unsettled_ms = if has_finite { Some(now) } else { starts.chain(unsettled_ms).max() };

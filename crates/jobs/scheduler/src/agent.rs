@@ -45,7 +45,7 @@ struct HeldRun {
     /// Set until the coordinator has confirmed that a new version is ready.
     trial: Option<HeldTrial>,
     stall: Option<String>,
-    is_finishing: bool,
+    is_unrepeatable: bool,
     /// The number of changes, that of the last one that must precede a write, and how many were sent and confirmed.
     changes: u64,
     registered: u64,
@@ -110,7 +110,7 @@ impl Agent {
             runs.into_iter().filter_map(|(id, run)| run.report(id, now, self.is_leaving, &mut budget)).collect();
         let held = self.runs.keys().cloned().collect();
         let stalls = self.runs.iter().filter_map(|(id, run)| Some((id.clone(), run.stall.clone()?))).collect();
-        let finishing = self.runs.iter().filter(|(_, run)| run.is_finishing).map(|(id, _)| id.clone()).collect();
+        let unrepeatable = self.runs.iter().filter(|(_, run)| run.is_unrepeatable).map(|(id, _)| id.clone()).collect();
         let shared_paths = self.shared_paths.clone();
         Heartbeat {
             member: self.member.clone(),
@@ -119,7 +119,7 @@ impl Agent {
             reports,
             is_leaving: self.is_leaving,
             stalls,
-            finishing,
+            unrepeatable,
             shared_paths,
         }
     }
@@ -222,10 +222,10 @@ impl Agent {
         }
     }
 
-    /// Says whether a script has no active query that goes on forever.
-    pub fn set_finishing(&mut self, id: &RunId, is_finishing: bool) {
+    /// Says whether a script would write rows again if it were restarted.
+    pub fn set_unrepeatable(&mut self, id: &RunId, is_unrepeatable: bool) {
         if let Some(run) = self.runs.get_mut(id) {
-            run.is_finishing = is_finishing;
+            run.is_unrepeatable = is_unrepeatable;
         }
     }
 

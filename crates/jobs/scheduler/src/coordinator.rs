@@ -106,7 +106,7 @@ struct Soft {
 /// The fields of a heartbeat that no record keeps.
 struct Reported {
     stalls: Vec<(RunId, String)>,
-    finishing: Vec<RunId>,
+    unrepeatable: Vec<RunId>,
     shared_paths: Option<Vec<String>>,
 }
 

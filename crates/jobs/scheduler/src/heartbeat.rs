@@ -49,9 +49,9 @@ pub struct Heartbeat {
     /// The runs with a batch that takes unusually long. Each text completes "The job ...".
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stalls: Vec<(RunId, String)>,
-    /// The scripts without an active query that goes on forever.
+    /// The scripts that would write rows again if they were restarted: they have no endless query, or one without a checkpoint.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub finishing: Vec<RunId>,
+    pub unrepeatable: Vec<RunId>,
     /// The node's `andiron.query.shared.paths`. An earlier release does not tell them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared_paths: Option<Vec<String>>,

@@ -34,7 +34,7 @@ pub struct Job {
     /// By their checkpoints.
     pub queries: BTreeMap<String, Query>,
     /// The queries of earlier versions that this one has not started. It may yet do so, so they hold their records. They take no
-    /// part in placement or in a rewind, and another job may take their checkpoints.
+    /// part in a rewind, do not keep it from leaving a lost node, and another job may take their checkpoints.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unused: BTreeMap<String, Query>,
     /// The topics of queries that this version could not start yet, because a topic had no record to show its columns.

@@ -62,7 +62,7 @@ impl Draft<'_> {
 
     fn shares_folders(&self, node: i32, name: &str) -> bool {
         let Some(folders) = self.soft.reported.get(&node).and_then(|it| it.shared_paths.as_ref()) else { return true };
-        let queries = self.job(name).into_iter().flat_map(|job| job.queries.values());
+        let queries = self.job(name).into_iter().flat_map(|job| job.queries.values().chain(job.unused.values()));
         let mut paths = queries.flat_map(|query| &query.local_paths);
         paths.all(|path| folders.iter().any(|folder| Path::new(path).starts_with(folder)))
     }
@@ -73,10 +73,9 @@ impl Draft<'_> {
         !others.is_empty() && !others.keys().any(|node| self.shares_folders(*node, name))
     }
 
-    /// A script that is going to end may have made writes that it would make again.
     fn may_repeat(&self, name: &str, node: i32) -> bool {
-        let mut finishing = self.soft.reported.get(&node).into_iter().flat_map(|reported| &reported.finishing);
-        self.has_schedule(name) || finishing.all(|run| run.job != name)
+        let mut unrepeatable = self.soft.reported.get(&node).into_iter().flat_map(|reported| &reported.unrepeatable);
+        self.has_schedule(name) || unrepeatable.all(|run| run.job != name)
     }
 
     /// A job that has failed lately may have left the other node for that reason. A scheduled run ends by itself. Where a
@@ -92,7 +91,9 @@ impl Draft<'_> {
     }
 }
 
+/// A script may yet start a query of an earlier version.
 fn can_move_now(job: &Job) -> bool {
     let is_running = job.run.as_ref().is_some_and(|run| run.is_ready && !run.is_stopping);
-    is_running && job.goal == Goal::Run && job.trial.is_none() && job.rewind.is_none() && job.is_movable()
+    let is_shared = job.is_movable() && job.unused.values().all(|query| query.is_shared);
+    is_running && is_shared && job.goal == Goal::Run && job.trial.is_none() && job.rewind.is_none()
 }

@@ -9,8 +9,8 @@ use crate::limits::{ASSIGNED_BYTES_MAX, CULPRIT_REWIND_PAUSE_MS, RESTART, STABLE
 
 impl Draft<'_> {
     pub(super) fn heartbeat(&mut self, heartbeat: Heartbeat, is_replicated: bool) -> Response {
-        let Heartbeat { member, held, level, reports, is_leaving, stalls, finishing, shared_paths } = heartbeat;
-        self.soft.reported.insert(member.node, Reported { stalls, finishing, shared_paths });
+        let Heartbeat { member, held, level, reports, is_leaving, stalls, unrepeatable, shared_paths } = heartbeat;
+        self.soft.reported.insert(member.node, Reported { stalls, unrepeatable, shared_paths });
         member.exits.iter().for_each(|exit| self.engine_ended(member.node, exit));
         self.soft.members.renew(&member, level, self.now);
         reports.into_iter().for_each(|report| self.report(&member, report));

@@ -107,10 +107,23 @@ fn a_job_that_writes_with_a_function_does_not_spread() {
 fn a_drained_node_takes_no_new_job_and_lets_a_script_finish() {
     let mut stage = start("s3://b/", NodePolicy::Keep);
     let Engine { agent, runs, .. } = stage.engine(0);
-    agent.set_finishing(&runs["3"], true);
+    agent.set_unrepeatable(&runs["3"], true);
     stage.coordinator.set_policy(0, NodePolicy::Drain);
     assert_eq!(run(&mut stage, &[0, 1, 2], "s3://b/", 10), [1, 3, 3]);
     assert!(matches!(stage.submit("new", "v1", 0, ""), Err(JobError::Conflict(_))));
+}
+
+#[test]
+fn an_unused_query_with_local_files_keeps_a_job_until_it_is_forgotten() {
+    let mut stage = Stage::default();
+    for (version, folder) in [("v1", "/local/"), ("v2", "s3://b/")] {
+        stage.submit("a", version, 0, "").unwrap();
+        run(&mut stage, &[0, 1], folder, 5);
+    }
+    stage.coordinator.set_policy(0, NodePolicy::Drain);
+    assert_eq!(run(&mut stage, &[0, 1], "s3://b/", 10), [1, 0, 0]);
+    stage.call(Request::Forget { name: "a".to_owned(), checkpoints: vec!["/local/a".to_owned()] }).unwrap();
+    assert_eq!(run(&mut stage, &[0, 1], "s3://b/", 10), [0, 1, 0]);
 }
 
 #[test]

@@ -25,7 +25,7 @@ enum Kind {
     InStore,
     InFolder(&'static str),
     WithFunction,
-    Finishing,
+    Unrepeatable,
 }
 
 struct Job {
@@ -51,7 +51,7 @@ impl Model {
         let nodes: Vec<Node> = (0..NODES).map(node).collect();
         let job = |_| {
             let home = random.below(2) as usize;
-            let mut kinds = vec![Kind::Local, Kind::InStore, Kind::InStore, Kind::WithFunction, Kind::Finishing];
+            let mut kinds = vec![Kind::Local, Kind::InStore, Kind::InStore, Kind::WithFunction, Kind::Unrepeatable];
             kinds.extend(
                 FOLDERS.into_iter().filter(|it| nodes[home].folders.contains(&it.to_string())).map(Kind::InFolder),
             );
@@ -71,7 +71,7 @@ impl Model {
         match job.kind {
             Kind::Local => node == job.home,
             Kind::InFolder(folder) => self.nodes[node].folders.iter().any(|own| own == folder),
-            Kind::InStore | Kind::WithFunction | Kind::Finishing => true,
+            Kind::InStore | Kind::WithFunction | Kind::Unrepeatable => true,
         }
     }
 
@@ -99,7 +99,7 @@ impl Model {
                 Effect::Start(run, _) => self.start(node, &run),
                 Effect::Stop(run) => {
                     let kind = self.jobs[run.job.parse::<usize>().unwrap()].kind;
-                    assert!(!matches!(kind, Kind::Local | Kind::Finishing), "{kind:?} is stopped");
+                    assert!(!matches!(kind, Kind::Local | Kind::Unrepeatable), "{kind:?} is stopped");
                     assert!(is_drained || (self.policy == NodePolicy::Spread && kind != Kind::WithFunction));
                     self.moves += 1;
                 }
@@ -117,12 +117,12 @@ impl Model {
             Kind::WithFunction => {
                 Query { endpoints: Some(Endpoints { sources: Vec::new(), sink: Endpoint::Function }), ..in_store }
             }
-            Kind::InStore | Kind::Finishing => in_store,
+            Kind::InStore | Kind::Unrepeatable => in_store,
         };
         let agent = &mut self.stage.engine(node as i32).agent;
         agent.register(run, query);
         agent.ready(run);
-        agent.set_finishing(run, job.kind == Kind::Finishing);
+        agent.set_unrepeatable(run, job.kind == Kind::Unrepeatable);
     }
 
     fn change(&mut self, random: &mut Random) {
@@ -156,7 +156,7 @@ impl Model {
 
             let Some(fewest) = fewest else { continue };
             assert!(self.nodes[own].is_up, "{place} waits");
-            assert!(!self.nodes[own].is_drained || job.kind == Kind::Finishing, "{place} has not left");
+            assert!(!self.nodes[own].is_drained || job.kind == Kind::Unrepeatable, "{place} has not left");
             if self.policy == NodePolicy::Spread && matches!(job.kind, Kind::InStore | Kind::InFolder(_)) {
                 assert!(runs(own) <= fewest + 1, "{place} has not spread");
             }

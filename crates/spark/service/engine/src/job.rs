@@ -29,6 +29,8 @@ pub struct StartedQuery<'a> {
     pub batch_ms: i64,
     /// Whether its trigger ends it.
     pub is_finite: bool,
+    /// False if its sink only shows or drops them.
+    pub keeps_rows: bool,
     pub conf: &'a Conf,
 }
 

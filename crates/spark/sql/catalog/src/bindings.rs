@@ -2,13 +2,14 @@
 //! columns that it was resolved with and, like Spark's, reads the rows that its tables have when it runs.
 
 use std::any::Any;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use andiron_connector_api::connector::{
     Capability, Connector, ConnectorSession, Connectors, CountedTable, FileProperty, Pending, SourceRead, TableFormat,
 };
+use andiron_connector_api::folders::PARTITION_LOCATIONS;
 use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_plan::types::simple_string;
@@ -325,6 +326,7 @@ fn leaves(plan: &LogicalPlan) -> Result<Vec<Arc<BoundTable>>, SparkError> {
 pub struct StaticRead {
     /// The name of its connector.
     pub format: &'static str,
+    /// Its own, and then those of partitions that are elsewhere.
     pub paths: Vec<String>,
     /// Whether it is of a fixed version, so that its rows stay the same.
     pub is_fixed: bool,
@@ -333,10 +335,16 @@ pub struct StaticRead {
 pub fn static_reads(rows: &Resolved) -> Result<Vec<StaticRead>, SparkError> {
     let read = |binding: &Binding| StaticRead {
         format: binding.connector.name(),
-        paths: binding.read.all_paths(),
+        paths: [binding.read.all_paths(), partition_locations(&binding.read)].concat(),
         is_fixed: binding.connector.table_format().is_some() && binding.latest_format().is_none(),
     };
     Ok(leaves(&rows.plan)?.iter().map(|leaf| read(&leaf.binding)).collect())
+}
+
+fn partition_locations(read: &SourceRead) -> Vec<String> {
+    let locations = read.options.get(PARTITION_LOCATIONS).and_then(|text| serde_json::from_str(text).ok());
+    let locations: BTreeMap<String, Option<String>> = locations.unwrap_or_default();
+    locations.into_values().flatten().collect()
 }
 
 /// Binds a stored plan to the current rows of its tables. With `is_stored`, the result can itself be bound again.

@@ -146,7 +146,14 @@ impl JobQuery<'_> {
 
     fn started<'a>(&'a self, checkpoint: Option<String>, conf: &'a Conf) -> StartedQuery<'a> {
         let batch_ms = self.batch_duration.map_or(0, |duration| duration.as_millis() as i64);
-        StartedQuery { query: self.query, checkpoint, batch_ms, is_finite: self.is_finite(), conf }
+        StartedQuery {
+            query: self.query,
+            checkpoint,
+            batch_ms,
+            is_finite: self.is_finite(),
+            keeps_rows: self.keeps_rows(),
+            conf,
+        }
     }
 
     fn is_finite(&self) -> bool {
