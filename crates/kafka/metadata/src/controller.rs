@@ -22,6 +22,7 @@ mod topics;
 mod unclean_recovery;
 
 pub use brokers::CORDONED_TAG;
+pub use directories::PARTITION_EPOCH_TAG;
 pub use quotas::{CLIENT_ID, IP, USER};
 pub use topics::{METADATA_TOPIC, invalid_topic_name};
 pub use unclean_recovery::{ReplicaLogEnd, recovery_candidates};

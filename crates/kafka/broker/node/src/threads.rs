@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use andiron_broker_partitions::replicas::Assignment;
 use andiron_broker_quorum::directories;
 
 use crate::node::Node;
@@ -64,8 +65,10 @@ impl Node {
     /// The maintenance thread: does the periodic work that is due, and returns the time by which it must be called again.
     pub fn run_maintenance(&self, now: i64) -> i64 {
         self.replicas.balance_disks(now);
-        self.replicas
-            .make_moves(now, &|directory, id| directories::assign(&self.quorum, vec![(directory, id)], now, |_| {}));
+        self.replicas.make_moves(now, &|directory, partition| {
+            let assignment = Assignment { partition, directory, partition_epoch: None };
+            directories::assign(&self.quorum, vec![assignment], now, |_| {});
+        });
         self.open_refused(now);
         // The scrub has the interval of the high watermarks' checkpoint.
         if self.replicas.run_periodic_tasks(now) {

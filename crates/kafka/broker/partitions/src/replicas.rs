@@ -36,6 +36,7 @@ use crate::sync::{Job, SyncQueue};
 use crate::topics::MetadataCache;
 use crate::traffic::Traffic;
 
+pub use dirs::Assignment;
 pub use logs::ChangedReplicas;
 pub use lost_replicas::new_incarnation;
 pub use stored::StoredLogs;

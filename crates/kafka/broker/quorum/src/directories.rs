@@ -6,8 +6,8 @@ use std::sync::Arc;
 use andiron_broker_context::Component as _;
 use andiron_broker_context::network::by_topic;
 use andiron_broker_partitions::limits::OPEN_RETRY_MS;
-use andiron_broker_partitions::partition::PartitionId;
-use andiron_metadata::controller::{Request, Response};
+use andiron_broker_partitions::replicas::Assignment;
+use andiron_metadata::controller::{PARTITION_EPOCH_TAG, Request, Response};
 use andiron_protocol::Uuid;
 use andiron_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use andiron_protocol::messages::{AssignReplicasToDirsRequest, BrokerId};
@@ -30,11 +30,14 @@ fn report_misplaced(quorum: &Arc<Quorum>, now: i64) {
     }
 }
 
-/// Sends (directory, partition) pairs to the controller.
-pub fn assign(quorum: &Quorum, assignments: Vec<(Uuid, PartitionId)>, now: i64, done: fn(&Quorum)) {
+/// Sends assignments to the controller.
+pub fn assign(quorum: &Quorum, assignments: Vec<Assignment>, now: i64, done: fn(&Quorum)) {
     let mut by_directory: BTreeMap<Uuid, Vec<_>> = BTreeMap::new();
-    for (directory, (topic, index)) in assignments {
-        by_directory.entry(directory).or_default().push((topic, PartitionData::default().with_partition_index(index)));
+    for Assignment { partition: (topic, index), directory, partition_epoch } in assignments {
+        let field = partition_epoch.map(|epoch| (PARTITION_EPOCH_TAG, epoch.to_be_bytes().to_vec().into()));
+        let mut partition = PartitionData::default().with_partition_index(index);
+        partition.unknown_tagged_fields.extend(field);
+        by_directory.entry(directory).or_default().push((topic, partition));
     }
     let directories = by_directory.into_iter().map(|(directory, partitions)| {
         let topics = by_topic(partitions).map(|(id, all)| TopicData::default().with_topic_id(id).with_partitions(all));

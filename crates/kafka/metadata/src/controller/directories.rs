@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use andiron_protocol::messages::assign_replicas_to_dirs_request::PartitionData as Assignment;
 use andiron_protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
 use andiron_protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 use andiron_protocol::{ErrorCode, Uuid};
@@ -13,6 +14,9 @@ use crate::config::BrokerConfig;
 use crate::features::DIRECTORIES_SINCE;
 use crate::image::{Broker, DATA_LOSS_DIRECTORY, Image, Partition};
 use crate::records::{BrokerRegistrationChangeRecord, PartitionChangeRecord, Record};
+
+/// A tagged field of a partition in AssignReplicasToDirs: its partition epoch in the sender's metadata. Kafka ignores it.
+pub const PARTITION_EPOCH_TAG: i32 = 32_006;
 
 /// AssignReplicasToDirs: a broker reports the directories of its replicas.
 pub(super) fn assign(
@@ -29,7 +33,8 @@ pub(super) fn assign(
         Err(code) => return (records, response.with_error_code(code.code())),
     };
     let mut seen = BTreeSet::new();
-    let mut assign_one = |topic: Uuid, index: i32, directory: Uuid| {
+    let mut assign_one = |topic: Uuid, asked: &Assignment, directory: Uuid| {
+        let index = asked.partition_index;
         let topic = image.topic_by_id(topic).ok_or(ErrorCode::UnknownTopicId)?;
         let partition = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let directories = with_directory(partition, broker.id, directory).ok_or(ErrorCode::NotLeaderOrFollower)?;
@@ -38,6 +43,11 @@ pub(super) fn assign(
         }
         let mut builder = PartitionChangeBuilder::new(image, config, topic);
         if directory == DATA_LOSS_DIRECTORY {
+            // A delayed report may find the replica caught up, and by then the only one with all records.
+            let seen_epoch = asked.unknown_tagged_fields.get(&PARTITION_EPOCH_TAG);
+            if seen_epoch.is_some_and(|epoch| **epoch != partition.partition_epoch.to_be_bytes()) {
+                return Err(ErrorCode::InvalidUpdateVersion);
+            }
             builder = builder.with_broker_change(BrokerChange::LostDisk(broker.id));
         } else if !broker.has_online_directory(directory) {
             builder = builder.with_broker_change(BrokerChange::Stopped(broker.id));
@@ -48,7 +58,7 @@ pub(super) fn assign(
     for directory in &request.directories {
         let topics = directory.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|asked| {
-                let error = assign_one(topic.topic_id, asked.partition_index, directory.id).err();
+                let error = assign_one(topic.topic_id, asked, directory.id).err();
                 let result = PartitionData::default().with_partition_index(asked.partition_index);
                 result.with_error_code(error.map_or(0, ErrorCode::code))
             });

@@ -16,6 +16,16 @@ use super::lost_replicas::stays_reported;
 use crate::limits::{MOVE_RETRY_MS, MOVE_STEP_BYTES_MAX, PARTITION_CHANGES_MAX};
 use crate::partition::{Partition, PartitionId};
 
+/// A replica's directory, to be reported to the controller.
+pub struct Assignment {
+    /// The topic's id and the partition's index.
+    pub partition: PartitionId,
+    /// The id of a log directory, or one that stands for lost records or a failed directory.
+    pub directory: Uuid,
+    /// The partition epoch in the metadata that this corrects.
+    pub partition_epoch: Option<i32>,
+}
+
 /// A log directory as DescribeLogDirs reports it.
 #[derive(Default)]
 pub struct LogDirDescription {
@@ -290,7 +300,7 @@ impl ReplicaManager {
 
     /// The replicas for which the metadata has a wrong directory, each with the right one. `None` ends the report: no
     /// directory differs, and the controller knows all lost replicas.
-    pub fn misplaced_replicas(&self) -> Option<Vec<(Uuid, PartitionId)>> {
+    pub fn misplaced_replicas(&self) -> Option<Vec<Assignment>> {
         if self.has_lost_replicas() {
             self.store_lost_replicas(&self.snapshot().image);
         }
@@ -314,7 +324,8 @@ impl ReplicaManager {
                     maintenance.unverified_topics.insert(name.topic);
                 }
                 if actual != assigned && misplaced.len() < PARTITION_CHANGES_MAX {
-                    misplaced.push((actual, (topic.id, index)));
+                    let partition_epoch = Some(registration.partition_epoch);
+                    misplaced.push(Assignment { partition: (topic.id, index), directory: actual, partition_epoch });
                 }
             }
         }

@@ -6,7 +6,7 @@ use andiron_protocol::messages::{alter_partition_request, assign_replicas_to_dir
 
 use super::operators::{elect, reassign};
 use super::*;
-use crate::image::{BrokerEvent, MetadataEvent, Partition, RECOVERED, RECOVERING};
+use crate::image::{BrokerEvent, DATA_LOSS_DIRECTORY, MetadataEvent, Partition, RECOVERED, RECOVERING};
 
 impl Cluster {
     /// Brokers 2 to 5, and the partition `t-0` on 2, 3 and 4 with `min.insync.replicas` 2.
@@ -410,6 +410,24 @@ fn a_failed_directory_moves_only_its_own_partitions() {
         assert_eq!([0, 1].map(|index| cluster.image().partition("t", index).unwrap().leader), leaders);
         assert_eq!(cluster.live(), live);
     }
+}
+
+#[test]
+fn a_delayed_report_of_lost_records_leaves_a_replica_that_has_caught_up_in_the_isr() {
+    let mut cluster = Cluster::replicated(features::fresh_cluster());
+    let epoch = cluster.partition().partition_epoch.to_be_bytes().to_vec();
+    let partition = assign::PartitionData::default().with_unknown_tagged_field(PARTITION_EPOCH_TAG, epoch.into());
+    let topic = assign::TopicData::default().with_topic_id(cluster.image().topic("t").unwrap().id);
+    let lost = assign::DirectoryData::default().with_id(DATA_LOSS_DIRECTORY);
+    let request = AssignReplicasToDirsRequest::default()
+        .with_broker_id(BrokerId(3))
+        .with_broker_epoch(cluster.epoch(3))
+        .with_directories(vec![lost.with_topics(vec![topic.with_partitions(vec![partition])])]);
+    cluster.ask(Request::AssignReplicasToDirs(request.clone()));
+    assert_eq!(cluster.partition().isr, [2, 4]);
+    assert_eq!(cluster.propose(&[2, 3, 4], |_| {}), ErrorCode::None);
+    cluster.ask(Request::AssignReplicasToDirs(request));
+    assert_eq!(cluster.partition().isr, [2, 3, 4]);
 }
 
 #[test]
