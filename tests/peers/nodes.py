@@ -1,16 +1,20 @@
 """A cluster of processes, each started from its own server.properties as an operator would: Andiron, Apache Kafka, or both."""
 from __future__ import annotations
 
+import concurrent.futures
 import os
 import pathlib
 import re
 import subprocess
+import sys
+import threading
 import time
+import traceback
 import urllib.request
 from collections.abc import Callable, Collection, Mapping
 from typing import Any, TypeVar
 
-from confluent_kafka import KafkaException
+from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
 from peers import jars, tool
 from server import free_ports
@@ -18,6 +22,7 @@ from server import free_ports
 CLUSTER_ID = "AjtJUBfaRYS1fqhWubkuTg"
 SETTINGS = {"default.replication.factor": 3, "min.insync.replicas": 2, "offsets.topic.num.partitions": 3,
             "transaction.state.log.num.partitions": 3, "group.initial.rebalance.delay.ms": 0}
+CALL_SECONDS_MAX = 20
 T = TypeVar("T")
 
 
@@ -32,6 +37,25 @@ def wait_for(what: str, get: Callable[[], T], seconds: float = 120) -> T:
             error = failure
         time.sleep(0.1)
     raise TimeoutError(f"waited {seconds} s for {what}") from error
+
+
+def call_or_abandon(call: Callable[[], T]) -> T:
+    """For what can hang in librdkafka in spite of a timeout, such as the destruction of a client. Prints where it hung."""
+    result: concurrent.futures.Future[T] = concurrent.futures.Future()
+
+    def run() -> None:
+        try:
+            result.set_result(call())
+        except Exception as error:
+            result.set_exception(error)
+
+    thread = threading.Thread(target=run, daemon=True)
+    thread.start()
+    thread.join(CALL_SECONDS_MAX)
+    if not result.done():
+        traceback.print_stack(sys._current_frames().get(thread.ident or 0), limit=1)
+        raise KafkaException(KafkaError(KafkaError._TIMED_OUT))
+    return result.result()
 
 
 def write_properties(path: pathlib.Path, properties: Mapping[str, object]) -> str:
@@ -175,7 +199,7 @@ class Cluster:
 
         def is_whole(node: Node) -> bool:
             assert node.is_running(), node.output()[-2000:]
-            metadata = self.admin(node).list_topics(timeout=5)
+            metadata = call_or_abandon(lambda: self.admin(node).list_topics(timeout=5))
             partitions = (partition for topic in metadata.topics.values() for partition in topic.partitions.values())
             return (metadata.brokers.keys() == brokers.keys() and all(topic in metadata.topics for topic in topics)
                     and all(p.leader >= 0 and sorted(p.isrs) == sorted(p.replicas) for p in partitions))

@@ -7,13 +7,12 @@ import itertools
 import json
 import math
 import random
-import threading
 import time
-from collections.abc import Callable
 from typing import Any
 
 from confluent_kafka import AcknowledgeType, Consumer, KafkaError, KafkaException, Message, Producer, ShareConsumer, TopicPartition
 from load import PARTITIONS, Client, Transactional
+from nodes import call_or_abandon
 from soak_history import COPIES, MEMBERS, PAYMENTS, TOPICS, TRANSFERS, Delivery, History, Position, Reading, Record, Restart, Write, payment
 
 SHARE_GROUP = "shared"
@@ -24,7 +23,6 @@ CONSUMER = {"isolation.level": "read_committed", "auto.offset.reset": "earliest"
 TRANSACTION_RECORDS_MAX = 11
 ABORTED_SHARE = 0.2
 RELEASED_SHARE = 0.1
-CALL_SECONDS_MAX = 20
 IDS = itertools.count()
 
 
@@ -70,24 +68,6 @@ def send(producer: Producer, write: Write, topic: str, source: int | None = None
 
     value = payment(id) if source is None else {**payment(id), "source": source}
     producer.produce(topic, json.dumps(value), partition=record.partition, on_delivery=acknowledged)
-
-
-def call_or_abandon(call: Callable[[], object]) -> None:
-    errors = []
-
-    def run() -> None:
-        try:
-            call()
-        except Exception as error:
-            errors.append(error)
-
-    thread = threading.Thread(target=run, daemon=True)
-    thread.start()
-    thread.join(CALL_SECONDS_MAX)
-    if thread.is_alive():
-        raise KafkaException(KafkaError(KafkaError._TIMED_OUT))
-    if errors:
-        raise errors[0]
 
 
 class Sender(Client):

@@ -4,6 +4,7 @@ from __future__ import annotations
 import argparse
 import collections
 import contextlib
+import faulthandler
 import gc
 import pathlib
 import signal
@@ -22,6 +23,7 @@ from soak_history import History
 from soak_mutants import MUTANTS, survivors
 
 RECOVERY_SECONDS = 240
+STUCK_SECONDS = 200
 # What a reader or job that has yet to catch up causes.
 LAG = {"unseen record", "lost release", "no acceptance", "missing copy", "missing row"}
 
@@ -71,10 +73,12 @@ def inject_faults(soak: SoakCluster, history: History, clients: list[Client], ar
     end = time.monotonic() + arguments.minutes * 60
     while True:
         for fault in soak.random.sample(arguments.faults, len(arguments.faults)):
+            faulthandler.dump_traceback_later(STUCK_SECONDS)
             soak.inject(fault)
             wait_for_commits(history, clients)
             for process, sample in soak.samples():
                 history.samples.setdefault(process, []).append(sample)
+            faulthandler.cancel_dump_traceback_later()
             if time.monotonic() > end:
                 return
         wait_for_batches(soak)
