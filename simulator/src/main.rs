@@ -31,6 +31,9 @@ struct Options {
     /// Do not inject these faults
     #[arg(long, value_delimiter = ',', value_name = "FAULTS")]
     without: Vec<FaultKind>,
+    /// Skip the seeds that lack one of these faults
+    #[arg(long, value_delimiter = ',', value_name = "FAULTS", conflicts_with = "trace")]
+    with: Vec<FaultKind>,
     /// Continue after a seed has failed
     #[arg(long)]
     keep_going: bool,
@@ -53,6 +56,7 @@ fn main() -> ExitCode {
         seeds: seeds.unwrap_or(u64::MAX),
         jobs: if seeds == Some(1) { 1 } else { jobs },
         faults,
+        required: options.with,
         keep_going: options.keep_going,
     };
     if options.trace {

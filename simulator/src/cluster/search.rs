@@ -89,6 +89,8 @@ pub struct Search {
     pub jobs: usize,
     /// The faults that seeds choose from.
     pub faults: BTreeSet<FaultKind>,
+    /// Seeds that do not choose all of these are skipped.
+    pub required: Vec<FaultKind>,
     /// Whether to continue after a failure.
     pub keep_going: bool,
 }
@@ -103,6 +105,10 @@ impl Search {
             let seed = next_seed.fetch_add(1, Ordering::Relaxed);
             if seed.wrapping_sub(self.first_seed) >= self.seeds {
                 break;
+            }
+            let chosen = Plan::random(seed, &self.faults).faults;
+            if !self.required.iter().all(|kind| chosen.contains(kind)) && started.elapsed() < self.duration {
+                continue;
             }
             let result = run_seed(seed, &self.faults);
             let mut total = total.lock().unwrap_or_else(PoisonError::into_inner);

@@ -11,7 +11,9 @@ use anyhow::{Result, ensure};
 fn a_minute_of_new_seeds_violates_no_invariant() {
     let (duration, faults) = (Duration::from_secs(60), FaultKind::all());
     let first_seed = std::env::var("SIMULATION_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(new_seed);
-    let summary = Search { first_seed, duration, seeds: u64::MAX, jobs: 1, faults, keep_going: false }.run();
+    let search =
+        Search { first_seed, duration, seeds: u64::MAX, jobs: 1, faults, required: Vec::new(), keep_going: false };
+    let summary = search.run();
     println!("{summary}");
     assert!(summary.failures.is_empty(), "failed seeds: {:?}", summary.failures);
     for name in ["acknowledged records", "fetched records", "transactions", "share acknowledgements"] {
