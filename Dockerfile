@@ -1,7 +1,7 @@
 # docker build --tag andiron .
 # docker build --tag andiron:python --target python .
 # With --build-arg FEATURES= the image has no Spark engine and builds in minutes. See docs/operations/deployment.md.
-FROM rust:1.95.0-bookworm AS build
+FROM rust:1.100.1-bookworm AS build
 ARG FEATURES=spark
 ARG PROFILE=release
 ARG ANDIRON_COMMIT=""

@@ -184,7 +184,7 @@ impl Mirror {
             upsert: (self.upsert || self.append).then_some(self.upsert),
             schema: self.schema.clone(),
             partition_by: self.partition_by.iter().flat_map(|list| partition_terms(list, format)).collect(),
-            dead_letter_topic: Some(dead_letters).filter(|_| !self.no_dead_letters),
+            dead_letter_topic: (!self.no_dead_letters).then_some(dead_letters),
             options,
             format,
             checkpoint: self.checkpoint.as_deref().map(for_server).transpose()?,

@@ -115,7 +115,8 @@ impl Submit {
         let py_files =
             if self.spark.py_files.is_empty() { take_py_files(settings) } else { self.spark.py_files.clone() };
         for file in py_files.iter().filter(|file| !file.as_os_str().is_empty()) {
-            archives.extend(Some(add(file, is_module(file))?).filter(|_| !is_module(file)));
+            let name = add(file, is_module(file))?;
+            archives.extend((!is_module(file)).then_some(name));
         }
         let spark_files = spark_files.split(',').filter(|file| !file.is_empty());
         let spark_files = spark_files.map(|file| add(Path::new(file), false)).collect::<anyhow::Result<_>>()?;

@@ -51,7 +51,7 @@ pub(super) fn configure(settings: &mut Settings, variables: &Variables) -> anyho
     let has_both_roles = settings.list("process.roles").len() != 1;
     let random = random_password();
     let fallback = if has_both_roles && settings.controller_count() <= 1 { &random } else { DEFAULT_PASSWORD };
-    let fallback = Some(fallback).filter(|_| !has_jaas);
+    let fallback = (!has_jaas).then_some(fallback);
 
     // A controller stores the users of brokers, whose listeners it does not know.
     let mut users = BTreeMap::new();

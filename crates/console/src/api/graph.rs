@@ -100,7 +100,7 @@ impl<'a> Graph<'a> {
                 Some(run) => self.connect_run(&id, run, ends),
                 None => {
                     // The stored offsets of a running job are some seconds old.
-                    let ends = Some(ends).filter(|_| job.state != State::Running);
+                    let ends = (job.state != State::Running).then_some(ends);
                     self.connect(&id, &query.sources, &query.sinks, ends, false);
                     self.connect_dead_letters(&id, query.dead_letter_topics());
                 }

@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 
 use cbc::Decryptor;
 use cipher::block_padding::Pkcs7;
-use cipher::{BlockCipher, BlockDecryptMut, InnerIvInit, KeyInit, KeyIvInit};
+use cipher::{BlockCipherDecrypt, BlockModeDecrypt, InnerIvInit, KeyInit, KeyIvInit};
 use ring::{digest, hmac, pbkdf2};
 
 use crate::der::{self, DerError, INTEGER, Reader, SEQUENCE};
@@ -147,7 +147,7 @@ fn decrypt_pbes2(mut parameters: Reader<'_>, password: &str, data: &[u8]) -> Res
     }
 }
 
-fn plain<C: BlockDecryptMut + BlockCipher + KeyInit>(key: &[u8], iv: &[u8], data: &[u8]) -> Result<Vec<u8>, PbeError> {
+fn plain<C: BlockCipherDecrypt + KeyInit>(key: &[u8], iv: &[u8], data: &[u8]) -> Result<Vec<u8>, PbeError> {
     unpad(Decryptor::<C>::new_from_slices(key, iv).map_err(|_| PbeError::Malformed)?, data)
 }
 
@@ -157,9 +157,9 @@ fn plain_rc2(key: &[u8], iv: &[u8], data: &[u8]) -> Result<Vec<u8>, PbeError> {
 }
 
 /// A wrong password shows by the padding, or by what is made of the data.
-fn unpad<D: BlockDecryptMut>(decryptor: D, data: &[u8]) -> Result<Vec<u8>, PbeError> {
+fn unpad<D: BlockModeDecrypt>(decryptor: D, data: &[u8]) -> Result<Vec<u8>, PbeError> {
     let mut buffer = data.to_vec();
-    let plain = decryptor.decrypt_padded_mut::<Pkcs7>(&mut buffer).map_err(|_| PbeError::Password)?;
+    let plain = decryptor.decrypt_padded::<Pkcs7>(&mut buffer).map_err(|_| PbeError::Password)?;
     Ok(plain.to_vec())
 }
 

@@ -4,7 +4,6 @@ mod chains;
 
 use std::sync::Arc;
 
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -124,10 +123,10 @@ fn a_key_comes_with_the_certificates_of_its_issuers() {
 
 #[test]
 fn a_signature_is_verified_by_the_key_of_the_certificate() {
-    use ::ring::signature::{ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey};
+    use ring::signature::{ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey};
 
     for (algorithm, name, verification) in [
-        ("ES256", "client-aes.pem", &ECDSA_P256_SHA256_FIXED as &dyn ::ring::signature::VerificationAlgorithm),
+        ("ES256", "client-aes.pem", &ECDSA_P256_SHA256_FIXED as &dyn ring::signature::VerificationAlgorithm),
         ("RS256", "rsa-ca.pem", &RSA_PKCS1_2048_8192_SHA256),
     ] {
         let signature = crate::signer::sign(algorithm, &path(name), Some(&Secret::new("keypass")), "", "", b"text");
@@ -253,7 +252,7 @@ async fn a_client_must_have_the_key_of_its_certificate() {
         for key_of in [pem, "broker.pem"] {
             let key =
                 PrivateKeyDer::try_from(store::pem_key(&Secret::new(&text(key_of)), None, "", "").unwrap()).unwrap();
-            let key = ring::default_provider().key_provider.load_private_key(key).unwrap();
+            let key = crate::tls::default_provider().key_provider.load_private_key(key).unwrap();
             let mut config =
                 Arc::unwrap_or_clone(tls(&with_trust(&[("ssl.enabled.protocols", protocol)])).unwrap().client_config());
             config.client_auth_cert_resolver =
@@ -346,7 +345,7 @@ fn a_version_1_certificate_needs_a_valid_signature_and_date() {
     use rustls::client::danger::ServerCertVerifier as _;
     use rustls::pki_types::UnixTime;
 
-    let algorithms = ring::default_provider().signature_verification_algorithms;
+    let algorithms = crate::tls::default_provider().signature_verification_algorithms;
     let verifier = crate::verifier::Verifier::new(vec![certificate("ca.pem").into()], algorithms, true);
     let verify = |der: &[u8], seconds: i64| {
         let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds as u64));
@@ -373,7 +372,7 @@ fn a_certificate_that_only_java_accepts_is_refused_with_the_cause() {
         ("rsa-ca.pem", "server-p521.pem", "a curve other than"),
         ("ca.pem", "rsa-ca.pem", "UnknownIssuer"),
     ] {
-        let algorithms = ring::default_provider().signature_verification_algorithms;
+        let algorithms = crate::tls::default_provider().signature_verification_algorithms;
         let verifier = crate::verifier::Verifier::new(vec![certificate(trusted).into()], algorithms, true);
         let (name, now) = ("localhost".try_into().unwrap(), rustls::pki_types::UnixTime::now());
         let error =

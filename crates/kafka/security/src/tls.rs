@@ -6,7 +6,7 @@ mod server;
 use std::sync::Arc;
 
 use rustls::client::ResolvesClientCert;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
@@ -138,7 +138,7 @@ impl TlsSettings {
     }
 
     fn provider(&self) -> Result<CryptoProvider, String> {
-        let mut provider = ring::default_provider();
+        let mut provider = default_provider();
         if let Some(wanted) = &self.cipher_suites {
             let wanted: Vec<&str> = wanted.split(',').map(str::trim).collect();
             // rustls marks the suites of TLS 1.3 in their names, which Java does not.
@@ -229,6 +229,12 @@ impl TlsSettings {
             (None, None, None) => Ok(Vec::new()),
         }
     }
+}
+
+/// The cryptography of all our TLS connections.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but the engine's HTTP clients use it too")]
+pub fn default_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }
 
 fn system_certificates() -> Result<Vec<CertificateDer<'static>>, String> {

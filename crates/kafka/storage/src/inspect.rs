@@ -36,7 +36,7 @@ pub fn offset_entries(bytes: &[u8], base_offset: i64) -> Vec<IndexedOffset> {
         offset: base_offset.wrapping_add(i64::from(entry.relative_offset)),
         position: entry.position,
     };
-    bytes.chunks_exact(OffsetEntry::BYTES).map(|b| at(OffsetEntry::read(b))).collect()
+    bytes.as_chunks::<{ OffsetEntry::BYTES }>().0.iter().map(|b| at(OffsetEntry::read(b))).collect()
 }
 
 /// Parses the entries of a `.timeindex`.
@@ -45,7 +45,7 @@ pub fn time_entries(bytes: &[u8], base_offset: i64) -> Vec<IndexedTimestamp> {
         timestamp: entry.timestamp,
         offset: base_offset.wrapping_add(i64::from(entry.relative_offset)),
     };
-    bytes.chunks_exact(TimeEntry::BYTES).map(|b| at(TimeEntry::read(b))).collect()
+    bytes.as_chunks::<{ TimeEntry::BYTES }>().0.iter().map(|b| at(TimeEntry::read(b))).collect()
 }
 
 /// All whole entries of a `.txnindex`, each with its version (0 is the only one there is).

@@ -79,7 +79,7 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<AbortedTransa
 /// The whole entries of the file's bytes, each with its version.
 pub(crate) fn entries(bytes: &[u8]) -> impl Iterator<Item = (i16, AbortedTransaction)> {
     let version = |entry: &[u8]| entry.first_chunk().map_or(0, |b| i16::from_be_bytes(*b));
-    bytes.chunks_exact(ENTRY_BYTES).map(move |entry| (version(entry), AbortedTransaction::read(entry)))
+    bytes.as_chunks::<ENTRY_BYTES>().0.iter().map(move |entry| (version(entry), AbortedTransaction::read(entry)))
 }
 
 /// Keeps the entries of transactions that ended below `offset`.

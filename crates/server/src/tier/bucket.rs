@@ -26,7 +26,7 @@ impl Bucket {
         let is_known = ["s3", "s3a", "abfs", "abfss", "wasb", "wasbs", "gs"]
             .iter()
             .any(|it| settings.url.starts_with(&format!("{it}://")));
-        match Some(&settings.url).filter(|_| is_known).map(|url| Location::parse(url, &conf)) {
+        match is_known.then(|| Location::parse(&settings.url, &conf)) {
             Some(Ok(Location::Remote(root))) => Ok(Bucket { root }),
             Some(Err(error)) => Err(error.to_string()),
             _ => Err("its URL must begin with s3://, abfss://, gs:// or file://".to_owned()),

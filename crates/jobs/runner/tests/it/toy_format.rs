@@ -190,7 +190,7 @@ impl RewindableFormat for Toy {
             let mut tables = TABLES.lock();
             let all = tables.get_mut(&rewind.path).unwrap();
             let kept = kept(all, &rewind.cuts[0]);
-            let result = Versions::from([kept as u64..=all.len() as u64]);
+            let result = Versions::from_iter(std::iter::once(kept as u64..=all.len() as u64));
             let restored =
                 all[..kept].last().cloned().unwrap_or(Version { columns: newest.columns, ..Version::default() });
             all.push(Version { rewind: Some((id.to_owned(), result.clone())), ..restored });

@@ -265,9 +265,11 @@ impl<L: SyncedLog> SyncQueue<L> {
                 // last round.
                 let until = Instant::now() + took.min(GROUP_COMMIT_GATHER_MAX);
                 self.awaited.store(expected_appends, Ordering::SeqCst);
-                while self.appends.load(Ordering::SeqCst) < expected_appends
-                    && !self.lead.wait_until(&mut queue, until).timed_out()
-                {}
+                while self.appends.load(Ordering::SeqCst) < expected_appends {
+                    if self.lead.wait_until(&mut queue, until).timed_out() {
+                        break;
+                    }
+                }
                 self.awaited.store(0, Ordering::SeqCst);
             }
             let served = self.appends.swap(0, Ordering::AcqRel);

@@ -239,7 +239,7 @@ impl Quorum {
         self.loads.push(load);
         let now = self.now();
         let due = |deadline: i64| (deadline != NEVER).then_some(deadline.min(now));
-        if self.deadline.fetch_update(Ordering::AcqRel, Ordering::Acquire, due).is_ok() {
+        if self.deadline.try_update(Ordering::AcqRel, Ordering::Acquire, due).is_ok() {
             self.scheduler().alarm_before(now);
         }
     }

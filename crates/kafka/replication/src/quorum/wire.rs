@@ -140,7 +140,8 @@ fn leader_id(response: &Response) -> BrokerId {
 }
 
 fn address(host: &str, port: impl TryInto<u16>) -> Option<Address> {
-    Some(Address { host: host.to_owned(), port: port.try_into().ok()? }).filter(|_| !host.is_empty())
+    let port = port.try_into().ok()?;
+    (!host.is_empty()).then(|| Address { host: host.to_owned(), port })
 }
 
 fn key(id: BrokerId, directory: Uuid) -> ReplicaKey {

@@ -8,12 +8,12 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rustls::client::danger::ServerCertVerifier as _;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier as _;
 use serde_json::Value;
 
 use crate::principal::MappingRules;
+use crate::tls::default_provider;
 use crate::verifier::{ClientVerifier, Verifier, verify_host};
 use crate::x509::Certificate;
 

@@ -113,12 +113,11 @@ fn sip_128(secret: (u64, u64), bytes: &[u8]) -> (u64, u64) {
         round(&mut v);
         v[0] ^= word;
     };
-    let mut words = bytes.chunks_exact(8);
-    for word in words.by_ref() {
-        take(word.try_into().map_or(0, u64::from_le_bytes));
+    let (words, rest) = bytes.as_chunks();
+    for word in words {
+        take(u64::from_le_bytes(*word));
     }
     let mut last = [0; 8];
-    let rest = words.remainder();
     last[..rest.len()].copy_from_slice(rest);
     last[7] = bytes.len() as u8;
     take(u64::from_le_bytes(last));

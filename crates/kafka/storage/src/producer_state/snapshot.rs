@@ -90,7 +90,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, Snapshot
     if entries.len() != need {
         return Err(SnapshotFault::Size { have: entries.len(), need });
     }
-    Ok(entries.chunks_exact(ENTRY_BYTES).map(entry).collect())
+    Ok(entries.as_chunks::<ENTRY_BYTES>().0.iter().map(|bytes| entry(bytes)).collect())
 }
 
 fn entry(e: &[u8]) -> (i64, ProducerEntry) {

@@ -255,7 +255,7 @@ fn shared_and_deep_types_are_compared_in_bounded_time() {
     assert!(!check(&tower("int"), &tower("long")).is_empty());
 
     let chain = |leaf: &str| {
-        let mut fields = vec![format!(r#"{{"name":"f","type":"R3999"}}"#)];
+        let mut fields = vec![r#"{"name":"f","type":"R3999"}"#.to_owned()];
         fields.push(format!(
             r#"{{"name":"f0","type":{{"type":"record","name":"R0","fields":[{{"name":"x","type":"{leaf}"}}]}}}}"#
         ));

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use andiron_values::datetime::now_ms;
 use andiron_values::limits::DELTA_CHECKPOINT_INTERVAL_DEFAULT;
 use andiron_values::{SparkError, units};
-use delta_kernel::table_configuration::TableConfiguration;
-use delta_kernel::{DeltaResult, Engine, Snapshot};
+use delta_kernel::{Engine, KernelResult, Snapshot};
 
 use super::commit::TableState;
 use super::log::Table;
@@ -98,7 +97,7 @@ async fn with_snapshot<T: Send + 'static>(
     table: &Table,
     properties: &Properties,
     version: u64,
-    work: impl FnOnce(Arc<Snapshot>, &dyn Engine) -> DeltaResult<T> + Send + 'static,
+    work: impl FnOnce(Arc<Snapshot>, &dyn Engine) -> KernelResult<T> + Send + 'static,
 ) -> Result<T, SparkError> {
     let now_ms = now_ms();
     // Nothing expires under an invalid period.
@@ -108,17 +107,13 @@ async fn with_snapshot<T: Send + 'static>(
     table.with_snapshot(version, move |stored, engine| work(with_properties(stored, &periods)?, engine)).await
 }
 
-fn with_properties(stored: Arc<Snapshot>, properties: &[(&str, String)]) -> DeltaResult<Arc<Snapshot>> {
+fn with_properties(stored: Arc<Snapshot>, properties: &[(&str, String)]) -> KernelResult<Arc<Snapshot>> {
     if properties.is_empty() {
         return Ok(stored);
     }
-    let definition = stored.table_configuration();
-    let mut metadata = serde_json::to_value(definition.metadata())?;
+    let mut metadata = serde_json::to_value(stored.table_configuration().metadata())?;
     for (key, value) in properties {
         metadata["configuration"][*key] = value.as_str().into();
     }
-
-    let (metadata, protocol) = (serde_json::from_value(metadata)?, definition.protocol().clone());
-    let definition = TableConfiguration::try_new(metadata, protocol, stored.table_root().clone(), stored.version())?;
-    Ok(Arc::new(Snapshot::new(stored.log_segment().clone(), definition)))
+    crate::log::with_metadata(&stored, serde_json::from_value(metadata)?)
 }

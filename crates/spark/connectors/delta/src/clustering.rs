@@ -1,8 +1,8 @@
 //! Clustered tables. The log has their columns in a metadata domain, and OPTIMIZE orders the rows by them.
 
 use andiron_plan::spec::{DataType, NameParts, StructType};
-use andiron_values::SparkError;
-use serde_json::{Value, json};
+use andiron_values::{Exception, SparkError};
+use serde_json::{Map, Value, json};
 
 use super::commit::TableState;
 use super::log::Table;
@@ -21,8 +21,13 @@ pub(super) fn is_supported(state: &TableState) -> bool {
 /// The physical names of a table's clustering columns.
 pub(super) async fn stored(table: &Table, state: &TableState) -> Result<Vec<NameParts>, SparkError> {
     let Some(version) = table.version().filter(|_| is_supported(state)) else { return Ok(Vec::new()) };
-    let columns = table.with_snapshot(version, |snapshot, engine| snapshot.get_physical_clustering_columns(engine));
-    Ok(columns.await?.iter().flatten().map(|name| name.path().to_vec()).collect())
+    let Some(configuration) = table.domain(version, DOMAIN).await? else { return Ok(Vec::new()) };
+    let columns = serde_json::from_str(&configuration).and_then(|mut it: Map<String, Value>| {
+        serde_json::from_value(it.remove("clusteringColumns").unwrap_or_default())
+    });
+    columns.map_err(|error| {
+        SparkError::plain(Exception::Spark, format!("The table's domain {DOMAIN} is invalid: {error}"))
+    })
 }
 
 /// The same under the names that the user sees.

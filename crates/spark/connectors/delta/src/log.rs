@@ -36,7 +36,7 @@ use serde_json::Value;
 use self::cache::LogCache;
 pub use self::file::{DIRECTORY, LogFile, checkpoints, commit_name};
 pub use self::reader::CommitReader;
-pub use self::snapshot::check_loadable;
+pub use self::snapshot::{check_loadable, with_metadata};
 pub use self::table::Table;
 
 const INLINE_READ_BYTES_MAX: u64 = 64 * 1024;

@@ -136,7 +136,7 @@ pub(super) async fn merge_rows(
         ("numTargetRowsDeleted", written.counts.deleted),
         ("numTargetRowsInserted", written.counts.inserted),
     ];
-    dml.record_read(Some(&merge.condition).filter(|_| merge.not_matched_by_source.is_empty()), ReadFiles::Selected);
+    dml.record_read(merge.not_matched_by_source.is_empty().then_some(&merge.condition), ReadFiles::Selected);
     let removed = if marks_rows { Vec::new() } else { touched.files };
     dml.commit("MERGE", Some(&merge.condition), Rewritten { removed, written }, metrics).await.map(Some)
 }

@@ -153,7 +153,7 @@ impl Rewind<'_> {
             if let Some(rewind) = Commit::new(version, &actions)?.rewind.filter(|rewind| rewind.id == id) {
                 // That attempt may have ended before it synced the log.
                 table.log.sync().await?;
-                return Ok(Some(rewind.undone.into_iter().chain([version..=version]).collect()));
+                return Ok(Some(rewind.undone.into_iter().chain(std::iter::once(version..=version)).collect()));
             }
         }
         Ok(None)

@@ -34,8 +34,8 @@ pub(crate) struct Loss<'a> {
 
 pub(crate) fn loss(error: &SparkError) -> Option<Loss<'_>> {
     let get = |name: &str| error.parameters().get(name).map(String::as_str);
-    Some(Loss { worker: get("worker")?, reason: get("reason")?, reporter: get("reporter") })
-        .filter(|_| error.class() == Some(WORKER_LOST))
+    let loss = Loss { worker: get("worker")?, reason: get("reason")?, reporter: get("reporter") };
+    (error.class() == Some(WORKER_LOST)).then_some(loss)
 }
 
 /// Names the first worker whose task a loss has ended.

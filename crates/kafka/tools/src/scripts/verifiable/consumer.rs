@@ -95,7 +95,7 @@ fn settings(arguments: &Arguments) -> Result<Settings, String> {
         ("group.remote.assignor", arguments.text("--group-remote-assignor").filter(|_| is_consumer)),
         (
             "partition.assignment.strategy",
-            Some(arguments.text("--assignment-strategy").unwrap_or(range)).filter(|_| !is_consumer),
+            (!is_consumer).then(|| arguments.text("--assignment-strategy").unwrap_or(range)),
         ),
         ("session.timeout.ms", arguments.text("--session-timeout")),
         ("group.instance.id", arguments.text("--group-instance-id")),

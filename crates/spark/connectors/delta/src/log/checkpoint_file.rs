@@ -6,7 +6,7 @@ use std::sync::Arc;
 use andiron_store::NewFile;
 use delta_kernel::checkpoint::LastCheckpointHintStats;
 use delta_kernel::engine::arrow_data::EngineDataArrowExt as _;
-use delta_kernel::{DeltaResult, Engine, Error, Snapshot};
+use delta_kernel::{Engine, KernelError, KernelResult, Snapshot};
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::basic::Compression;
@@ -14,16 +14,17 @@ use parquet::file::properties::WriterProperties;
 use tokio::runtime::Handle;
 
 use super::Log;
+use super::engine::kernel_error;
 use super::spellings::Spellings;
 
 pub(super) const ROW_GROUP_ACTIONS: usize = 2000;
 
 impl Log {
     /// Writes the checkpoint of a snapshot unless it exists, and then `_last_checkpoint`. Blocks.
-    pub fn write_checkpoint(&self, snapshot: Arc<Snapshot>, engine: &dyn Engine) -> DeltaResult<()> {
+    pub fn write_checkpoint(&self, snapshot: Arc<Snapshot>, engine: &dyn Engine) -> KernelResult<()> {
         let file = self.files().new_file(&format!("{:020}.checkpoint.parquet", snapshot.version()));
         let mut spellings = Spellings::new(&snapshot, engine);
-        let checkpoint = Arc::clone(&snapshot).create_checkpoint_writer(engine)?;
+        let checkpoint = Arc::clone(&snapshot).create_checkpoint_writer(engine).map_err(kernel_error)?;
         let actions = checkpoint.checkpoint_data(engine)?;
         let counts = actions.state();
 
@@ -36,15 +37,16 @@ impl Log {
             }
             writer.iter_mut().try_for_each(|writer| writer.write(&batch))?;
         }
-        let mut writer = writer.ok_or_else(|| Error::generic("a checkpoint has no actions"))?;
+        let mut writer = writer.ok_or_else(|| KernelError::generic("a checkpoint has no actions"))?;
         writer.finish()?;
         let bytes = writer.bytes_written() as u64;
         drop(writer);
 
-        if !Handle::current().block_on(file.0.publish()).map_err(Error::generic)? {
+        if !Handle::current().block_on(file.0.publish()).map_err(KernelError::generic)? {
             return Ok(());
         }
-        let counts = Arc::into_inner(counts).ok_or_else(|| Error::generic("a checkpoint's actions are still read"))?;
+        let counts =
+            Arc::into_inner(counts).ok_or_else(|| KernelError::generic("a checkpoint's actions are still read"))?;
         checkpoint.finalize(engine, &LastCheckpointHintStats::from_reconciliation_state(counts, bytes, 0)?)
     }
 }

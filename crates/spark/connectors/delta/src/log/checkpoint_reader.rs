@@ -11,8 +11,8 @@ use delta_kernel::engine::arrow_utils::{fixup_parquet_read, parquet_read_plan};
 use delta_kernel::engine::parquet_row_group_skipping::ParquetRowGroupSkipping as _;
 use delta_kernel::schema::SchemaRef;
 use delta_kernel::{
-    DeltaResult, DeltaResultIteratorStatic, EngineData, FileDataReadResultIterator, FileMeta, ParquetFooter,
-    ParquetHandler, PredicateRef,
+    EngineData, FileDataReadResultIterator, FileMeta, FileSize, KernelResult, ParquetFooter, ParquetHandler,
+    PredicateRef,
 };
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -43,7 +43,7 @@ impl ParquetHandler for CheckpointReader {
         files: &[FileMeta],
         schema: SchemaRef,
         predicate: Option<PredicateRef>,
-    ) -> DeltaResult<FileDataReadResultIterator> {
+    ) -> KernelResult<FileDataReadResultIterator> {
         let read =
             |file: &FileMeta| read(Arc::clone(&self.store), file.clone(), Arc::clone(&schema), predicate.clone());
         let reads = futures::stream::iter(Vec::from_iter(files.iter().map(read)));
@@ -52,15 +52,11 @@ impl ParquetHandler for CheckpointReader {
         Ok(Box::new(std::iter::from_fn(move || runtime.block_on(batches.next()))))
     }
 
-    fn write_parquet_file(
-        &self,
-        location: url::Url,
-        data: DeltaResultIteratorStatic<Box<dyn EngineData>>,
-    ) -> DeltaResult<()> {
+    fn write_parquet_file(&self, location: url::Url, data: FileDataReadResultIterator) -> KernelResult<FileSize> {
         self.of_kernel.write_parquet_file(location, data)
     }
 
-    fn read_parquet_footer(&self, file: &FileMeta) -> DeltaResult<ParquetFooter> {
+    fn read_parquet_footer(&self, file: &FileMeta) -> KernelResult<ParquetFooter> {
         self.of_kernel.read_parquet_footer(file)
     }
 }
@@ -71,7 +67,7 @@ async fn read(
     file: FileMeta,
     wanted: SchemaRef,
     predicate: Option<PredicateRef>,
-) -> DeltaResult<BoxStream<'static, DeltaResult<Box<dyn EngineData>>>> {
+) -> KernelResult<BoxStream<'static, KernelResult<Box<dyn EngineData>>>> {
     let location = Path::from_url_path(file.location.path())?;
     let size = if file.size > 0 { file.size } else { store.head(&location).await?.size };
     let object = ObjectMeta { location, size, last_modified: DateTime::UNIX_EPOCH, e_tag: None, version: None };

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use andiron_store::blocking;
 use andiron_values::{Exception, SparkError};
-use delta_kernel::{DeltaResult, Engine, Error, EvaluationHandler, JsonHandler, ParquetHandler, StorageHandler};
+use delta_kernel::{
+    Engine, Error, EvaluationHandler, JsonHandler, KernelError, KernelResult, ParquetHandler, StorageHandler,
+};
 use delta_kernel_engine::DefaultEngineBuilder;
 use delta_kernel_engine::executor::TaskExecutor;
 use futures::future::BoxFuture;
@@ -17,7 +19,7 @@ use super::store::LogFileStore;
 /// Calls the kernel, which blocks, away from the threads that serve connections.
 pub(super) async fn with_engine<T: Send + 'static>(
     store: Arc<LogFileStore>,
-    work: impl FnOnce(&dyn Engine) -> DeltaResult<T> + Send + 'static,
+    work: impl FnOnce(&dyn Engine) -> KernelResult<T> + Send + 'static,
 ) -> Result<T, SparkError> {
     let engine = LogEngine::new(store);
     blocking(move || work(&engine).map_err(failed)).await
@@ -59,13 +61,18 @@ impl Engine for LogEngine {
     }
 }
 
-fn failed(error: Error) -> SparkError {
+fn failed(error: KernelError) -> SparkError {
     SparkError::plain(Exception::Spark, format!("Kernel error: {}", without_backtrace(error)))
 }
 
+/// Some of the kernel's functions have a wider type of errors.
+pub(super) fn kernel_error(error: Error) -> KernelError {
+    if let Error::Kernel(error) = error { error } else { KernelError::generic(error) }
+}
+
 /// With `RUST_BACKTRACE`, the kernel wraps some of its errors in another variant.
-pub(super) fn without_backtrace(error: Error) -> Error {
-    if let Error::Backtraced { source, .. } = error { without_backtrace(*source) } else { error }
+pub(super) fn without_backtrace(error: KernelError) -> KernelError {
+    if let KernelError::Backtraced { source, .. } = error { without_backtrace(*source) } else { error }
 }
 
 /// Runs the engine's futures, which also decode the log, on the blocked thread. The engine's own executors hand each
@@ -88,12 +95,12 @@ impl TaskExecutor for CallingThread {
         self.0.spawn(task);
     }
 
-    fn spawn_blocking<T, R>(&self, task: T) -> BoxFuture<'_, DeltaResult<R>>
+    fn spawn_blocking<T, R>(&self, task: T) -> BoxFuture<'_, KernelResult<R>>
     where
         T: FnOnce() -> R + Send + 'static,
         R: Send + 'static,
     {
-        self.0.spawn_blocking(task).map_err(Error::join_failure).boxed()
+        self.0.spawn_blocking(task).map_err(KernelError::join_failure).boxed()
     }
 
     fn enter(&self) -> EnterGuard<'_> {

@@ -8,14 +8,15 @@ use arrow::datatypes::{Int32Type, Int64Type};
 use delta_kernel::actions::get_commit_schema;
 use delta_kernel::engine::arrow_data::EngineDataArrowExt;
 use delta_kernel::scan::{ScanBuilder, StatsOptions};
-use delta_kernel::{DeltaResult, Engine, EngineData, Error, Snapshot};
+use delta_kernel::{Engine, EngineData, KernelError, KernelResult, Snapshot};
 use serde_json::{Value, json};
 
+use super::engine::kernel_error;
 use super::spellings::Spellings;
 use crate::data_file::{DataFile, DeletionVector};
 
 /// Those of the newest commit come first, those of the checkpoint last.
-pub(super) fn active_files(snapshot: &Arc<Snapshot>, engine: &dyn Engine) -> DeltaResult<Vec<Arc<DataFile>>> {
+pub(super) fn active_files(snapshot: &Arc<Snapshot>, engine: &dyn Engine) -> KernelResult<Vec<Arc<DataFile>>> {
     let files = replay(snapshot, engine, StatsOptions::json_only())?;
     // A checkpoint may have statistics only as a struct. The kernel reads that only if it also parses those of all files.
     if snapshot.log_segment().checkpoint_version.is_some() && files.iter().any(|file| file.stats.is_none()) {
@@ -24,12 +25,16 @@ pub(super) fn active_files(snapshot: &Arc<Snapshot>, engine: &dyn Engine) -> Del
     Ok(files)
 }
 
-fn replay(snapshot: &Arc<Snapshot>, engine: &dyn Engine, stats: StatsOptions) -> DeltaResult<Vec<Arc<DataFile>>> {
-    let scan = ScanBuilder::new(Arc::clone(snapshot)).with_stats(stats).without_row_transforms().build()?;
+fn replay(snapshot: &Arc<Snapshot>, engine: &dyn Engine, stats: StatsOptions) -> KernelResult<Vec<Arc<DataFile>>> {
+    let scan = ScanBuilder::new(Arc::clone(snapshot))
+        .with_stats(stats)
+        .without_row_transforms()
+        .build()
+        .map_err(kernel_error)?;
     let mut files = Vec::new();
     let mut spellings = Spellings::new(snapshot, engine);
-    for batch in scan.scan_metadata(engine)? {
-        let (batch, selected) = batch?.scan_files.into_parts();
+    for batch in scan.scan_metadata(engine).map_err(kernel_error)? {
+        let (batch, selected) = batch.map_err(kernel_error)?.scan_files.into_parts();
         let rows = StructArray::from(batch.try_into_record_batch()?);
         // The rows beyond the end of the selection are selected.
         for index in (0..rows.len()).filter(|&index| selected.get(index) != Some(&false)) {
@@ -43,7 +48,7 @@ fn replay(snapshot: &Arc<Snapshot>, engine: &dyn Engine, stats: StatsOptions) ->
 }
 
 /// The files that were removed at or after a time, as far as the last checkpoint has kept their tombstones.
-pub(super) fn removed_files(snapshot: &Snapshot, engine: &dyn Engine, since_ms: i64) -> DeltaResult<Vec<DataFile>> {
+pub(super) fn removed_files(snapshot: &Snapshot, engine: &dyn Engine, since_ms: i64) -> KernelResult<Vec<DataFile>> {
     let mut files = Vec::new();
     for batch in snapshot.log_segment().read_actions(engine, get_commit_schema().project(&["remove"])?)? {
         let rows = StructArray::from(batch?.actions.try_into_record_batch()?);
@@ -56,8 +61,21 @@ pub(super) fn removed_files(snapshot: &Snapshot, engine: &dyn Engine, since_ms: 
     Ok(files)
 }
 
+/// The configuration of a metadata domain. The kernel does not give that of Delta's own domains.
+pub(super) fn domain(snapshot: &Snapshot, engine: &dyn Engine, name: &str) -> KernelResult<Option<String>> {
+    // The newest actions come first.
+    for batch in snapshot.log_segment().read_actions(engine, get_commit_schema().project(&["domainMetadata"])?)? {
+        let rows = StructArray::from(batch?.actions.try_into_record_batch()?);
+        let mut actions = (0..rows.len()).filter_map(|index| Row { rows: &rows, index }.nested("domainMetadata"));
+        if let Some(action) = actions.find(|action| action.text("domain").as_deref() == Some(name)) {
+            return Ok(action.text("configuration").filter(|_| action.boolean("removed") != Some(true)));
+        }
+    }
+    Ok(None)
+}
+
 /// The action `protocol`, if the batch has one.
-pub(super) fn protocol(actions: Box<dyn EngineData>) -> DeltaResult<Option<Value>> {
+pub(super) fn protocol(actions: Box<dyn EngineData>) -> KernelResult<Option<Value>> {
     let rows = StructArray::from(actions.try_into_record_batch()?);
     Ok((0..rows.len()).find_map(|index| {
         let action = Row { rows: &rows, index }.nested("protocol")?;
@@ -78,10 +96,10 @@ pub(super) struct Row<'a> {
 }
 
 impl<'a> Row<'a> {
-    pub(super) fn file(self) -> DeltaResult<DataFile> {
+    pub(super) fn file(self) -> KernelResult<DataFile> {
         let constants = self.nested("fileConstantValues").unwrap_or(self);
         Ok(DataFile {
-            path: self.text("path").ok_or_else(|| Error::missing_data("the path of a file"))?,
+            path: self.text("path").ok_or_else(|| KernelError::missing_data("the path of a file"))?,
             partition_values: constants.map("partitionValues").unwrap_or_default(),
             size: self.integer("size").unwrap_or(0).unsigned_abs(),
             modification_time: self.integer("modificationTime").unwrap_or(0),
@@ -94,13 +112,13 @@ impl<'a> Row<'a> {
         })
     }
 
-    fn vector(self) -> Option<DeltaResult<DeletionVector>> {
+    fn vector(self) -> Option<KernelResult<DeletionVector>> {
         let vector = json!({
             "storageType": self.text("storageType")?, "pathOrInlineDv": self.text("pathOrInlineDv"),
             "offset": self.integer("offset"), "sizeInBytes": self.integer("sizeInBytes"),
             "cardinality": self.integer("cardinality"),
         });
-        Some(serde_json::from_value(vector).map_err(Error::MalformedJson))
+        Some(serde_json::from_value(vector).map_err(KernelError::MalformedJson))
     }
 
     fn column(self, name: &str) -> Option<&'a ArrayRef> {
@@ -118,6 +136,10 @@ impl<'a> Row<'a> {
     fn texts(self, name: &str) -> Option<Vec<String>> {
         let list = self.column(name)?.as_list_opt::<i32>()?.value(self.index);
         (0..list.len()).map(|index| text(&list, index)).collect()
+    }
+
+    fn boolean(self, name: &str) -> Option<bool> {
+        Some(self.column(name)?.as_boolean_opt()?.value(self.index))
     }
 
     fn integer(self, name: &str) -> Option<i64> {

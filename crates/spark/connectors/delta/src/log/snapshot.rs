@@ -11,23 +11,25 @@ use delta_kernel::log_segment::LogSegment;
 use delta_kernel::log_segment_files::{LogSegmentFiles, list_delta_log_from_storage};
 use delta_kernel::path::{LogPathFileType, ParsedLogPath};
 use delta_kernel::table_configuration::TableConfiguration;
-use delta_kernel::{DeltaResult, Engine, Error, FileMeta, Snapshot};
+use delta_kernel::{Engine, FileMeta, KernelError, KernelResult, Snapshot};
 use serde_json::Value;
 use url::Url;
 
-use super::engine::without_backtrace;
+use super::engine::{kernel_error, without_backtrace};
 use super::{DIRECTORY, LogFile, replay};
 use crate::commit::{TableState, without_nulls};
 use crate::features;
 
 /// Loads a version, or the newest one, with its definition as the log has it.
-pub(super) fn load(url: &Url, version: Option<u64>, engine: &dyn Engine) -> DeltaResult<(Arc<Snapshot>, TableState)> {
+pub(super) fn load(url: &Url, version: Option<u64>, engine: &dyn Engine) -> KernelResult<(Arc<Snapshot>, TableState)> {
     let built = match version {
         Some(version) => Snapshot::builder_for(url).at_version(version).build(engine),
         None => Snapshot::builder_for(url).build(engine),
     };
-    let snapshot = match built.map_err(without_backtrace) {
-        Err(Error::Unsupported(_) | Error::Schema(_)) => return with_features_of_types(url, version, engine),
+    let snapshot = match built.map_err(kernel_error).map_err(without_backtrace) {
+        Err(KernelError::Unsupported(_) | KernelError::Schema(_)) => {
+            return with_features_of_types(url, version, engine);
+        }
         built => built?,
     };
     let definition = snapshot.table_configuration();
@@ -39,35 +41,46 @@ pub(super) fn load(url: &Url, version: Option<u64>, engine: &dyn Engine) -> Delt
 }
 
 /// The snapshot after the next commits, which must keep the table's definition. The log is not read.
-pub(super) fn with_commits(earlier: &Snapshot, commits: &[LogFile]) -> DeltaResult<Arc<Snapshot>> {
+pub(super) fn with_commits(earlier: &Snapshot, commits: &[LogFile]) -> KernelResult<Arc<Snapshot>> {
     let mut segment = earlier.log_segment().clone();
     for commit in commits {
         let file = FileMeta::new(segment.log_root.join(&commit.name)?, commit.modified_ms, commit.size);
-        let path = ParsedLogPath::try_from(file)?.ok_or_else(|| Error::generic("a commit has an invalid name"))?;
+        let path = ParsedLogPath::new(file).ok_or_else(|| KernelError::generic("a commit has an invalid name"))?;
         segment.listed.ascending_commit_files.push(path.clone());
         segment.listed.latest_commit_file = Some(path);
         segment.listed.max_published_version = Some(commit.version);
         segment.end_version = commit.version;
     }
-    let metadata = earlier.table_configuration().metadata().clone();
+    redefined(earlier, segment, earlier.table_configuration().metadata().clone())
+}
+
+/// The same snapshot with other metadata.
+pub fn with_metadata(snapshot: &Snapshot, metadata: Metadata) -> KernelResult<Arc<Snapshot>> {
+    redefined(snapshot, snapshot.log_segment().clone(), metadata)
+}
+
+fn redefined(earlier: &Snapshot, segment: LogSegment, metadata: Metadata) -> KernelResult<Arc<Snapshot>> {
     let protocol = earlier.table_configuration().protocol().clone();
-    let definition =
-        TableConfiguration::try_new(metadata, protocol, earlier.table_root().clone(), segment.end_version)?;
-    Ok(Arc::new(Snapshot::new(segment, definition)))
+    let definition = TableConfiguration::try_new(metadata, protocol, earlier.table_root().clone(), segment.end_version);
+    of_parts(segment, definition.map_err(kernel_error)?)
+}
+
+fn of_parts(segment: LogSegment, definition: TableConfiguration) -> KernelResult<Arc<Snapshot>> {
+    Snapshot::new(segment, definition).map(Arc::new).map_err(kernel_error)
 }
 
 /// Fails if readers would refuse a version with this definition.
 pub fn check_loadable(state: &TableState) -> Result<(), SparkError> {
-    let configured = Url::parse("memory:///").map_err(Error::from).and_then(|url| configuration(state, url, 0));
+    let configured = Url::parse("memory:///").map_err(KernelError::from).and_then(|url| configuration(state, url, 0));
     configured.map(drop).map_err(without_backtrace).map_err(|error| {
         SparkError::illegal_argument(format!("The change would leave a Delta table that cannot be read: {error}"))
     })
 }
 
-fn configuration(state: &TableState, url: Url, version: u64) -> DeltaResult<TableConfiguration> {
+fn configuration(state: &TableState, url: Url, version: u64) -> KernelResult<TableConfiguration> {
     let metadata = serde_json::from_value(with_kernel_types(state.metadata.clone()))?;
     let protocol = serde_json::from_value(state.protocol.clone())?;
-    TableConfiguration::try_new(metadata, protocol, url, version)
+    TableConfiguration::try_new(metadata, protocol, url, version).map_err(kernel_error)
 }
 
 /// The kernel knows no user-defined types, such as Spark's vectors. It reads no rows, so a type without statistics stands in.
@@ -88,21 +101,21 @@ fn with_features_of_types(
     url: &Url,
     version: Option<u64>,
     engine: &dyn Engine,
-) -> DeltaResult<(Arc<Snapshot>, TableState)> {
+) -> KernelResult<(Arc<Snapshot>, TableState)> {
     let segment = segment(url.join(&format!("{DIRECTORY}/"))?, version, engine)?;
     let state = definition(&segment, engine)?;
     let protocol = features::with_listed(&state.protocol, &["timestampNtz", "variantType"]);
     let completed = TableState { protocol, metadata: state.metadata.clone() };
     let configuration = configuration(&completed, url.clone(), segment.end_version)?;
-    Ok((Arc::new(Snapshot::new(segment, configuration)), state))
+    Ok((of_parts(segment, configuration)?, state))
 }
 
 /// The last complete checkpoint and the commits after it.
-fn segment(log: Url, version: Option<u64>, engine: &dyn Engine) -> DeltaResult<LogSegment> {
+fn segment(log: Url, version: Option<u64>, engine: &dyn Engine) -> KernelResult<LogSegment> {
     let storage = engine.storage_handler();
     let mut listed = LogSegmentFiles::default();
     let mut parts: Vec<ParsedLogPath> = Vec::new();
-    for file in list_delta_log_from_storage(&*storage, &log, 0, version.unwrap_or(u64::MAX), None)? {
+    for file in list_delta_log_from_storage(&*storage, &log, 0, version.unwrap_or(u64::MAX))? {
         let file = file?;
         if file.is_commit() {
             listed.max_published_version = Some(file.version);
@@ -128,7 +141,7 @@ fn part_count(checkpoint: &ParsedLogPath) -> usize {
     }
 }
 
-fn definition(segment: &LogSegment, engine: &dyn Engine) -> DeltaResult<TableState> {
+fn definition(segment: &LogSegment, engine: &dyn Engine) -> KernelResult<TableState> {
     let mut metadata = None;
     let mut protocol = None;
     // The newest actions come first.
@@ -138,7 +151,7 @@ fn definition(segment: &LogSegment, engine: &dyn Engine) -> DeltaResult<TableSta
         protocol = protocol.or(replay::protocol(actions)?);
     }
     Ok(TableState {
-        metadata: serde_json::to_value(metadata.ok_or(Error::MissingMetadata)?)?,
-        protocol: without_nulls(protocol.ok_or(Error::MissingProtocol)?),
+        metadata: serde_json::to_value(metadata.ok_or(KernelError::MissingMetadata)?)?,
+        protocol: without_nulls(protocol.ok_or(KernelError::MissingProtocol)?),
     })
 }

@@ -6,7 +6,7 @@ use arrow::array::{Array, BooleanArray, RecordBatch, StructArray};
 use arrow::compute::filter_record_batch;
 use delta_kernel::actions::get_commit_schema;
 use delta_kernel::engine::arrow_data::EngineDataArrowExt as _;
-use delta_kernel::{DeltaResult, Engine, Error, Snapshot};
+use delta_kernel::{Engine, KernelError, KernelResult, Snapshot};
 
 use super::replay::Row;
 use crate::data_file::{DataFile, DeletionVector, local_path};
@@ -27,7 +27,7 @@ impl<'a> Spellings<'a> {
         Self { snapshot, engine, newest: None }
     }
 
-    pub(super) fn is_current(&mut self, file: &DataFile) -> DeltaResult<bool> {
+    pub(super) fn is_current(&mut self, file: &DataFile) -> KernelResult<bool> {
         let Some(id) = file_id(file) else { return Ok(true) };
         if self.newest.is_none() {
             self.newest = Some(self.read_commits()?);
@@ -36,7 +36,7 @@ impl<'a> Spellings<'a> {
     }
 
     /// The actions of a new checkpoint, without the `add` of each replaced file.
-    pub(super) fn current_actions(&mut self, actions: &RecordBatch) -> DeltaResult<RecordBatch> {
+    pub(super) fn current_actions(&mut self, actions: &RecordBatch) -> KernelResult<RecordBatch> {
         let rows = StructArray::from(actions.clone());
         let mut kept = Vec::with_capacity(rows.len());
         for index in 0..rows.len() {
@@ -46,10 +46,10 @@ impl<'a> Spellings<'a> {
                 None => true,
             });
         }
-        filter_record_batch(actions, &BooleanArray::from(kept)).map_err(Error::generic)
+        filter_record_batch(actions, &BooleanArray::from(kept)).map_err(KernelError::generic)
     }
 
-    fn read_commits(&self) -> DeltaResult<HashMap<FileId, String>> {
+    fn read_commits(&self) -> KernelResult<HashMap<FileId, String>> {
         // A file stays if one commit both removes and adds it.
         let kinds = ["add", "remove"];
         let mut newest = HashMap::new();

@@ -7,7 +7,7 @@ use andiron_store::durable::io_error;
 use andiron_store::{Location, local};
 use andiron_values::SparkError;
 use andiron_values::limits::DELTA_DAMAGED_CHECKPOINTS_MAX;
-use delta_kernel::{DeltaResult, Engine, Snapshot};
+use delta_kernel::{Engine, KernelResult, Snapshot};
 use futures::FutureExt;
 use url::Url;
 
@@ -81,13 +81,18 @@ impl Table {
     pub async fn with_snapshot<T: Send + 'static>(
         &self,
         version: u64,
-        work: impl FnOnce(Arc<Snapshot>, &dyn Engine) -> DeltaResult<T> + Send + 'static,
+        work: impl FnOnce(Arc<Snapshot>, &dyn Engine) -> KernelResult<T> + Send + 'static,
     ) -> Result<T, SparkError> {
         let (url, loaded) = (self.url.clone(), self.snapshot.clone().filter(|loaded| loaded.version() == version));
         with_engine(self.store(), move |engine| {
             work(loaded.map_or_else(|| snapshot::load(&url, Some(version), engine).map(|it| it.0), Ok)?, engine)
         })
         .await
+    }
+
+    /// The configuration of a metadata domain at this or another version.
+    pub async fn domain(&self, version: u64, name: &'static str) -> Result<Option<String>, SparkError> {
+        self.with_snapshot(version, move |snapshot, engine| super::replay::domain(&snapshot, engine, name)).await
     }
 
     fn store(&self) -> Arc<LogFileStore> {

@@ -87,7 +87,7 @@ impl Summary {
     /// The versions that no longer count because of it, with its own.
     pub(crate) fn void_versions(&self) -> Versions {
         let Some(undone) = &self.undone else { return Versions::new() };
-        undone.iter().cloned().chain([self.version..=self.version]).collect()
+        undone.iter().cloned().chain(std::iter::once(self.version..=self.version)).collect()
     }
 }
 

@@ -100,7 +100,5 @@ async fn stored_mark(table: &Table) -> Result<Option<i64>, SparkError> {
     {
         return Ok(Some(mark));
     }
-    let stored = table
-        .with_snapshot(version, |snapshot, engine| snapshot.get_domain_metadata_internal(ROW_TRACKING_DOMAIN, engine));
-    stored.await?.as_deref().map(parse_mark).transpose()
+    table.domain(version, ROW_TRACKING_DOMAIN).await?.as_deref().map(parse_mark).transpose()
 }

@@ -4,7 +4,6 @@ use std::io::Write;
 use std::sync::Arc;
 
 use andiron_store::{Store, blocking};
-use object_store::ObjectStoreExt as _;
 use object_store::memory::InMemory;
 
 use super::*;

@@ -38,7 +38,7 @@ impl Tls {
 
     pub async fn options(&self, host: &str, port: u16) -> io::Result<Option<SslOpts>> {
         // The client library uses the process's provider, and panics without one. An error means that one is installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = andiron_security::tls::default_provider().install_default();
         let (mut roots, servers) = match self {
             Self::Disabled => return Ok(None),
             Self::Preferred | Self::Required => {
@@ -74,9 +74,12 @@ async fn verify_server(trusted: Vec<CertificateDer<'static>>, name: ServerName<'
     request.resize(HEADER_BYTES + SSL_REQUEST_BYTES, 0);
     stream.write_all(&request).await?;
 
-    let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
-    let verifier = Arc::new(Verifier::new(trusted, algorithms, true));
-    let config = ClientConfig::builder().dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
+    let provider = Arc::new(andiron_security::tls::default_provider());
+    let verifier = Arc::new(Verifier::new(trusted, provider.signature_verification_algorithms, true));
+    let builder = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(io::Error::other)?;
+    let config = builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
     let handshake = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
     handshake.map(drop).map_err(|error| io::Error::other(format!("the handshake of TLS failed: {error}")))
 }

@@ -71,7 +71,7 @@ pub(super) fn connector(url: &Url) -> Result<(Attempts, MakeRustlsConnect), Spar
         Check::Nothing => Vec::new(),
         _ => trusted_certificates(pgjdbc::SSL_ROOT_CERT.key, root, Some("PEM"), None)?,
     };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(andiron_security::tls::default_provider());
     let verifier = Verifier::new(trusted, provider.signature_verification_algorithms, false);
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

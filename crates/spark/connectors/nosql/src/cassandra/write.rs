@@ -287,6 +287,7 @@ impl Writer {
         Ok(full)
     }
 
+    #[expect(clippy::result_large_err, reason = "the driver's error")]
     async fn execute(&self, rows: &[Cells]) -> Result<(), ExecutionError> {
         if let [row] = rows {
             return self.table.session.execute_unpaged(&self.statement, row).await.map(drop);

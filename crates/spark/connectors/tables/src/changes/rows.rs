@@ -229,7 +229,7 @@ impl<'a> Rows<'a> {
             let mut lists = ListBuilder::new(StringViewBuilder::new());
             for (_, Row { unavailable, .. }) in rows {
                 let names = unavailable.iter().map(|at| Some(self.schema.field(*at).name()));
-                lists.append_option(Some(names).filter(|_| !unavailable.is_empty()));
+                lists.append_option((!unavailable.is_empty()).then_some(names));
             }
             return Ok(cast(&lists.finish(), field.data_type())?);
         }

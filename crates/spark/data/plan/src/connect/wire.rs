@@ -65,8 +65,8 @@ fn field(bytes: &[u8], at: usize) -> Option<Field> {
     }
     match tag & 7 {
         0 => varint(bytes, at).map(|(_, next)| Field::Skip(next)),
-        1 => Some(Field::Skip(at + 8)).filter(|_| at + 8 <= bytes.len()),
-        5 => Some(Field::Skip(at + 4)).filter(|_| at + 4 <= bytes.len()),
+        1 => (at + 8 <= bytes.len()).then_some(Field::Skip(at + 8)),
+        5 => (at + 4 <= bytes.len()).then_some(Field::Skip(at + 4)),
         2 => {
             let (length, start) = varint(bytes, at)?;
             let end = start.checked_add(usize::try_from(length).ok()?)?;

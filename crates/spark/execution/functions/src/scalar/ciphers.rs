@@ -1,13 +1,14 @@
 //! `aes_encrypt` and `aes_decrypt`. A message is its initialization vector, if the mode has one, and the ciphertext.
 
 use aes::{Aes128, Aes192, Aes256};
-use aes_gcm::{AeadInPlace as _, AesGcm};
+use aes_gcm::{AeadInOut as _, AesGcm};
 use andiron_values::{Exception, SparkError};
 use arrow::array::ArrayRef;
 use cipher::block_padding::Pkcs7;
+use cipher::common::InnerInit as _;
 use cipher::consts::{U12, U16};
 use cipher::{
-    BlockCipher, BlockDecrypt, BlockDecryptMut as _, BlockEncrypt, BlockEncryptMut as _, InnerIvInit as _, KeyInit,
+    BlockCipherDecrypt, BlockCipherEncrypt, BlockModeDecrypt as _, BlockModeEncrypt as _, InnerIvInit as _, KeyInit,
 };
 use ring::rand::{SecureRandom as _, SystemRandom};
 
@@ -69,21 +70,22 @@ fn run(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             aad: aads.value(row),
         };
         let key = keys.value(row);
-        call.or_null(match key.len() {
-            16 => request.run(Aes128::new(key.into())),
-            24 => request.run(Aes192::new(key.into())),
-            32 => request.run(Aes256::new(key.into())),
-            length => {
-                let reason = format!("expects a binary value with 16, 24 or 32 bytes, but got {length} bytes");
-                Err(invalid_parameter("AES_KEY_LENGTH", call.name, "key", &reason))
-            }
+        call.or_null(if let Ok(cipher) = Aes128::new_from_slice(key) {
+            request.run(cipher)
+        } else if let Ok(cipher) = Aes192::new_from_slice(key) {
+            request.run(cipher)
+        } else if let Ok(cipher) = Aes256::new_from_slice(key) {
+            request.run(cipher)
+        } else {
+            let reason = format!("expects a binary value with 16, 24 or 32 bytes, but got {} bytes", key.len());
+            Err(invalid_parameter("AES_KEY_LENGTH", call.name, "key", &reason))
         })
     })
 }
 
-trait Aes: BlockCipher<BlockSize = U16> + BlockEncrypt + BlockDecrypt {}
+trait Aes: BlockCipherEncrypt<BlockSize = U16> + BlockCipherDecrypt {}
 
-impl<C: BlockCipher<BlockSize = U16> + BlockEncrypt + BlockDecrypt> Aes for C {}
+impl<C: BlockCipherEncrypt<BlockSize = U16> + BlockCipherDecrypt> Aes for C {}
 
 impl Request<'_> {
     fn run(&self, cipher: impl Aes) -> Result<Vec<u8>, SparkError> {
@@ -133,13 +135,13 @@ impl Request<'_> {
         let mut data = [self.input, &[0; BLOCK_BYTES]].concat();
         let length = self.input.len();
         let encrypted = match mode {
-            Mode::Ecb => cipher.encrypt_padded::<Pkcs7>(&mut data, length).ok()?,
-            Mode::Cbc => {
-                cbc::Encryptor::inner_iv_init(cipher, iv.into()).encrypt_padded_mut::<Pkcs7>(&mut data, length).ok()?
-            }
+            Mode::Ecb => ecb::Encryptor::inner_init(cipher).encrypt_padded::<Pkcs7>(&mut data, length).ok()?,
+            Mode::Cbc => cbc::Encryptor::inner_iv_init(cipher, iv.try_into().ok()?)
+                .encrypt_padded::<Pkcs7>(&mut data, length)
+                .ok()?,
             Mode::Gcm => {
-                let tag =
-                    AesGcm::<_, U12>::from(cipher).encrypt_in_place_detached(iv.into(), self.aad, &mut data[..length]);
+                let body = (&mut data[..length]).into();
+                let tag = AesGcm::<_, U12>::from(cipher).encrypt_inout_detached(iv.try_into().ok()?, self.aad, body);
                 data[length..].copy_from_slice(&tag.ok()?);
                 &data
             }
@@ -152,16 +154,17 @@ impl Request<'_> {
             Mode::Gcm => {
                 let (body, tag) = data.split_last_chunk_mut::<BLOCK_BYTES>()?;
                 AesGcm::<_, U12>::from(cipher)
-                    .decrypt_in_place_detached(iv.into(), self.aad, body, (&*tag).into())
+                    .decrypt_inout_detached(iv.try_into().ok()?, self.aad, (&mut *body).into(), (&*tag).into())
                     .ok()?;
                 body.len()
             }
             // Java accepts this, although it lacks the padding.
             _ if data.is_empty() => 0,
-            Mode::Ecb => cipher.decrypt_padded::<Pkcs7>(&mut data).ok()?.len(),
-            Mode::Cbc => {
-                cbc::Decryptor::inner_iv_init(cipher, iv.into()).decrypt_padded_mut::<Pkcs7>(&mut data).ok()?.len()
-            }
+            Mode::Ecb => ecb::Decryptor::inner_init(cipher).decrypt_padded::<Pkcs7>(&mut data).ok()?.len(),
+            Mode::Cbc => cbc::Decryptor::inner_iv_init(cipher, iv.try_into().ok()?)
+                .decrypt_padded::<Pkcs7>(&mut data)
+                .ok()?
+                .len(),
         };
         data.truncate(length);
         Some(data)

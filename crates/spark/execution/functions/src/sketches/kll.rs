@@ -11,8 +11,10 @@ use andiron_values::datetime::Zone;
 use andiron_values::print::to_text;
 use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, PrimitiveArray};
 use arrow::datatypes::{Float32Type, Float64Type, Int64Type};
+use datasketches::codec::Value;
+use datasketches::common::NonNanFloat;
 use datasketches::common::SearchCriteria::Inclusive;
-use datasketches::kll::{KllFloat, KllSketch, KllValue, SortedView};
+use datasketches::kll::{KllSketch, SortedView};
 
 use crate::sketches::input::{self, BINARY, Family, INT, invalid_call, invalid_constant, invalid_sketch, size_in};
 
@@ -75,7 +77,7 @@ pub(crate) const DOUBLE: Family = family!("_double", Float64Type, Double, Arg::O
 
 /// A type of the values in a sketch.
 trait Item: ArrowPrimitiveType {
-    type Stored: KllValue + Ord + Send + Sync;
+    type Stored: Value + Clone + Ord + Send + Sync;
     const JAVA_CLASS: &str;
     /// `None` for NaN, which a sketch ignores.
     const STORE: fn(Self::Native) -> Option<Self::Stored>;
@@ -90,17 +92,17 @@ impl Item for Int64Type {
 }
 
 impl Item for Float32Type {
-    type Stored = KllFloat<f32>;
+    type Stored = NonNanFloat<f32>;
     const JAVA_CLASS: &str = "FloatsSketch";
-    const STORE: fn(f32) -> Option<Self::Stored> = |value| KllFloat::<f32>::new(value).ok();
-    const LOAD: fn(Self::Stored) -> f32 = KllFloat::into_inner;
+    const STORE: fn(f32) -> Option<Self::Stored> = |value| NonNanFloat::<f32>::new(value).ok();
+    const LOAD: fn(Self::Stored) -> f32 = NonNanFloat::into_inner;
 }
 
 impl Item for Float64Type {
-    type Stored = KllFloat<f64>;
+    type Stored = NonNanFloat<f64>;
     const JAVA_CLASS: &str = "DoublesSketch";
-    const STORE: fn(f64) -> Option<Self::Stored> = |value| KllFloat::<f64>::new(value).ok();
-    const LOAD: fn(Self::Stored) -> f64 = KllFloat::into_inner;
+    const STORE: fn(f64) -> Option<Self::Stored> = |value| NonNanFloat::<f64>::new(value).ok();
+    const LOAD: fn(Self::Stored) -> f64 = NonNanFloat::into_inner;
 }
 
 fn read<T: Item>(sketch: &[u8], function: &str) -> Result<KllSketch<T::Stored>, SparkError> {

@@ -10,12 +10,11 @@ use andiron_function_def::table::{
 use andiron_values::SparkError;
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{Float64Type, Int32Type, Int64Type};
-use datasketches::codec::{SketchBytes, SketchSlice};
+use datasketches::codec::{BytesReader, BytesWriter, Value};
 use datasketches::error::{Error, ErrorKind};
 use datasketches::hash::value::raw_bytes;
 use datasketches::tuple::{
-    CompactTupleSketch, SummaryCombinePolicy, SummaryPolicy, SummaryUpdatePolicy, TupleANotB, TupleIntersection,
-    TupleSketchBuilder, TupleSummaryValue, TupleUnion, TupleUnionBuilder,
+    CompactTupleSketch, TupleANotB, TupleIntersection, TupleSketchBuilder, TupleUnion, TupleUnionBuilder,
 };
 
 use crate::sketches::input::{
@@ -136,17 +135,14 @@ impl<const INT: bool> Mode<INT> {
 struct Number<const INT: bool>(f64, Mode<INT>);
 
 type Sketch<const INT: bool> = CompactTupleSketch<Number<INT>>;
+type Combiner<const INT: bool> = Box<dyn Fn(&mut Number<INT>, &Number<INT>) + Send + Sync>;
 
-impl<const INT: bool> SummaryPolicy for Mode<INT> {
-    type Summary = Number<INT>;
-
-    fn create(&self) -> Number<INT> {
-        Number([0.0, f64::INFINITY, f64::NEG_INFINITY, 1.0][*self as usize], *self)
+impl<const INT: bool> Mode<INT> {
+    fn neutral(self) -> Number<INT> {
+        Number([0.0, f64::INFINITY, f64::NEG_INFINITY, 1.0][self as usize], self)
     }
-}
 
-impl<const INT: bool> SummaryUpdatePolicy<f64> for Mode<INT> {
-    fn update(&self, number: &mut Number<INT>, value: f64) {
+    fn update(self, number: &mut Number<INT>, value: f64) {
         let combined = match self {
             Self::Sum if INT => (number.0 as i32).wrapping_add(value as i32).into(),
             Self::Sum => number.0 + value,
@@ -154,22 +150,16 @@ impl<const INT: bool> SummaryUpdatePolicy<f64> for Mode<INT> {
             Self::Max => number.0.max(value),
             Self::AlwaysOne => 1.0,
         };
-        *number = Number(combined, *self);
+        *number = Number(combined, self);
+    }
+
+    fn combiner(self) -> Combiner<INT> {
+        Box::new(move |number, other| self.update(number, other.0))
     }
 }
 
-impl<const INT: bool> SummaryCombinePolicy for Mode<INT> {
-    fn combine(&self, number: &mut Number<INT>, other: &Number<INT>) {
-        self.update(number, other.0);
-    }
-}
-
-impl<const INT: bool> TupleSummaryValue for Number<INT> {
-    fn serialize_size(&self) -> usize {
-        if INT { 5 } else { 9 }
-    }
-
-    fn serialize_value(&self, out: &mut SketchBytes) {
+impl<const INT: bool> Value for Number<INT> {
+    fn encode(&self, out: &mut BytesWriter) {
         if INT {
             out.write_i32_le(self.0 as i32)
         } else {
@@ -178,8 +168,8 @@ impl<const INT: bool> TupleSummaryValue for Number<INT> {
         out.write_u8(self.1 as u8);
     }
 
-    fn deserialize_value(input: &mut SketchSlice<'_>) -> Result<Self, Error> {
-        let value = if INT { i32::deserialize_value(input)?.into() } else { f64::deserialize_value(input)? };
+    fn decode(input: &mut BytesReader<'_>) -> Result<Self, Error> {
+        let value = if INT { i32::decode(input)?.into() } else { f64::decode(input)? };
         let mode = input.read_u8().ok().and_then(|ordinal| Mode::ALL.get(usize::from(ordinal)).copied());
         Ok(Self(value, mode.ok_or_else(|| Error::new(ErrorKind::InvalidData, "invalid mode"))?.0))
     }
@@ -198,15 +188,15 @@ fn read_operand<const INT: bool>(sketch: &[u8], mode: Mode<INT>, function: &str)
         return read(sketch, function);
     }
     let keys = theta::read(sketch, function)?;
-    let mut out = SketchBytes::with_capacity(sketch.len());
+    let mut out = BytesWriter::with_capacity(sketch.len());
     // The words of the preamble, the version, the family, the type "compact", an unused byte and the flags.
-    out.write(&[3, 3, FAMILY, 1, 0, if keys.is_empty() { EMPTY_FLAG } else { 0 }]);
+    out.write_slice(&[3, 3, FAMILY, 1, 0, if keys.is_empty() { EMPTY_FLAG } else { 0 }]);
     out.write_u16_le(keys.seed_hash());
     out.write_u64_le(keys.num_retained() as u64);
     out.write_u64_le(keys.theta64());
     for key in keys.iter() {
         out.write_u64_le(key.hash());
-        mode.create().serialize_value(&mut out);
+        mode.neutral().encode(&mut out);
     }
     read(&out.into_bytes(), function)
 }
@@ -265,8 +255,8 @@ fn summary<const INT: bool>(call: &SummaryCall<'_>) -> SummaryResult {
 }
 
 enum Operation<const INT: bool> {
-    Union(TupleUnion<Mode<INT>>, u8),
-    Intersection(TupleIntersection<Mode<INT>>),
+    Union(TupleUnion<Number<INT>, Combiner<INT>>, u8),
+    Intersection(TupleIntersection<Number<INT>, Combiner<INT>>),
 }
 
 struct Combined<'a, const INT: bool> {
@@ -281,10 +271,11 @@ impl<'a, const INT: bool> Combined<'a, INT> {
         let mode = Mode::parse(mode, function)?;
         let operation = match lg_k.map(theta::checked_size) {
             Some(Ok(lg_k)) => {
-                Operation::Union(TupleUnionBuilder::new(mode).lg_k(lg_k).build().map_err(unsupported_size)?, lg_k)
+                let union = TupleUnionBuilder::default().lg_k(lg_k).build_with(mode.combiner());
+                Operation::Union(union.map_err(unsupported_size)?, lg_k)
             }
             Some(Err(reason)) => return Err(invalid_constant(function, reason)),
-            None => Operation::Intersection(TupleIntersection::new(mode)),
+            None => Operation::Intersection(TupleIntersection::new(mode.combiner())),
         };
         Ok(Self { function, mode, operation })
     }
@@ -304,7 +295,10 @@ impl<const INT: bool> Summary for Combined<'_, INT> {
             return bytes(&args[0])?.iter().flatten().try_for_each(|sketch| self.add(&read(sketch, self.function)?));
         };
         let values = numbers::<Float64Type>(values)?;
-        let mut sketch = TupleSketchBuilder::new(self.mode).lg_k(*lg_k).build().map_err(SparkError::internal)?;
+        let mut sketch = TupleSketchBuilder::default()
+            .lg_k(*lg_k)
+            .build_with(|| self.mode.neutral(), |number, value| self.mode.update(number, value))
+            .map_err(SparkError::internal)?;
         each_key(keys, |row, key| {
             if values.is_valid(row) {
                 sketch.update(raw_bytes::from_slice(key), values.value(row));

@@ -165,7 +165,7 @@ pub fn read_option(session: &CatalogSession, table: &TableEntry) -> Result<Optio
     let mut locations = BTreeMap::new();
     for (name, entry) in table.partitions.iter().filter(|(_, entry)| entry.is_dropped || entry.location.is_some()) {
         let location = Partition::named(session, table, name.clone())?.location.plain();
-        locations.insert(name, Some(location).filter(|_| !entry.is_dropped));
+        locations.insert(name, (!entry.is_dropped).then_some(location));
     }
     Ok((!locations.is_empty()).then(|| (PARTITION_LOCATIONS.to_owned(), serde_json::json!(locations).to_string())))
 }

@@ -42,7 +42,7 @@ pub struct Client {
 
 struct Fault {
     /// Glue's name of the error; empty without an answer.
-    name: String,
+    name: Box<str>,
     error: CommitError,
 }
 
@@ -50,7 +50,7 @@ struct Fault {
 fn unless<T>(name: &str, outcome: Result<T, Fault>) -> Result<Option<T>, SparkError> {
     match outcome {
         Ok(value) => Ok(Some(value)),
-        Err(fault) if fault.name == name => Ok(None),
+        Err(fault) if &*fault.name == name => Ok(None),
         Err(fault) => Err(fault.error.into()),
     }
 }
@@ -106,7 +106,7 @@ impl Client {
 
     fn unreadable(&self, operation: &str) -> Fault {
         let error = failure(format!("The response of {} to {operation} is not that of Glue.", self.origin()));
-        Fault { name: String::new(), error: CommitError::Unknown(error) }
+        Fault { name: Box::default(), error: CommitError::Unknown(error) }
     }
 
     /// As AWS's SDKs do, this repeats a request that has no answer.
@@ -127,7 +127,7 @@ impl Client {
         let body = arguments.to_string();
         let sent =
             self.http.send((&Method::POST, &self.endpoint), &headers, Some(&body), Some(&self.signing), is_repeatable);
-        let response = sent.await.map_err(|failure| Fault { name: String::new(), error: failure.into() })?;
+        let response = sent.await.map_err(|failure| Fault { name: Box::default(), error: failure.into() })?;
         if response.is_success() {
             return Ok(serde_json::from_slice(&response.body).unwrap_or_default());
         }
@@ -141,7 +141,7 @@ impl Client {
         } else {
             CommitError::Unknown(error)
         };
-        Err(Fault { name, error })
+        Err(Fault { name: name.into(), error })
     }
 
     /// The object in a field of the response; none if it does not exist.
