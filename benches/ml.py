@@ -17,6 +17,7 @@ import uuid
 from collections.abc import Iterator
 from typing import Any
 
+import java_17
 import measure
 import peers
 import pipeline
@@ -120,6 +121,7 @@ class Scoring(pipeline.System):
 def local_spark() -> Iterator[tuple[Any, int]]:
     folder = peers.jars("spark" if IS_3 else "spark-4") / "jars"
     jars = [str(jar) for pattern in ("spark-*kafka*", "kafka-clients*", "commons-pool2*") for jar in folder.glob(pattern)]
+    java_17.use_for_spark()
     os.environ.update(SPARK_LOCAL_IP="127.0.0.1", PYSPARK_PYTHON=sys.executable)
     settings = {"spark.ui.enabled": "false", "spark.ui.showConsoleProgress": "false", "spark.driver.memory": "4g",
                 "spark.driver.extraClassPath": os.pathsep.join(jars)}

@@ -20,7 +20,7 @@ jobs:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
       - uses: actions/setup-python@v6
-        with: { python-version: "3.12" }
+        with: { python-version-file: .python-version }
       - name: Compare the tag with the version
         if: github.ref_type == 'tag'
         run: |

@@ -13,6 +13,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "examples"), str(ROOT / "tests/peers")]
 
 import fetch  # noqa: E402
+import java_17  # noqa: E402
 import pairs  # noqa: E402
 from nodes import Cluster  # noqa: E402
 from peers import CACHE, Missing, jars  # noqa: E402
@@ -63,6 +64,13 @@ def sessions_without_finalizer():
     module = sys.modules.get("pyspark.sql.connect.session")
     if module and "__del__" in vars(module.SparkSession):
         del module.SparkSession.__del__
+
+
+@pytest.fixture(autouse=True)
+def java_of_spark(request):
+    """The programs of the long cases may start Apache Spark."""
+    if request.node.get_closest_marker("wide") and request.node.get_closest_marker("spark"):
+        java_17.use_for_spark()
 
 
 @pytest.fixture(autouse=True)

@@ -28,7 +28,6 @@ import lzma
 import os
 import pathlib
 import re
-import subprocess
 import sys
 import tempfile
 import time
@@ -39,6 +38,7 @@ from typing import Any, NamedTuple
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path += [str(HERE), str(HERE.parent / "peers"), str(HERE.parents[1] / "examples")]
 
+import java_17  # noqa: E402
 import peers  # noqa: E402
 from server import Andiron  # noqa: E402
 
@@ -77,6 +77,7 @@ def apache_spark(generator: ModuleType) -> Iterator[Any]:
     sets = ("spark", "spark-formats") if __version__.startswith("3.") else ("spark-4",)
     wanted = re.compile(r"delta-|unitycatalog-|spark-avro|spark-protobuf|spark-.*-kafka-|kafka-clients|commons-pool2")
     jars = [str(jar) for name in sets for jar in (peers.jars(name) / "jars").glob("*.jar") if wanted.match(jar.name)]
+    java_17.use_for_spark()
     os.environ.update(SPARK_LOCAL_IP="127.0.0.1", PYSPARK_PYTHON=sys.executable)
 
     with tempfile.TemporaryDirectory() as folder:
@@ -114,7 +115,7 @@ def speed_up(spark: Any, file_system: str = "ModelessFileSystem") -> tempfile.Te
     """Sets up Apache Spark for many small batches. The result holds a class that it needs."""
     classes, java = tempfile.TemporaryDirectory(), spark._jvm.java
     file = peers.HERE / "ModelessFileSystem.java"
-    subprocess.run(["javac", "-proc:none", "-cp", f"{peers.spark_home(sys.executable)}/jars/*", "-d", classes.name, file], check=True)
+    java_17.compile_for_spark(file, peers.spark_home(sys.executable), classes.name)
     urls = spark.sparkContext._gateway.new_array(java.net.URL, 1)
     urls[0] = java.io.File(classes.name).toURI().toURL()
     spark.sparkContext._jsc.hadoopConfiguration().setClassLoader(java.net.URLClassLoader(urls))

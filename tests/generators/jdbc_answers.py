@@ -14,6 +14,7 @@ import tempfile
 from typing import Any
 
 import harness
+import java_17
 import pyspark
 from jdbc_cases import Case, cases
 from pyspark.sql import SparkSession
@@ -114,6 +115,7 @@ def record(spark: Any, server: SqlServer) -> None:
 
 
 def main() -> None:
+    java_17.use_for_spark()
     os.environ.update(SPARK_LOCAL_IP="127.0.0.1", TZ=TIME_ZONE)
     settings = {key: value.replace("timezone=UTC", f"timezone={TIME_ZONE}") for key, value in harness.SPARK_SETTINGS.items() if "Delta" not in value}
     with tempfile.TemporaryDirectory() as folder:

@@ -17,6 +17,7 @@ import textwrap
 from typing import Any, NamedTuple
 
 import harness
+import java_17
 
 NAME, CASES, SAMPLE = "program_states", 500, [0, 1, 2, 8, 14, 17, 18]
 BEFORE, BETWEEN, STREAMS = "before the session", "between a frame and its action", "under two streams"
@@ -222,6 +223,7 @@ def main() -> None:
             print(case["script"])
             continue
         if not options.cached and (options.again or case not in cache):
+            java_17.use_for_spark()
             cache[case] = answer(case, [sys.executable])
         if case in cache:
             recorded.append((seed, case, cache[case]))

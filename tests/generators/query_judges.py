@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import duckdb
+import java_17
 from query_expressions import LAMBDA_END, LAMBDA_START
 from query_operators import Dialect, Explode, Join, JoinChain, Operator, Page, Table
 from query_roots import Rows
@@ -200,6 +201,7 @@ def apache_spark(settings: dict[str, str]) -> Iterator[ApacheSpark]:
 
     for name in ("SPARK_CONNECT_MODE_ENABLED", "SPARK_REMOTE"):
         os.environ.pop(name, None)
+    java_17.use_for_spark()
     os.environ.update(SPARK_LOCAL_IP="127.0.0.1", PYSPARK_PYTHON=sys.executable)
     with tempfile.TemporaryDirectory() as folder:
         spark = SparkSession.builder.master("local[1]").config(map={**settings, "spark.sql.warehouse.dir": folder}).getOrCreate()

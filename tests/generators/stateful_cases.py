@@ -17,7 +17,6 @@ import os
 import pathlib
 import random
 import re
-import subprocess
 import sys
 import tempfile
 import threading
@@ -26,6 +25,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
 import harness
+import java_17
 import peers
 import pyspark
 import stateful_python  # noqa: F401
@@ -266,7 +266,7 @@ def apache_runner(binary: str) -> Iterator[Runner]:
     """Apache Spark, set up for many small batches."""
     with scratch() as work, broker(binary, work) as server:
         source = peers.HERE / "ModelessFileSystem.java"
-        subprocess.run(["javac", "-proc:none", "-cp", f"{peers.spark_home(sys.executable)}/jars/*", "-d", work, source], check=True)
+        java_17.compile_for_spark(source, peers.spark_home(sys.executable), work)
         os.environ.update(SPARK_DIST_CLASSPATH=str(work), SPARK_LOCAL_DIRS=str(work))
 
         with harness.apache_spark(sys.modules[__name__]) as spark:

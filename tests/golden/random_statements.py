@@ -17,6 +17,7 @@ from typing import NamedTuple
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path += [str(HERE.parent / "peers"), str(HERE.parents[1] / "examples")]
 
+import java_17  # noqa: E402
 import peers  # noqa: E402
 
 NOTATION = re.compile(r'""\w+""|"[^"]*"|,?\.\.\.|[\[\]{}|]|[^\s\[\]{}|]+')
@@ -114,7 +115,8 @@ def escaped(text: str) -> str:
 def answers(python: str, delta: str, statements: list[str]) -> list[str]:
     """What the parser of the interpreter's Spark answers, with the Delta of a set of jars in front of it."""
     jars = [f"{peers.spark_home(python)}/jars/*", *map(str, (peers.jars(delta) / "jars").glob("delta-*.jar"))]
-    command = ["java", "-Xmx2g", "-Xss16m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", ":".join(jars), str(peers.HERE / "Parses.java")]
+    command = [java_17.program(), "-Xmx2g", "-Xss16m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", ":".join(jars),
+               str(peers.HERE / "Parses.java")]
     return subprocess.run(command, input="\0".join(statements).encode(), stdout=subprocess.PIPE, check=True).stdout.decode().splitlines()
 
 

@@ -4,6 +4,7 @@ import pathlib
 import socket
 import subprocess
 
+import java_17
 from peers import HERE, Missing, Server, jars
 
 LOOPBACK = "127.0.0.1"
@@ -46,7 +47,7 @@ class ApacheFlink(Server):
             *(f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in OPENED_PACKAGES),
         ]
         settings = [f"{key}={value}" for key, value in self.settings.items()]
-        command = ["java", *options, "-cp", f"{classpath}:{connector / 'jars'}/*", str(HERE / "FlinkJobs.java"), *settings]
+        command = [java_17.program(), *options, "-cp", f"{classpath}:{connector / 'jars'}/*", str(HERE / "FlinkJobs.java"), *settings]
         with open(self.folder / "flink.log", "w") as log:
             self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
         return self

@@ -10,6 +10,7 @@ import uuid
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+import java_17
 from peers import HERE, Server, jars, wait_for_port
 from server import free_port
 from stores import exchange
@@ -33,7 +34,7 @@ class ReferenceCatalog(Server):
         self.url = f"http://127.0.0.1:{self.port}"
 
     def __enter__(self) -> ReferenceCatalog:
-        command = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", f"{jars('iceberg-rest') / 'jars'}/*",
+        command = [java_17.program(), "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", f"{jars('iceberg-rest') / 'jars'}/*",
                    str(HERE / "IcebergRest.java"), str(self.port), str(self.folder)]
         with open(self.folder / "catalog.log", "a") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=subprocess.STDOUT)

@@ -11,6 +11,7 @@ import urllib.request
 from collections.abc import Sequence
 from typing import Any, Optional
 
+import java_17
 from fetch import conda_package
 from nodes import wait_for
 from peers import HERE, ApacheSpark, Server, jars, wait_for_port
@@ -91,7 +92,7 @@ class Cassandra(Database):
         opened = ["java.io", "java.lang", "java.lang.reflect", "java.nio", "java.util", "java.util.concurrent", "java.util.concurrent.atomic",
                   "jdk.internal.misc", "jdk.internal.ref", "sun.nio.ch"]
         folder = jars("cassandra") / "jars"
-        self.run("java", "-Xmx1g", *self.jvm, f"-javaagent:{next(folder.glob('jamm-*'))}", "-Dcassandra-foreground=yes",
+        self.run(java_17.program(), "-Xmx1g", *self.jvm, f"-javaagent:{next(folder.glob('jamm-*'))}", "-Dcassandra-foreground=yes",
                  "-Dlogback.configurationFile=logback.xml", *(f"-Dcassandra.{name}={value}" for name, value in properties.items()),
                  *(f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in opened),
                  "-cp", f"{folder}/*", "org.apache.cassandra.service.CassandraDaemon")
@@ -167,7 +168,7 @@ class OpenSearch(Database):
             "path.home": self.folder, "network.host": "127.0.0.1", "http.port": self.port, "transport.port": free_port(),
             "discovery.type": "single-node", "cluster.routing.allocation.disk.threshold_enabled": "false",
             "indices.breaker.total.use_real_memory": "false", "compatibility.override_main_response_version": "true"}
-        self.run("java", "-Xmx1g", *self.jvm, "-cp", f"{jars('opensearch') / 'jars'}/*", HERE / "OpenSearchNode.java",
+        self.run(java_17.program(), "-Xmx1g", *self.jvm, "-cp", f"{jars('opensearch') / 'jars'}/*", HERE / "OpenSearchNode.java",
                  *(f"{name}={value}" for name, value in settings.items()))
         wait_for("OpenSearch's shards", lambda: self.request("GET", "_cluster/health").get("status") in ("yellow", "green"))
 

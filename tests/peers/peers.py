@@ -14,6 +14,7 @@ import subprocess
 import sys
 import time
 
+import java_17
 from fetch import CACHE, Missing, fetched, needs
 from server import free_port
 
@@ -175,6 +176,7 @@ class ApacheSpark(Server):
         self.extra_jars, self.overrides = [str(jar) for jar in extra_jars], overrides or {}
 
     def start(self):
+        java_17.use_for_spark()
         home = spark_home(self.python)
         connectors = jars("spark-4" if any(pathlib.Path(home, "jars").glob("spark-core_*-4.*")) else "spark")
         wanted = re.compile(r"(commons-pool2|delta-|unitycatalog-|kafka-clients|spark-connect|spark-sql-kafka|spark-token-provider-kafka)")
@@ -215,11 +217,10 @@ class SparkAnswers(Server):
             "spark.sql.debug.maxToStringFields": 1000, "user.timezone": "UTC", "file.encoding": "UTF-8", **(overrides or {})}
 
     def start(self):
-        needs("Apache Spark", "java")
         self.folder.mkdir(parents=True, exist_ok=True)
         opened = ["java.lang", "java.lang.invoke", "java.net", "java.nio", "java.util", "sun.nio.ch", "sun.util.calendar"]
         self.process = subprocess.Popen(
-            ["java", "-Xmx2g", "-Xss16m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:ReservedCodeCacheSize=256m",
+            [java_17.program(), "-Xmx2g", "-Xss16m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:ReservedCodeCacheSize=256m",
              *(f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in opened),
              *(f"-D{k}={v}" for k, v in self.settings.items()),
              "-cp", f"{spark_home(self.python)}/jars/*", str(HERE / "Answers.java"), str(self.port)],

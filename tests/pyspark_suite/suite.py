@@ -18,8 +18,9 @@ from listing import NEW, PASSES, Listed, Results, module_of, read_list, report, 
 from run_module import DID_NOT_RUN
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.append(str(HERE.parents[1] / "examples"))
+sys.path += [str(HERE.parent / "peers"), str(HERE.parents[1] / "examples")]
 
+import java_17  # noqa: E402
 from server import Andiron  # noqa: E402
 
 PYSPARK = importlib.metadata.distribution("pyspark")
@@ -171,6 +172,8 @@ def main() -> None:
     args = parser.parse_intermixed_args()
     if not (LIST.exists() or args.record):
         parser.error(f"there is no {LIST.name}; --record makes it")
+    if args.record == "local":
+        java_17.use_for_spark()
 
     with contextlib.nullcontext(HOME) if args.pandas else unpacked() as root:
         if args.record and args.pandas:

@@ -6,5 +6,5 @@ use crate::python;
 
 /// The script needs no packages.
 pub fn build() -> anyhow::Result<()> {
-    python::run(Command::new(python::interpreter()).arg("-B").arg(crate::tidy::root()?.join("docs/book/book.py")))
+    python::run(Command::new(python::interpreter()?).arg("-B").arg(crate::tidy::root()?.join("docs/book/book.py")))
 }

@@ -75,11 +75,11 @@ pub fn run(options: &Compat, phases: &Phases) -> anyhow::Result<()> {
         run_as(name, pytest, true)
     };
     let run_newest = || {
-        let Some((python, version)) = python::newer_interpreter()? else {
+        let Some(python) = python::newer_interpreter()? else {
             phases.skip("tests with a newer Python: none is on the path or in pyenv".to_owned());
             return Ok(());
         };
-        run_bridge("newest-python", python::environment_of("spark-4", &python, &version))
+        run_bridge("newest-python", python::environment_of("spark-4", &python))
     };
     let [first, second] = &SESSIONS;
     // The long cases start servers of the JVM, which need much memory.

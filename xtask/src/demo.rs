@@ -17,7 +17,7 @@ pub struct Demo {
 
 pub fn run(demo: &Demo) -> anyhow::Result<()> {
     // A missing Python must not be reported after the build.
-    crate::python::version()?;
+    crate::python::interpreter()?;
     let python = std::thread::spawn(|| crate::python::environment("demo"));
     let binary = crate::python::andiron(demo.release)?;
     let python = python.join().map_err(|_| anyhow!("the set-up of Python panicked"))??;

@@ -12,7 +12,7 @@ pub struct Kafka {
 }
 
 pub fn run(what: &Kafka) -> anyhow::Result<()> {
-    let mut suite = Command::new(python::interpreter());
+    let mut suite = Command::new(python::interpreter()?);
     suite.arg("-B").arg(crate::tidy::root()?.join("tests/kafka_suite")).arg("--andiron").arg(python::andiron(false)?);
     python::run(suite.args(&what.options).env("ANDIRON_CACHE", python::cache()?))
 }

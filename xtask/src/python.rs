@@ -8,21 +8,28 @@ use std::process::Command;
 
 use anyhow::{Context as _, bail};
 
+/// The release of Python that the environments have.
+const RELEASE: &str = include_str!("../../.python-version").trim_ascii();
+/// The last release that PySpark 3.5 supports.
+const RELEASE_OF_SPARK_3_5: &str = "3.11";
+
 /// The interpreter of the environment whose requirements are `tests/requirements/NAME.txt`, made if it is not there.
 ///
 /// Environments live under `$ANDIRON_CACHE/python` (else `~/.cache/andiron/python`), one for each text of requirements
 /// and each Python, so that a change of either makes a new one.
 pub fn environment(name: &str) -> anyhow::Result<PathBuf> {
-    environment_of(name, &interpreter(), &version()?)
+    let python = if name == "spark-3.5" { fetched_interpreter(RELEASE_OF_SPARK_3_5)? } else { interpreter()? };
+    environment_of(name, &python)
 }
 
-/// Like [`environment`], with an interpreter and the text of its `--version`.
-pub fn environment_of(name: &str, python: &str, version: &str) -> anyhow::Result<PathBuf> {
+/// Like [`environment`], with this interpreter.
+pub fn environment_of(name: &str, python: &str) -> anyhow::Result<PathBuf> {
+    let version = version(python)?;
     let requirements = crate::tidy::root()?.join(format!("tests/requirements/{name}.txt"));
     let text = fs::read_to_string(&requirements).with_context(|| format!("reading {}", requirements.display()))?;
     let versions = fs::read_to_string(requirements.with_file_name("versions.txt")).context("reading versions.txt")?;
     let mut hash = DefaultHasher::new();
-    (text, versions, version).hash(&mut hash);
+    (text, versions, &version).hash(&mut hash);
     let environments = cache()?.join("python");
     fs::create_dir_all(&environments).with_context(|| format!("creating {}", environments.display()))?;
     // Another command may be making the same environment.
@@ -48,29 +55,42 @@ pub fn environment_of(name: &str, python: &str, version: &str) -> anyhow::Result
     Ok(interpreter)
 }
 
-/// The Python that environments are made with.
-pub fn interpreter() -> String {
-    std::env::var("PYTHON").unwrap_or_else(|_| "python3".into())
+/// The Python that environments are made with: `$PYTHON`, else the release of `.python-version` from the path or from conda-forge.
+pub fn interpreter() -> anyhow::Result<String> {
+    if let Ok(python) = std::env::var("PYTHON") {
+        return version(&python).map(|_| python);
+    }
+    let python = format!("python{RELEASE}");
+    version(&python).map(|_| python).or_else(|_| fetched_interpreter(RELEASE))
 }
 
-/// The version of the interpreter that environments are made with; fails if there is none.
-pub fn version() -> anyhow::Result<String> {
-    output(Command::new(interpreter()).arg("--version"))
-        .with_context(|| format!("{} is needed (set PYTHON to name another interpreter)", interpreter()))
+/// A release of Python from conda-forge, fetched as the tests fetch their peers.
+fn fetched_interpreter(release: &str) -> anyhow::Result<String> {
+    let fetch = format!("import fetch; print(fetch.conda_package('python', '{release}') / 'bin/python')");
+    let mut python = Command::new(std::env::var("PYTHON").unwrap_or_else(|_| "python3".into()));
+    python.args(["-B", "-c", &fetch]).env("PYTHONPATH", crate::tidy::root()?.join("tests/peers"));
+    let path = output(python.env("ANDIRON_CACHE", cache()?)).with_context(|| format!("fetching Python {release}"))?;
+    Ok(path.trim().to_owned())
 }
 
-/// The newest release of Python on the path or in pyenv and the text of its `--version`, if it is newer than [`interpreter`].
-pub fn newer_interpreter() -> anyhow::Result<Option<(String, String)>> {
+/// The text of an interpreter's `--version`.
+fn version(python: &str) -> anyhow::Result<String> {
+    output(Command::new(python).arg("--version"))
+        .with_context(|| format!("{python} is needed (set PYTHON to name another interpreter)"))
+}
+
+/// The newest release of Python on the path or in pyenv, if it is newer than [`interpreter`].
+pub fn newer_interpreter() -> anyhow::Result<Option<String>> {
     let pyenv =
         std::env::var_os("PYENV_ROOT").map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(".pyenv")));
     let installed = pyenv.and_then(|root| fs::read_dir(root.join("versions")).ok()).into_iter().flatten().flatten();
     let installed = installed.map(|release| release.path().join("bin/python3").display().to_string());
-    let own = minor_release(&version()?).context("the version of Python is unknown")?;
-    let found = (own + 1..own + 20).map(|minor| format!("python3.{minor}")).chain(installed).filter_map(|python| {
-        let version = output(Command::new(&python).arg("--version")).ok()?;
-        Some((minor_release(&version).filter(|minor| *minor > own)?, python, version))
-    });
-    Ok(found.max().map(|(_, python, version)| (python, version)))
+    let own = minor_release(&version(&interpreter()?)?).context("the version of Python is unknown")?;
+    let found = (own + 1..own + 20)
+        .map(|minor| format!("python3.{minor}"))
+        .chain(installed)
+        .filter_map(|python| Some((minor_release(&version(&python).ok()?).filter(|minor| *minor > own)?, python)));
+    Ok(found.max().map(|(_, python)| python))
 }
 
 /// 13 for `Python 3.13.0`.

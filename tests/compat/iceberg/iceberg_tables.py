@@ -9,12 +9,12 @@ import importlib.resources
 import json
 import os
 import pathlib
-import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
 from typing import Any
 
+import java_17
 import peers
 
 SPARK_SETTINGS = {
@@ -68,13 +68,14 @@ def apache_spark(settings: dict[str, str] | None = None, more_jars: tuple[str, .
     from pyspark.sql import SparkSession
 
     jars = [str(jar) for name in ("spark-iceberg", *more_jars) for jar in (peers.jars(name) / "jars").glob("*.jar")]
+    java_17.use_for_spark()
     os.environ.update(SPARK_LOCAL_IP="127.0.0.1", PYSPARK_PYTHON=sys.executable)
     # With one of these, PySpark starts no JVM.
     connect = {name: os.environ.pop(name) for name in ("SPARK_CONNECT_MODE_ENABLED", "SPARK_REMOTE") if name in os.environ}
 
     with tempfile.TemporaryDirectory() as folder:
         source = peers.HERE / "ModelessFileSystem.java"
-        subprocess.run(["javac", "-proc:none", "-cp", f"{peers.spark_home(sys.executable)}/jars/*", "-d", folder, source], check=True)
+        java_17.compile_for_spark(source, peers.spark_home(sys.executable), folder)
         paths = {"spark.driver.extraClassPath": os.pathsep.join([*jars, folder]), "spark.sql.warehouse.dir": f"{folder}/warehouse"}
         conf = SparkConf().setAll(list({**SPARK_SETTINGS, **paths, **(settings or {})}.items()))
         spark = SparkSession(SparkContext("local[1]", "iceberg", conf=conf))

@@ -10,6 +10,7 @@ import re
 import subprocess
 import zipfile
 
+import java_17
 import pyspark
 import pytest
 from fetch import fetched, needs, python_environment
@@ -53,9 +54,8 @@ def python():
 
 def client(python, *arguments):
     """The lines that SparkClient.java prints."""
-    needs("Spark's JDBC driver", "java")
     jars = pathlib.Path(spark_home(python), "jars")
-    command = ["java", "-XX:TieredStopAtLevel=1", "--add-opens=java.base/java.nio=ALL-UNNAMED", "-cp", f"{jars}/connect-repl/*:{jars}/*"]
+    command = [java_17.program(), "-XX:TieredStopAtLevel=1", "--add-opens=java.base/java.nio=ALL-UNNAMED", "-cp", f"{jars}/connect-repl/*:{jars}/*"]
     done = subprocess.run([*command, HERE / "SparkClient.java", *arguments], env={**os.environ, "SPARK_LOCAL_IP": "127.0.0.1"},
                           capture_output=True, text=True, timeout=600)
     assert done.returncode == 0, done.stdout + done.stderr

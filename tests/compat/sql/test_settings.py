@@ -7,6 +7,7 @@ import subprocess
 import sys
 import warnings
 
+import java_17
 import peers
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -238,7 +239,7 @@ UNITS = {"bytes in BYTE": "bytes", "bytes in MiB": "mebibytes",
 def originals(spark_home, connectors):
     """The settings of Spark and Delta, from their jars."""
     delta = (peers.jars(connectors) / "jars").glob("delta-*")
-    command = ["java", "-cp", os.pathsep.join(map(str, [*delta, f"{spark_home}/jars/*"])), ROOT / "tests/peers/Settings.java"]
+    command = [java_17.program(), "-cp", os.pathsep.join(map(str, [*delta, f"{spark_home}/jars/*"])), ROOT / "tests/peers/Settings.java"]
     printed = subprocess.run(command, env={**os.environ, "SPARK_LOCAL_IP": "127.0.0.1"}, capture_output=True, text=True, check=True).stdout
     return {entry["key"]: entry for entry in map(json.loads, printed.splitlines())}
 
