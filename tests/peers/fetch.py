@@ -64,11 +64,13 @@ def fetched(name: str, commands: Callable[[pathlib.Path], Iterable[Command]], ca
         print(f"set-up: {name} -> {folder}", file=sys.stderr, flush=True)
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir()
+        # Maven runs on the Java of the path. The one that we fetch for Spark lacks the machine's certificates.
+        environment = {key: value for key, value in os.environ.items() if key != "JAVA_HOME"}
         for command in commands(folder):
             needs(name, str(command[0]))
             # Two runs of Maven or micromamba would share their downloads. A command that outlives this process keeps the locks.
             with locked(cache / f"program-{pathlib.Path(command[0]).name}.lock") as program_lock:
-                done = subprocess.run(command, cwd=folder, capture_output=True, text=True, pass_fds=[lock, program_lock])
+                done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, pass_fds=[lock, program_lock])
             if done.returncode:
                 raise Missing(f"{name} could not be fetched: {done.stdout[-500:]}{done.stderr[-500:]}")
         (folder / "complete").touch()
