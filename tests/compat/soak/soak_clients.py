@@ -1,6 +1,7 @@
 """The soak's clients, all of librdkafka. They judge nothing, and only write the history."""
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import functools
 import itertools
@@ -190,6 +191,14 @@ class Subscription:
     def mark_committed(self) -> None:
         self.committed = len(self.reading.records)
 
+    def leave(self) -> None:
+        """During a rebalance `close` can hang, and it holds the GIL: https://github.com/confluentinc/librdkafka/issues/4884"""
+        self.consumer.unsubscribe()
+        # This serves the revocation, after which the member leaves.
+        self.consumer.consume(1_000_000, timeout=1)
+        with contextlib.suppress(KafkaException):
+            call_or_abandon(functools.partial(delattr, self, "consumer"))
+
 
 class Member(Client):
     """Uses the protocol `consumer`, and leaves its group now and then."""
@@ -206,7 +215,7 @@ class Member(Client):
                 subscription.read_for_a_second()
                 if subscription.uncommitted():
                     subscription.commit()
-            subscription.consumer.close()
+            subscription.leave()
 
 
 class Copier(Transferrer):
@@ -225,9 +234,9 @@ class Copier(Transferrer):
             if outcome == "committed":
                 self.subscription.mark_committed()
             if outcome == "unknown" or self.draw.random() < 0.01:
-                self.subscription.consumer.close()
+                self.subscription.leave()
                 self.subscription = subscribe()
-        self.subscription.consumer.close()
+        self.subscription.leave()
 
     def add_inputs(self, write: Write) -> None:
         write.inputs = [record.id for record in self.subscription.uncommitted()]
