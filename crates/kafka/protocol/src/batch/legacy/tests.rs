@@ -78,7 +78,9 @@ fn compressed_messages_are_decompressed_with_their_offsets() {
         let inner = [message(7, 0, 0, 0, None, Some(b"a")), message(8, 0, 0, 0, None, Some(b"b"))].concat();
         let mut compressed = wrapped(&inner);
         if codec == Codec::Lz4 {
-            compressed[6] ^= 0x5a;
+            // Those producers wrote no content size, and a wrong checksum of the header.
+            compressed[4] &= !0x08;
+            compressed.splice(6..15, [0x5a]);
         }
         let absolute = message(8, 0, id, 0, None, Some(&compressed));
         assert_eq!(read_all(&upgrade(&absolute, true).unwrap()), [read(7, -1, b"a"), read(8, -1, b"b")], "{codec}");

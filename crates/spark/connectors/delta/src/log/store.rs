@@ -90,17 +90,10 @@ async fn put(path: PathBuf, content: Vec<u8>, mode: PutMode) -> Result<PutResult
     Ok(PutResult { e_tag: None, version: None })
 }
 
-/// The kernel makes a URL of a listed location without escaping it.
 fn listed(log: &Path, file: &LogFile) -> Result<ObjectMeta> {
-    let location = Path::parse(format!("{log}/{}", file.name).replace('%', "%25").replace('\\', "%5C"))?;
+    let location = Path::parse(format!("{log}/{}", file.name))?;
     let last_modified = chrono::DateTime::from_timestamp_millis(file.modified_ms).unwrap_or_default();
     Ok(ObjectMeta { location, last_modified, size: file.size, e_tag: None, version: None })
-}
-
-/// In the path of `_last_checkpoint`, the kernel encodes the table's key twice.
-fn encoded_once(root: &Remote, key: &Path) -> Path {
-    let encoded_root = Path::from(root.url().path());
-    key.prefix_match(&encoded_root).map_or_else(|| key.clone(), |rest| root.key().parts().chain(rest).collect())
 }
 
 /// Opens a local commit on this thread, where the kernel reads it too. While a request is pending the kernel starts up
@@ -130,8 +123,8 @@ impl ObjectStore for LogFileStore {
         if !matches!(self.view, LogView::All) && location.filename() == Some(LAST_CHECKPOINT) {
             return Err(Error::NotFound { path: location.to_string(), source: "the file is ignored".into() });
         }
-        if let Some((root, cache)) = self.log.root.remote().zip(self.log.cache.as_ref()) {
-            return cache.get(&encoded_once(root, location), options).await.map_err(|error| match error {
+        if let Some(cache) = &self.log.cache {
+            return cache.get(location, options).await.map_err(|error| match error {
                 Error::NotFound { .. } => {
                     self.lacks_last_checkpoint
                         .fetch_or(location.filename() == Some(LAST_CHECKPOINT), Ordering::Relaxed);

@@ -36,7 +36,7 @@ pub(crate) const AGGREGATES: &[SummaryDef] = &[
 ];
 
 fn read(sketch: &[u8], function: &str) -> Result<HllSketch, SparkError> {
-    HllSketch::deserialize(sketch).map_err(|_| invalid_sketch("HLL", function))
+    HllSketch::deserialize_frame(sketch).map(|(sketch, _)| sketch).map_err(|_| invalid_sketch("HLL", function))
 }
 
 fn empty(lg_k: u8) -> Result<HllUnion, SparkError> {

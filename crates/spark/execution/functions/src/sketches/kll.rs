@@ -106,7 +106,7 @@ impl Item for Float64Type {
 }
 
 fn read<T: Item>(sketch: &[u8], function: &str) -> Result<KllSketch<T::Stored>, SparkError> {
-    KllSketch::deserialize(sketch).map_err(|_| invalid_sketch("KLL", function))
+    KllSketch::deserialize_frame(sketch).map(|(sketch, _)| sketch).map_err(|_| invalid_sketch("KLL", function))
 }
 
 fn count<T: Item>(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {

@@ -39,7 +39,9 @@ pub(crate) const AGGREGATES: &[SummaryDef] = &[
 
 pub(crate) fn read(sketch: &[u8], function: &str) -> Result<CompactThetaSketch, SparkError> {
     check_family(sketch, FAMILY, "Theta", function)?;
-    CompactThetaSketch::deserialize(sketch).map_err(|_| invalid_sketch("Theta", function))
+    CompactThetaSketch::deserialize_frame(sketch)
+        .map(|(sketch, _)| sketch)
+        .map_err(|_| invalid_sketch("Theta", function))
 }
 
 fn serialize(sketch: &CompactThetaSketch) -> Vec<u8> {

@@ -177,7 +177,7 @@ impl<const INT: bool> Value for Number<INT> {
 
 fn read<const INT: bool>(sketch: &[u8], function: &str) -> Result<Sketch<INT>, SparkError> {
     check_family(sketch, FAMILY, "Tuple", function)?;
-    Sketch::deserialize(sketch).map_err(|_| invalid_sketch("Tuple", function))
+    Sketch::deserialize_frame(sketch).map(|(sketch, _)| sketch).map_err(|_| invalid_sketch("Tuple", function))
 }
 
 /// Reads the second operand of a set operation. The keys of a theta sketch get the mode's neutral number; the library
