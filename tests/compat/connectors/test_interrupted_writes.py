@@ -10,7 +10,6 @@ import os
 import random
 import re
 import select
-import signal
 import sys
 import threading
 import uuid
@@ -18,9 +17,10 @@ from collections.abc import Callable
 
 import pytest
 from bucket import Bucket, error
+from engine_process import kill_engine
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
-from server import Andiron, engine_pid
+from server import Andiron
 
 pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("no_cloud"), pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
 
@@ -204,10 +204,7 @@ class Injector:
             return error(403, "AccessDenied") if fault.kind == "refusal" else None
 
     def kill(self):
-        process = os.pidfd_open(engine_pid(self.server.process.pid))
-        signal.pidfd_send_signal(process, signal.SIGKILL)
-        select.select([process], [], [], 30)
-        os.close(process)
+        kill_engine(self.server)
 
     def run(self, write):
         """Returns the error, if the write fails."""

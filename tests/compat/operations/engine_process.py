@@ -1,4 +1,5 @@
 """Kills a server's engine process, and writes records to its broker."""
+import ctypes
 import os
 import select
 import signal
@@ -6,10 +7,20 @@ import signal
 from confluent_kafka import Producer
 from server import engine_pid
 
+SYS_PIDFD_OPEN = 434
+
+
+def descriptor_of(pid):
+    """Becomes readable when the process ends. Portable builds of Python lack `os.pidfd_open`."""
+    descriptor = ctypes.CDLL(None, use_errno=True).syscall(SYS_PIDFD_OPEN, pid, 0)
+    if descriptor < 0:
+        raise OSError(ctypes.get_errno(), f"pidfd_open({pid})")
+    return descriptor
+
 
 def ends(pid, action):
     """Whether a process ends after `action`."""
-    descriptor = os.pidfd_open(pid)
+    descriptor = descriptor_of(pid)
     action()
     try:
         return bool(select.select([descriptor], [], [], 30)[0])

@@ -13,6 +13,7 @@ import pandas as pd
 import pyarrow as pa
 import pyspark
 import pytest
+from engine_process import descriptor_of
 from monitoring import await_line
 from pyspark.errors import AnalysisException, ParseException, PySparkException, PythonException
 from pyspark.sql import Window
@@ -384,7 +385,7 @@ def test_the_worker_of_a_cancelled_query_is_ended(spark, tmp_path, kind):
         threading.Event().wait()
 
     def interrupt():
-        worker.append(os.pidfd_open(int(pipe.read_text())))
+        worker.append(descriptor_of(int(pipe.read_text())))
         spark.interruptAll()
 
     frame, value, worker = spark.range(1), F.udf(hang, "long")("id"), []
