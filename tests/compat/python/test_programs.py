@@ -434,7 +434,8 @@ def test_a_program_prints_what_it_prints_with_a_local_spark(binary, tmp_path, na
 
 LOOK = '''import os, sys
 import pyspark
-print(__name__, __file__, sys.argv, sys.path, "sitecustomize" in sys.modules, __spec__)
+# The Connect client of PySpark 3.5 imports setuptools, which adds this folder.
+print(__name__, __file__, sys.argv, [path for path in sys.path if not path.endswith("setuptools/_vendor")], "sitecustomize" in sys.modules, __spec__)
 def fail():
     raise KeyError("x")
 fail()

@@ -23,7 +23,7 @@ use super::schema::type_changes::Widening;
 use super::stats::columns::of_clustered;
 use super::target::Target;
 use super::widening;
-use super::{DeltaWrite, change_feed, clustering, features, log, mapping, options, schema};
+use super::{DeltaWrite, change_feed, clustering, features, log, mapping, options, row_tracking, schema};
 
 /// A table before and after a write.
 #[derive(Clone)]
@@ -121,6 +121,9 @@ impl WritePlan {
         }
         manifest::check(&self.after, &[])?;
         identity::check_columns(&self.schema, &self.partition_by)?;
+        if row_tracking::is_enabled(&self.after) && row_tracking::is_suspended(&self.after) {
+            return Err(row_tracking::enabled_while_suspended());
+        }
         log::check_loadable(&self.after)
     }
 

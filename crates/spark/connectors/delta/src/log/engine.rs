@@ -67,7 +67,11 @@ fn failed(error: KernelError) -> SparkError {
 
 /// Some of the kernel's functions have a wider type of errors.
 pub(super) fn kernel_error(error: Error) -> KernelError {
-    if let Error::Kernel(error) = error { error } else { KernelError::generic(error) }
+    match error {
+        Error::Kernel(error) => error,
+        Error::Delta(error) => error.try_into_kernel_error().unwrap_or_else(KernelError::generic),
+        error => KernelError::generic(error),
+    }
 }
 
 /// With `RUST_BACKTRACE`, the kernel wraps some of its errors in another variant.

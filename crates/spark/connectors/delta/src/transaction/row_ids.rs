@@ -13,10 +13,7 @@ use crate::data_file::{DataFile, FileChanges};
 use crate::footers;
 use crate::log::Table;
 use crate::plan::WritePlan;
-use crate::row_tracking::{
-    HIGH_WATER_MARK, assigns_ids, enabled_while_suspended, high_water_mark, is_enabled, is_supported, is_suspended,
-    parse_mark,
-};
+use crate::row_tracking::{HIGH_WATER_MARK, assigns_ids, high_water_mark, is_enabled, is_supported, parse_mark};
 
 /// The row ids that a table has used.
 pub(crate) struct RowIds {
@@ -30,9 +27,6 @@ impl RowIds {
     /// Reads the mark of the transaction's version. Fails if the commit would leave a table that breaks the protocol.
     pub(crate) async fn read(table: &Table, plan: &WritePlan, changes: &FileChanges) -> Result<Self, SparkError> {
         let is_tracked = is_enabled(&plan.after);
-        if is_tracked && is_suspended(&plan.after) {
-            return Err(enabled_while_suspended());
-        }
         let Some(before) = &plan.before else { return Ok(Self { mark: None, excludes_others: false }) };
         if is_tracked && !is_enabled(before) {
             let removed: HashSet<_> = changes.removed.iter().map(|file| &file.path).collect();
