@@ -183,14 +183,17 @@ fn read<const INT: bool>(sketch: &[u8], function: &str) -> Result<Sketch<INT>, S
 /// Reads the second operand of a set operation. The keys of a theta sketch get the mode's neutral number; the library
 /// has no such conversion, so this writes the tuple sketch's bytes.
 fn read_operand<const INT: bool>(sketch: &[u8], mode: Mode<INT>, function: &str) -> Result<Sketch<INT>, SparkError> {
-    const EMPTY_FLAG: u8 = 4;
     if !function.contains("_theta_") {
         return read(sketch, function);
     }
     let keys = theta::read(sketch, function)?;
+    if keys.is_empty() {
+        let union = TupleUnionBuilder::default().build_with(mode.combiner()).map_err(SparkError::internal)?;
+        return Ok(union.to_sketch(true));
+    }
     let mut out = BytesWriter::with_capacity(sketch.len());
     // The words of the preamble, the version, the family, the type "compact", an unused byte and the flags.
-    out.write_slice(&[3, 3, FAMILY, 1, 0, if keys.is_empty() { EMPTY_FLAG } else { 0 }]);
+    out.write_slice(&[3, 3, FAMILY, 1, 0, 0]);
     out.write_u16_le(keys.seed_hash());
     out.write_u64_le(keys.num_retained() as u64);
     out.write_u64_le(keys.theta64());
