@@ -72,6 +72,8 @@ pub fn run(options: &Compat, phases: &Phases) -> anyhow::Result<()> {
     let run_bridge = |name: &str, python: anyhow::Result<PathBuf>| {
         let mut pytest = pytest_of(&python?, options)?;
         pytest.args(["-n", "4", "-m", "spark and not wide"]).args(BRIDGE_TESTS);
+        // The newest Python has only pandas 3, and the tests compare what programs print.
+        pytest.env("PYTHONWARNINGS", "ignore:PySpark does not yet fully support pandas");
         run_as(name, pytest, true)
     };
     let run_newest = || {
