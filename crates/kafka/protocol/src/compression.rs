@@ -3,6 +3,7 @@
 
 use std::io::{self, Read, Write};
 
+mod lz4_reader;
 mod snappy;
 #[cfg(test)]
 mod tests;
@@ -128,7 +129,7 @@ impl Codec {
             Codec::None => Box::new(input),
             Codec::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(input)),
             Codec::Snappy => Box::new(snappy::SnappyReader::new(input)),
-            Codec::Lz4 => Box::new(lz4_flex::frame::FrameDecoder::new(input)),
+            Codec::Lz4 => Box::new(lz4_reader::Lz4Reader::new(input)),
             Codec::Zstd => Box::new(zstd_reader::ZstdReader::new(input).map_err(|source| self.corrupt(source))?),
         })
     }

@@ -44,6 +44,22 @@ fn truncated_and_invalid_bytes_are_errors() {
 }
 
 #[test]
+fn an_lz4_frame_ends_at_an_empty_block_or_after_a_whole_one() {
+    const EMPTY_BLOCK: [u8; 4] = [0, 0, 0, 0x80];
+    for sample in samples().into_iter().skip(1) {
+        let mut packed = Vec::new();
+        Codec::Lz4.compress(None, &sample, &mut packed).unwrap();
+        let (blocks, end_mark) = packed.split_at(packed.len() - 4);
+        for frame in [[blocks, &EMPTY_BLOCK, end_mark].concat(), [blocks, &EMPTY_BLOCK].concat(), blocks.to_vec()] {
+            let mut out = Vec::new();
+            Codec::Lz4.decompress(&frame, &mut out, 1 << 30).unwrap();
+            assert_eq!(out, sample);
+        }
+        assert!(Codec::Lz4.decompress(&blocks[..blocks.len() - 1], &mut Vec::new(), 1 << 30).is_err());
+    }
+}
+
+#[test]
 fn a_snappy_block_with_a_false_size_reserves_nothing() {
     // A varint length of 2 GiB without data.
     let refused = Codec::Snappy.decompress(&[0xff, 0xff, 0xff, 0xff, 0x07, 0, 0], &mut Vec::new(), 1 << 30);
