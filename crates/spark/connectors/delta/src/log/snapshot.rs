@@ -18,7 +18,7 @@ use url::Url;
 use super::engine::{kernel_error, without_backtrace};
 use super::{DIRECTORY, LogFile, replay};
 use crate::commit::{TableState, without_nulls};
-use crate::features;
+use crate::{features, row_tracking};
 
 /// Loads a version, or the newest one, with its definition as the log has it.
 pub(super) fn load(url: &Url, version: Option<u64>, engine: &dyn Engine) -> KernelResult<(Arc<Snapshot>, TableState)> {
@@ -27,9 +27,7 @@ pub(super) fn load(url: &Url, version: Option<u64>, engine: &dyn Engine) -> Kern
         None => Snapshot::builder_for(url).build(engine),
     };
     let snapshot = match built.map_err(kernel_error).map_err(without_backtrace) {
-        Err(KernelError::Unsupported(_) | KernelError::Schema(_)) => {
-            return with_features_of_types(url, version, engine);
-        }
+        Err(error) if is_about_definition(&error) => return with_adapted_definition(url, version, engine),
         built => built?,
     };
     let definition = snapshot.table_configuration();
@@ -38,6 +36,14 @@ pub(super) fn load(url: &Url, version: Option<u64>, engine: &dyn Engine) -> Kern
         protocol: without_nulls(serde_json::to_value(definition.protocol())?),
     };
     Ok((snapshot, state))
+}
+
+/// The kernel applies some rules of writers to readers too, and only their messages tell them from other errors.
+fn is_about_definition(error: &KernelError) -> bool {
+    const RULES: [&str; 3] = ["icebergCompatV2 does not support", "parquet.field.nested.ids", "enabled and suspended"];
+    let message = error.to_string();
+    matches!(error, KernelError::Unsupported(_) | KernelError::Schema(_))
+        || RULES.iter().any(|rule| message.contains(rule))
 }
 
 /// The snapshot after the next commits, which must keep the table's definition. The log is not read.
@@ -78,26 +84,33 @@ pub fn check_loadable(state: &TableState) -> Result<(), SparkError> {
 }
 
 fn configuration(state: &TableState, url: Url, version: u64) -> KernelResult<TableConfiguration> {
-    let metadata = serde_json::from_value(with_kernel_types(state.metadata.clone()))?;
+    let metadata = serde_json::from_value(without_rules_of_writers(with_kernel_types(state.metadata.clone())))?;
     let protocol = serde_json::from_value(state.protocol.clone())?;
     TableConfiguration::try_new(metadata, protocol, url, version).map_err(kernel_error)
 }
 
 /// The kernel knows no user-defined types, such as Spark's vectors. It reads no rows, so a type without statistics stands in.
-/// Nor does it know CHAR and VARCHAR, which some writers store as types.
+/// Nor does it know CHAR and VARCHAR, which some writers store as types, and it refuses collations without their feature.
 fn with_kernel_types(mut metadata: Value) -> Value {
-    if let Ok(schema) = schema_from_json(metadata["schemaString"].as_str().unwrap_or_default()).map(DataType::Struct) {
-        let plain = as_strings(&schema).replaced(&|part| matches!(part, DataType::Udt(_)).then_some(DataType::Binary));
-        if plain != schema {
-            metadata["schemaString"] = to_json(&plain).into();
-        }
+    if let Ok(schema) = schema_from_json(metadata["schemaString"].as_str().unwrap_or_default()) {
+        let strings = as_strings(&DataType::Struct(schema.without_collations()));
+        let plain = strings.replaced(&|part| matches!(part, DataType::Udt(_)).then_some(DataType::Binary));
+        metadata["schemaString"] = to_json(&plain).into();
     }
     metadata
 }
 
-/// Some writers add a column without the feature of its type. Spark reads such a table and the kernel does not, so the
-/// kernel is given a protocol with those features.
-fn with_features_of_types(
+/// These properties bind only writers. With them the kernel refuses valid tables, such as one with `parquet.field.nested.ids`.
+fn without_rules_of_writers(mut metadata: Value) -> Value {
+    if let Some(properties) = metadata["configuration"].as_object_mut() {
+        properties.retain(|key, _| key != "delta.enableIcebergCompatV2" && key != row_tracking::SUSPENDED);
+    }
+    metadata
+}
+
+/// Loads a table that Spark reads and the kernel does not, by giving the kernel another definition. Its protocol has the
+/// features of all types, since some writers add a column without that of its type.
+fn with_adapted_definition(
     url: &Url,
     version: Option<u64>,
     engine: &dyn Engine,

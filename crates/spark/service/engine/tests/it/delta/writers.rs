@@ -62,6 +62,38 @@ async fn unsupported_features_are_refused_before_anything_is_written() {
 }
 
 #[tokio::test]
+async fn rules_that_bind_only_writers_do_not_stop_a_reader() {
+    let iceberg = ("icebergCompatV2", serde_json::json!({"delta.enableIcebergCompatV2": "true"}));
+    let suspended = serde_json::json!({"delta.enableRowTracking": "true", "delta.rowTrackingSuspended": "true"});
+    let plain = |feature| (feature, serde_json::json!({}));
+    let string = |metadata| format!(r#""type":"string","nullable":true,"metadata":{metadata}"#);
+    let array = r#""type":{"type":"array","elementType":"long","containsNull":true},"nullable":true"#;
+    let cases = [
+        (iceberg.clone(), format!(r#"{array},"metadata":{{"parquet.field.nested.ids":{{"added.element":3}}}}"#)),
+        (iceberg, r#""type":"void","nullable":true,"metadata":{}"#.to_owned()),
+        (("rowTracking", suspended), string("{}")),
+        (plain("appendOnly"), string(r#"{"__COLLATIONS":{"added":"spark.UTF8_LCASE"}}"#)),
+        (plain("collations"), string(r#"{"__COLLATIONS":{"added":"spark.UTF8_BINARY"}}"#)),
+        (plain("collations"), string(r#"{"__COLLATIONS":{"renamed":"spark.UTF8_LCASE"}}"#)),
+    ];
+
+    let program = Program::new();
+    for (index, ((feature, properties), column)) in cases.into_iter().enumerate() {
+        let table = format!("t{index}");
+        program.save("SELECT 1 n", &table, Append, &[]).await.unwrap();
+        let mut metadata = program.action(&table, "metaData");
+        let columns = metadata["schemaString"].as_str().unwrap();
+        metadata["schemaString"] = columns.replace("]}", &format!(r#",{{"name":"added",{column}}}]}}"#)).into();
+        metadata["configuration"] = properties;
+        let features = [feature, "domainMetadata"];
+        let protocol = serde_json::json!({"minReaderVersion": 1, "minWriterVersion": 7, "writerFeatures": features});
+        let actions = [serde_json::json!({"metaData": metadata}), serde_json::json!({"protocol": protocol})];
+        commit(&program, &table, 1, &actions);
+        assert_eq!(program.at(&table).await, ["1 NULL"], "{feature}: {column}");
+    }
+}
+
+#[tokio::test]
 async fn overwrite_schema_updates_protocol_and_partitioning() {
     let program = Program::new();
     program.save("SELECT 1 a, 2 p", "t", Append, &[("partitionBy", "p")]).await.unwrap();
