@@ -67,9 +67,15 @@ pub fn interpreter() -> anyhow::Result<String> {
 /// A release of Python from conda-forge, fetched as the tests fetch their peers.
 fn fetched_interpreter(release: &str) -> anyhow::Result<String> {
     let fetch = format!("import fetch; print(fetch.conda_package('python', '{release}') / 'bin/python')");
-    let mut python = Command::new(std::env::var("PYTHON").unwrap_or_else(|_| "python3".into()));
+    let named = std::env::var("PYTHON");
+    let mut python = Command::new(named.as_deref().unwrap_or("python3"));
+    if named.is_err() {
+        // In the tree, pyenv's `python3` is the release of `.python-version`, which may be the one that is missing.
+        python.current_dir("/");
+    }
     python.args(["-B", "-c", &fetch]).env("PYTHONPATH", crate::tidy::root()?.join("tests/peers"));
-    let path = output(python.env("ANDIRON_CACHE", cache()?)).with_context(|| format!("fetching Python {release}"))?;
+    python.env("ANDIRON_CACHE", std::path::absolute(cache()?)?);
+    let path = output(&mut python).with_context(|| format!("fetching Python {release}"))?;
     Ok(path.trim().to_owned())
 }
 
