@@ -106,9 +106,11 @@ class SoakCluster:
             for role, pid in zip(["server", "engine"], with_engine(node.process.pid)):
                 process = pathlib.Path(f"/proc/{pid}")
                 with contextlib.suppress(OSError):
+                    # The system gives a pid out again within minutes, so a process is named with the clock tick of its start.
+                    started = (process / "stat").read_text().rpartition(")")[2].split()[19]
                     descriptors = len(list((process / "fd").iterdir()))
                     for kilobytes in re.findall(r"RssAnon:\s+(\d+)", (process / "status").read_text()):
-                        yield f"{role} {pid} of node {node.id}", Sample(time.monotonic(), int(kilobytes) / 1024, descriptors)
+                        yield f"{role} {pid}@{started} of node {node.id}", Sample(time.monotonic(), int(kilobytes) / 1024, descriptors)
 
     def inject(self, fault: str) -> None:
         """Returns when all replicas are in sync again."""
