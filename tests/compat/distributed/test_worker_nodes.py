@@ -176,6 +176,7 @@ def test_a_worker_of_another_build_is_not_used(binary, new_worker, start, tmp_pa
     os.remove(copy)
 
     driver = start(overrides=[f"andiron.workers={same.address},{other.address}", f"{THRESHOLD}=0"])
+    wait_for("the worker of this build", lambda: workers_of(driver).get(same.address, {}).get("state") == "up")
     with session(driver.remote) as spark:
         shuffle(spark)
     assert same.tasks() > 0 and other.tasks() == 0
