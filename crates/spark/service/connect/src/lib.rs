@@ -18,18 +18,16 @@ mod service_state;
 mod session;
 mod tokens;
 
-use std::{io, sync::Arc};
+use std::{io, mem::ManuallyDrop, sync::Arc};
 
 use andiron_engine::Engine;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::net::TcpStream;
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
-use tokio::{
-    runtime::{Handle, Runtime},
-    task::JoinHandle,
-};
+use tokio::task::JoinHandle;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::service::InterceptorLayer;
 use tonic::transport::server::Server;
@@ -46,13 +44,12 @@ pub use tokens::Tokens;
 
 type Incoming = BoxStream<'static, io::Result<TcpStream>>;
 
-/// A running Spark Connect server.
+/// A running Spark Connect server. It stops accepting connections when it is dropped.
 pub struct ConnectServer {
     closing: watch::Sender<bool>,
     serving: JoinHandle<()>,
-    /// The threads on which queries run.
+    /// The threads on which queries run. They last until the process ends.
     pub threads: Handle,
-    runtime: Option<Runtime>,
     service_state: Arc<ServiceState>,
 }
 
@@ -101,6 +98,9 @@ impl ConnectServer {
             .thread_stack_size(andiron_engine::QUERY_STACK_BYTES)
             .enable_all()
             .build()?;
+        // Reads of Delta's log and stateful tasks block a thread on futures of this runtime, and outlive a query that is
+        // stopped. Their timers would panic if the runtime was shut down.
+        let runtime = ManuallyDrop::new(runtime);
         let authenticator = Authenticator::new(tokens, Arc::clone(&service_state.engine));
         let incoming = {
             let _inside = runtime.enter();
@@ -126,7 +126,7 @@ impl ConnectServer {
                 tracing::error!(target: "andiron_connect::service", %error, "the Spark Connect server stopped");
             }
         });
-        Ok(Self { closing, serving, threads: runtime.handle().clone(), runtime: Some(runtime), service_state })
+        Ok(Self { closing, serving, threads: runtime.handle().clone(), service_state })
     }
 
     /// Returns a function that lists the queries of all sessions.
@@ -145,27 +145,16 @@ impl ConnectServer {
     }
 
     /// Stops all queries and then the server, and waits briefly for each.
-    pub fn shutdown(mut self) -> BoxFuture<'static, ()> {
+    pub fn shutdown(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let Some(runtime) = self.runtime.take() else { return };
             let service_state = Arc::clone(&self.service_state);
-            let stopped = runtime.spawn(async move { service_state.stop_all().await });
+            let stopped = self.threads.spawn(async move { service_state.stop_all().await });
             let _ = tokio::time::timeout(limits::SHUTDOWN_MAX, stopped).await;
             if let Some(node) = self.service_state.engine.node() {
                 node.stop().await;
             }
             let _ = self.closing.send(true);
-            let _ = tokio::time::timeout(limits::SHUTDOWN_MAX, &mut self.serving).await;
-            runtime.shutdown_background();
+            let _ = tokio::time::timeout(limits::SHUTDOWN_MAX, self.serving).await;
         })
-    }
-}
-
-impl Drop for ConnectServer {
-    fn drop(&mut self) {
-        let _ = self.closing.send(true);
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
-        }
     }
 }

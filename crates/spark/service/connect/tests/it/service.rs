@@ -7,6 +7,7 @@ use andiron_connect::{ConnectServer, serve};
 use andiron_engine::{Engine, EngineOptions};
 use andiron_plan::proto::add_artifacts_request::{ArtifactChunk, Batch, Payload, SingleChunkArtifact};
 use andiron_plan::proto::{self as proto, execute_plan_response::ResponseType, relation::RelType};
+use tokio::sync::oneshot;
 use tonic::Status;
 use tonic_types::StatusExt as _;
 use uuid::Uuid;
@@ -117,6 +118,26 @@ async fn reattaching_after_every_response_delivers_each_once() {
     }
     assert_eq!(again, seen);
     server.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_blocked_thread_can_use_timers_after_the_shutdown() {
+    let (server, _) = open().await;
+    let threads = server.threads.clone();
+    let (started, has_started) = oneshot::channel();
+    let (stopped, has_stopped) = oneshot::channel();
+    let blocked = server.threads.spawn_blocking(move || {
+        threads.block_on(async {
+            started.send(()).unwrap();
+            has_stopped.await.unwrap();
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        });
+    });
+    has_started.await.unwrap();
+
+    server.shutdown().await;
+    stopped.send(()).unwrap();
+    blocked.await.unwrap();
 }
 
 fn release(
