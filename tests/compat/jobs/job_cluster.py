@@ -119,6 +119,9 @@ class JobCluster(Cluster):
             node.process.wait()
         if self.minio.process:
             self.minio.kill()
+        self.assert_no_panic()
+
+    def assert_no_panic(self):
         for output in (node.output() for node in self.nodes.values()):
             assert "panicked" not in output, output[output.index("panicked"):][:3000]
 

@@ -119,6 +119,7 @@ class SoakCluster:
         getattr(self, fault.replace("-", "_"))(seconds)
         for node in self.nodes:
             assert node.is_running(), f"node {node.id} has ended:\n{node.output()[-2000:]}"
+        self.cluster.assert_no_panic()
         self.cluster.wait_until_in_sync()
         self.store.requests.clear()
 
