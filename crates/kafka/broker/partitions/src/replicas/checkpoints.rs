@@ -55,7 +55,7 @@ pub(super) struct Checkpointing {
 impl ReplicaManager {
     /// For each log directory, the entries of a checkpoint.
     fn by_dir(&self, checkpoint: Checkpoint) -> Vec<Offsets> {
-        let mut all = vec![BTreeMap::new(); self.dirs.len()];
+        let mut all = vec![Vec::new(); self.dirs.len()];
         for partition in self.snapshot().partitions() {
             let name = TopicPartition { topic: Arc::clone(&partition.topic), partition: partition.index };
             let Some(offset) = partition.checkpoint().and_then(|offsets| checkpoint.select(offsets)) else { continue };
@@ -63,11 +63,12 @@ impl ReplicaManager {
             let target = self.maintenance.lock().moves.get(&name).copied();
             for at in [self.home_of(&name).unwrap_or(0)].into_iter().chain(target) {
                 if let Some(offsets) = all.get_mut(at) {
-                    offsets.insert(name.clone(), offset);
+                    offsets.push((name.clone(), offset));
                 }
             }
         }
-        all
+        // The partitions come sorted, so this takes no search for each.
+        all.into_iter().map(Offsets::from_iter).collect()
     }
 
     /// The log directories that have not failed, with their indexes.

@@ -41,7 +41,7 @@ impl Scrub {
         let mut budget =
             replicas.config().settings.long("andiron.scrub.bytes.per.second").saturating_mul(elapsed_ms) / 1_000;
         partitions.retain(|partition| partition.id() >= progress.partition);
-        partitions.sort_by_key(|partition| partition.id());
+        partitions.sort_by_cached_key(|partition| partition.id());
         for partition in partitions {
             if progress.partition != partition.id() {
                 (progress.partition, progress.offset, progress.end) = (partition.id(), 0, partition.log_end());
