@@ -14,6 +14,10 @@ pub(crate) const FOLLOWER_SESSIONS_MAX: usize = 1_000;
 /// travels with the next records instead of doubling the number of fetches.
 pub(crate) const HIGH_WATERMARK_LINGER_MS: i64 = 25;
 
+/// A follower's fetch that may wait this long ends at a multiple of it. A leader then answers all idle followers at once, instead
+/// of waking its threads for each.
+pub(crate) const FOLLOWER_DEADLINE_STEP_MS: i64 = 500;
+
 /// A follower's first back-off after an error. It doubles up to `replica.fetch.backoff.ms`.
 pub(crate) const REPLICA_BACKOFF_MS_MIN: i64 = 5;
 

@@ -136,6 +136,19 @@ fn a_new_partition_does_not_wait_for_the_long_poll_in_flight() {
 }
 
 #[test]
+fn idle_fetches_of_followers_end_together_and_no_later_than_they_ask() {
+    let mut brokers = with_orders("", &[1, 2, 3], &[]);
+    let follower = ReplicaState::default().with_replica_id(BrokerId(3));
+    for (sent_at, max_wait_ms, answered_at) in [(0, 500, 500), (130, 500, 500), (490, 1200, 1500), (130, 490, 620)] {
+        brokers.until(|brokers| brokers.now % 500 == sent_at);
+        let start = brokers.now - sent_at;
+        let request = FetchRequest::default().with_replica_state(follower.clone());
+        brokers.ask(1, 15, &request.with_min_bytes(1).with_max_wait_ms(max_wait_ms));
+        assert_eq!(brokers.now - start, answered_at);
+    }
+}
+
+#[test]
 fn the_isr_shrinks_and_expands_and_min_insync_replicas_holds() {
     let mut brokers = with_orders("", &[1, 2, 3], &[("min.insync.replicas", "2")]);
     brokers.isolate(&[3]);

@@ -23,7 +23,8 @@ use super::DISK_FULL_TAG;
 use super::throttle::Throttle;
 use crate::fetch_session::{FINAL_EPOCH, INITIAL_EPOCH, next_epoch};
 use crate::limits::{
-    FETCH_SESSION_EVICTION_MS_MIN, FOLLOWER_SESSIONS_MAX, HIGH_WATERMARK_LINGER_MS, NEW_PARTITION_WAIT_MS,
+    FETCH_SESSION_EVICTION_MS_MIN, FOLLOWER_DEADLINE_STEP_MS, FOLLOWER_SESSIONS_MAX, HIGH_WATERMARK_LINGER_MS,
+    NEW_PARTITION_WAIT_MS,
 };
 use crate::partition::{FetchPosition, FollowerListener, FollowerRead, PartitionId, ReadLimits};
 use crate::replicas::ReplicaManager;
@@ -265,6 +266,9 @@ impl FollowerSession {
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(replicas.config().fetch_max_bytes);
         let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max);
         let mut deadline = now + i64::from(request.max_wait_ms);
+        if deadline - now >= FOLLOWER_DEADLINE_STEP_MS {
+            deadline -= deadline.rem_euclid(FOLLOWER_DEADLINE_STEP_MS);
+        }
         let mut state = self.state.lock();
         if state.expected.is_some_and(|expected| now < expected.until && !state.has(expected)) {
             deadline = deadline.min(now + HIGH_WATERMARK_LINGER_MS);
