@@ -12,7 +12,7 @@ use crate::config::LogConfig;
 use crate::disk::{Disk, DiskFile, is_no_space};
 use crate::free_space::FreeSpace;
 use crate::journal::{Tail, Unsynced};
-use crate::leader_epoch::LeaderEpochs;
+use crate::leader_epoch::{self, LeaderEpochs};
 use crate::limits::MARKS_MAX;
 use crate::producer_state::{ProducerEntry, ProducerState, snapshot};
 use crate::segment::Segment;
@@ -104,14 +104,30 @@ struct JournalPosition {
 #[derive(Debug, Default)]
 struct PendingSync {
     count: u64,
-    files: Vec<(u64, Arc<dyn DiskFile>)>,
+    files: Vec<PendingFile>,
     dirs: Vec<(u64, PathBuf)>,
 }
 
+#[derive(Debug)]
+struct PendingFile {
+    number: u64,
+    /// Only of a file that is written again and again.
+    path: Option<PathBuf>,
+    handle: Arc<dyn DiskFile>,
+}
+
 impl PendingSync {
-    fn file(&mut self, file: Arc<dyn DiskFile>) {
+    fn file(&mut self, handle: Arc<dyn DiskFile>) {
         self.count += 1;
-        self.files.push((self.count, file));
+        self.files.push(PendingFile { number: self.count, path: None, handle });
+    }
+
+    /// Replaces an earlier handle of the file, which would cost a descriptor and a sync of its own.
+    fn changed_file(&mut self, path: PathBuf, handle: Arc<dyn DiskFile>) {
+        let path = Some(path);
+        self.count += 1;
+        self.files.retain(|file| file.path != path);
+        self.files.push(PendingFile { number: self.count, path, handle });
     }
 
     fn dir(&mut self, dir: &Path) {
@@ -127,7 +143,7 @@ impl PendingSync {
     }
 
     fn done(&mut self, up_to: u64) {
-        self.files.retain(|(at, _)| *at > up_to);
+        self.files.retain(|file| file.number > up_to);
         self.dirs.retain(|(at, _)| *at > up_to);
     }
 }
@@ -308,7 +324,7 @@ impl Log {
                 return None;
             }
         }
-        files.extend(self.pending.files.iter().map(|(_, file)| file.clone()));
+        files.extend(self.pending.files.iter().map(|file| file.handle.clone()));
         let mut dirs: Vec<PathBuf> = self.pending.dirs.iter().map(|(_, dir)| dir.clone()).collect();
         if names && !dirs.contains(&self.dir) {
             dirs.push(self.dir.clone());
@@ -466,7 +482,7 @@ impl Log {
 
     fn replace_epochs(&mut self) -> io::Result<()> {
         let file = self.epochs.write(&*self.disk)?;
-        self.pending.file(file);
+        self.pending.changed_file(self.dir.join(leader_epoch::FILE), file);
         self.pending.dir(&self.dir.clone());
         Ok(())
     }

@@ -1,14 +1,14 @@
 //! The append path: validates a batch in one pass, assigns offsets in its header and writes the record bytes unchanged.
 
 use std::io::IoSlice;
-use std::sync::Arc;
+use std::path::PathBuf;
 
 use andiron_protocol::batch::{
     Batch, BatchHeader, ControlType, EndTxnMarker, HEADER_BYTES, NO_TIMESTAMP, TimestampType,
 };
 
 use super::Log;
-use crate::disk::{DiskFile, is_no_space};
+use crate::disk::is_no_space;
 use crate::limits::REFUSED_RETRY_MS;
 use crate::producer_state::SequenceCheck;
 use crate::segment::Segment;
@@ -229,19 +229,18 @@ impl Log {
         parts: &[IoSlice<'_>],
         aborted: Option<AbortedTransaction>,
     ) -> Result<(), LogError> {
-        let indexed = aborted.map(|aborted| self.index_aborted(&aborted)).transpose();
-        let indexed = self.unless_full("indexing", indexed)?;
+        let indexed = aborted.map(|aborted| txn_index::append(&*self.disk, &self.active_txn_index(), &aborted));
+        let indexed = self.unless_full("indexing", indexed.transpose())?;
         let written = self.write_whole(parts);
         if let Err(error) = written {
             if indexed.is_some() && error.is_no_space() {
-                let path = self.segments[self.segments.len() - 1].path("txnindex");
-                let undone = txn_index::truncate(&*self.disk, &path, self.end);
+                let undone = txn_index::truncate(&*self.disk, &self.active_txn_index(), self.end);
                 self.fail("taking back an append", undone)?;
             }
             return Err(error);
         }
         if let Some(file) = indexed {
-            self.pending.file(file);
+            self.pending.changed_file(self.active_txn_index(), file);
             self.pending.dir(&self.dir.clone());
         }
         Ok(())
@@ -258,9 +257,8 @@ impl Log {
         self.unless_full("appending", written)
     }
 
-    /// Appends to the active segment's transaction index. Returns the file, which the caller must sync.
-    fn index_aborted(&self, aborted: &AbortedTransaction) -> std::io::Result<Arc<dyn DiskFile>> {
-        txn_index::append(&*self.disk, &self.segments[self.segments.len() - 1].path("txnindex"), aborted)
+    fn active_txn_index(&self) -> PathBuf {
+        self.segments[self.segments.len() - 1].path("txnindex")
     }
 
     /// Updates indexes and producer state for a written batch.

@@ -166,7 +166,7 @@ impl Log {
     }
 
     pub(super) fn sync_pending(&mut self) -> std::io::Result<()> {
-        self.pending.files.drain(..).try_for_each(|(_, file)| unless_gone(file.sync_data()))?;
+        self.pending.files.drain(..).try_for_each(|file| unless_gone(file.handle.sync_data()))?;
         self.pending.dirs.drain(..).try_for_each(|(_, dir)| unless_gone(self.disk.sync_dir(&dir)))
     }
 

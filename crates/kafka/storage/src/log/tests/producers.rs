@@ -124,6 +124,23 @@ fn transactions_hold_the_stable_offset_and_aborted_ones_are_indexed() {
 }
 
 #[test]
+fn a_sync_has_each_file_once_after_many_aborts_and_leader_epochs() {
+    let files_after = |aborts: i32| {
+        let place = Fixture::new();
+        let (mut log, _) = place.open(LogConfig { segment_bytes: 1 << 20, ..small() }, true, 0);
+        sync(&mut log);
+        for epoch in 0..aborts {
+            let abort = marker(1, ControlType::Abort);
+            log.append_as_leader(&data(1, 10 * epoch), epoch, AppendOrigin::Client, NOW).unwrap();
+            log.append_as_leader(&abort, epoch, AppendOrigin::Coordinator, NOW).unwrap();
+        }
+        log.sync_ticket().unwrap().files.len()
+    };
+    // The segment, its transaction index and the leader epochs.
+    assert_eq!([1, 50].map(files_after), [3, 3]);
+}
+
+#[test]
 fn a_transaction_deleted_with_its_records_does_not_come_back() {
     let place = Fixture::new();
     let transactional =
