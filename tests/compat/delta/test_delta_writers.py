@@ -25,7 +25,7 @@ def compact(table):
     try:
         return DeltaTable(str(table)).optimize.compact()["numFilesRemoved"] > 0
     except Exception as error:
-        expected = ["onflict", "concurrent", "changed", "commit transaction: 15", "Not a Delta table", "No files", "No table version"]
+        expected = ["onflict", "concurrent", "changed", "commit transaction: 15", "No files"]
         assert any(text in str(error) for text in expected), error
         return False
 
@@ -52,7 +52,7 @@ def test_no_row_is_lost_or_twice_between_writers_compaction_and_kills(start, tmp
     kill_at = time.monotonic() + SECONDS / 3
     while time.monotonic() < end or not compactions:
         assert all(writer.poll() is None for writer in writers.values()), [w.communicate()[0] for w in writers.values() if w.poll()]
-        if (table / "_delta_log").is_dir():
+        if (table / "_delta_log" / f"{0:020}.json").exists():
             compactions += compact(table) or compact_in_a_pause(table, writers.values())
         if time.monotonic() > kill_at:
             andiron.kill()
