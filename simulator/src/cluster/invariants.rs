@@ -33,7 +33,7 @@ use andiron_protocol::Uuid;
 use anyhow::{Context as _, Result};
 
 use super::Counts;
-use super::plan::{ARCHIVE, BALANCES, LEDGER, OFFSETS, ORDERS, SCHEMAS, TIER_METADATA};
+use super::plan::{ARCHIVE, BALANCES, LEDGER, OFFSETS, ORDERS, SCHEMAS, SHARE_STATE, TIER_METADATA};
 use super::trace::trace;
 use atomic_transactions::{AtomicTransactions, TransactionId};
 use committed_offsets::CommittedOffsets;
@@ -221,6 +221,7 @@ impl Invariants {
             match &*replica.topic {
                 OFFSETS if is_deposed() => self.offsets.note_deposed(id, now),
                 SCHEMAS if is_deposed() => self.schemas.note_deposed(now),
+                SHARE_STATE if is_deposed() => self.deliveries.coordinator_deposed_at = now,
                 ORDERS | BALANCES if is_deposed() => self.deliveries.note_deposed(id, partition, now),
                 _ => {}
             }

@@ -28,7 +28,7 @@ const MEMBERSHIP_ERRORS: [ErrorCode; 3] =
 /// A leader that has loaded its state again has forgotten its locks. As in Kafka, an offset past that state is an invalid request.
 const ACKNOWLEDGE_ERRORS: [ErrorCode; 2] = [ErrorCode::InvalidRecordState, ErrorCode::InvalidRequest];
 /// Java's consumer throws at any other error of a fetched partition, even at a retriable one.
-const FETCH_ERRORS: [ErrorCode; 9] = [
+const FETCH_ERRORS: [ErrorCode; 10] = [
     ErrorCode::None,
     ErrorCode::NotLeaderOrFollower,
     ErrorCode::ReplicaNotAvailable,
@@ -38,6 +38,7 @@ const FETCH_ERRORS: [ErrorCode; 9] = [
     ErrorCode::OffsetNotAvailable,
     ErrorCode::UnknownTopicOrPartition,
     ErrorCode::UnknownTopicId,
+    ErrorCode::UnknownServerError,
 ];
 
 /// Acknowledgements of one request, sorted by offset in each partition.
@@ -221,8 +222,11 @@ impl Member {
         {
             let partition = (id, data.partition_index);
             self.note_answer(partition, data.acknowledge_error_code, &acknowledgements)?;
-            let error = check_error::<ShareFetchRequest>(data.error_code, &[])?;
+            let error = check_error::<ShareFetchRequest>(data.error_code, &FETCH_ERRORS)?;
             ensure!(FETCH_ERRORS.contains(&error), "a partition of ShareFetch got {}", error.name());
+            if error == ErrorCode::UnknownServerError {
+                self.report(ShareEvent::StateMissing { sent_at });
+            }
             has_failed |= !error.is_none();
             held.extend(self.acquire(broker, partition, data, sent_at)?);
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 
 use super::{PartitionId, single_holder, stored_acknowledgements};
 
@@ -47,6 +47,10 @@ pub(crate) enum ShareEvent {
     Acquired(Delivery),
     /// A ShareFetch for these partitions may have acquired records.
     ResponseLost(Vec<PartitionId>),
+    /// A partition of a ShareFetch got UNKNOWN_SERVER_ERROR, which is Kafka's error for one without share state.
+    StateMissing {
+        sent_at: i64,
+    },
     Acknowledging(Delivery, Acknowledge),
     Acknowledged(Delivery, Acknowledge),
     /// A member is about to close or replace its session.
@@ -76,6 +80,8 @@ pub(super) struct Deliveries {
     pub(super) loads: BTreeMap<i32, (u64, i64)>,
     /// When each broker last acted as the leader of a partition that had a successor.
     pub(super) deposed_at: BTreeMap<(i32, PartitionId), i64>,
+    /// When any broker last acted as a share coordinator that had a successor. It may not know an initialization.
+    pub(super) coordinator_deposed_at: i64,
 }
 
 impl Deliveries {
@@ -102,6 +108,9 @@ impl Deliveries {
                 let attempt = Attempt { delivery: delivery.clone(), choice: None, answered_at: None };
                 self.attempts.entry((delivery.partition, delivery.offset)).or_default().push(attempt);
                 return Ok(Some("share deliveries"));
+            }
+            ShareEvent::StateMissing { sent_at } => {
+                ensure!(self.coordinator_deposed_at >= *sent_at, "a partition of ShareFetch got UNKNOWN_SERVER_ERROR");
             }
             ShareEvent::Acknowledging(_, Acknowledge::Renew) => {}
             ShareEvent::Acknowledged(_, Acknowledge::Renew) => return Ok(Some("renewals")),
