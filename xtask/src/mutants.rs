@@ -67,8 +67,8 @@ const MUTANTS: [Mutant; 31] = [
     Mutant {
         name: "what is not durable is acknowledged",
         file: "crates/kafka/replication/src/partition.rs",
-        original: "Durability::Synced => self.durable.min(self.high_watermark),",
-        mutated: "Durability::Synced => self.high_watermark,",
+        original: "Durability::Synced => self.durable,",
+        mutated: "Durability::Synced => i64::MAX,",
         found_by: POWER,
     },
     Mutant {

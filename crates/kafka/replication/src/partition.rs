@@ -186,6 +186,7 @@ pub struct ReplicaState<T> {
     durability: Durability,
     /// `flush.messages`: fewer committed records than this may be unsynced.
     flush_messages: i64,
+    hides_uncommitted: bool,
     lead: Option<LeaderState>,
     log_end: i64,
     durable: i64,
@@ -202,6 +203,7 @@ impl<T> ReplicaState<T> {
             node,
             durability,
             flush_messages: i64::MAX,
+            hides_uncommitted: false,
             lead: None,
             log_end,
             durable,
@@ -214,6 +216,11 @@ impl<T> ReplicaState<T> {
     /// Sets `flush.messages`, which is at least 1. It applies whatever the [`Durability`].
     pub fn set_flush_messages(&mut self, flush_messages: i64) {
         self.flush_messages = flush_messages;
+    }
+
+    /// Makes the high watermark wait for the [`Durability`] rule too, for a log whose readers take it for the commit.
+    pub fn hide_uncommitted(&mut self) {
+        self.hides_uncommitted = true;
     }
 
     /// The leader epoch, while this node leads.
@@ -369,20 +376,20 @@ impl<T> ReplicaState<T> {
     fn advance(&mut self, now: i64, effects: &mut Vec<Effect<T>>) {
         let Some(lead) = &self.lead else { return };
         let replicated = lead.replicated_end(self.log_end, now);
+        let durable_enough = match self.effective_durability(lead) {
+            Durability::Synced => self.durable,
+            Durability::Replicated | Durability::Appended => self.durable.saturating_add(self.flush_messages - 1),
+        };
+        let readable = if self.hides_uncommitted && replicated > durable_enough { self.durable } else { replicated };
         if lead.is_under_min_isr() {
             // Replicas that leave the ISR now remain eligible as leaders (KIP-966), so nothing may be committed without them.
             let at = self.waiting.partition_point(|(end, _)| *end <= self.high_watermark);
             effects.extend(self.waiting.drain(at..).map(|(_, token)| Effect::UnderReplicated { token }));
-        } else if replicated > self.high_watermark {
-            self.high_watermark = replicated;
-            effects.push(Effect::HighWatermark(replicated));
+        } else if readable > self.high_watermark {
+            self.high_watermark = readable;
+            effects.push(Effect::HighWatermark(readable));
         }
-        let committed = match self.effective_durability(lead) {
-            Durability::Synced => self.durable.min(self.high_watermark),
-            Durability::Replicated | Durability::Appended => {
-                self.high_watermark.min(self.durable.saturating_add(self.flush_messages - 1))
-            }
-        };
+        let committed = self.high_watermark.min(durable_enough);
         if committed > self.committed {
             self.committed = committed;
             effects.push(Effect::Committed(committed));

@@ -81,7 +81,8 @@ pub struct MachineRuntime<M: StateMachine> {
     /// The machine's end offset, readable without its lock.
     end: AtomicI64,
     overtaken: AtomicBool,
-    caught_up: AtomicBool,
+    /// The committed offset of the published view; -1 until that has every change of earlier leaders.
+    published_offset: AtomicI64,
 }
 
 /// One batch of these records.
@@ -171,7 +172,7 @@ impl<M: RunnableMachine> MachineRuntime<M> {
             next_deadline: AtomicI64::new(replicated.next_deadline().unwrap_or(NEVER)),
             end: AtomicI64::new(replicated.end()),
             overtaken: AtomicBool::new(false),
-            caught_up: AtomicBool::new(false),
+            published_offset: AtomicI64::new(-1),
             replicated: Mutex::new(replicated),
             waiting: Mutex::new(Some(BTreeMap::new())),
             next_ticket: AtomicU64::new(1),
@@ -199,9 +200,9 @@ impl<M: RunnableMachine> MachineRuntime<M> {
             && self.waiting.lock().is_some()
     }
 
-    /// Whether the published view has every change that earlier leaders committed.
+    /// Whether the published view has every committed change. Followers may hear of one while the machine is busy.
     pub(crate) fn is_caught_up(&self) -> bool {
-        self.caught_up.load(Ordering::Acquire)
+        self.partition.committed() <= self.published_offset.load(Ordering::Acquire)
     }
 
     /// The committed offset; 0 after this leader epoch, when other records may have replaced the machine's.
@@ -361,7 +362,9 @@ impl<M: RunnableMachine> MachineRuntime<M> {
         if let (Some(view), Some(published)) = (changed, &self.published) {
             published(&view);
         }
-        self.caught_up.store(replicated.is_caught_up(), Ordering::Release);
+        if replicated.is_caught_up() {
+            self.published_offset.store(replicated.high_watermark(), Ordering::Release);
+        }
         drop(replicated);
         let Outcome { replies, failed, .. } = outcome;
         self.respond(replies.into_iter().chain(committed));

@@ -274,23 +274,49 @@ fn every_replica_describes_its_producers_until_they_expire() {
     assert_eq!([1, 2].map(|id| brokers.ask(id, 0, &request).topics[0].partitions[0].active_producers.len()), [0, 0]);
 }
 
+fn route(node: &Node, method: &str, path: &str, body: &[u8]) -> Option<Next> {
+    let request = HttpRequest { method, path, query: "", accept: None, content_type: Some("application/json"), body };
+    Some(rest::route(&request, &*node.schemas().ok()?, "cluster"))
+}
+
+fn register_schema(node: &Node, now: i64) {
+    let registration = route(node, "POST", "/subjects/a/versions", br#"{"schema":"\"int\""}"#);
+    let Some(Next::Change(change, _)) = registration else { panic!("no change") };
+    node.change_schemas(now, change, drop);
+}
+
+fn knows_schema(node: &Node) -> bool {
+    matches!(route(node, "GET", "/schemas/ids/1", b""), Some(Next::Answer(it)) if it.status == 200)
+}
+
+#[test]
+fn no_broker_knows_a_schema_before_the_leader_has_committed_it() {
+    let mut brokers = Brokers::new("andiron.fsync=always");
+    brokers.create("_schemas", &[1, 2], &[("cleanup.policy", "compact")]);
+    let who_knows = |brokers: &mut Brokers| {
+        brokers.nodes[&3].catch_up_schemas(brokers.now, drop);
+        brokers.run_for(1_000);
+        [1, 2, 3].map(|id| knows_schema(&brokers.nodes[&id]))
+    };
+
+    brokers.without_sync.insert(1);
+    register_schema(&brokers.nodes[&1], brokers.now);
+    assert_eq!(who_knows(&mut brokers), [false; 3]);
+    assert_eq!(brokers.nodes[&2].replica_status("_schemas", 0).unwrap().log_end, 1);
+
+    brokers.without_sync.clear();
+    brokers.until(|brokers| knows_schema(&brokers.nodes[&1]));
+    assert_eq!(who_knows(&mut brokers), [true; 3]);
+}
+
 #[test]
 fn a_new_leader_of_the_schemas_knows_those_that_it_has_read_as_a_follower() {
     let mut brokers = Brokers::new("replica.lag.time.max.ms=60000");
     brokers.create("_schemas", &[1, 2, 3], &[("cleanup.policy", "compact")]);
-    let route = |node: &Node, method, path, body| {
-        let request =
-            HttpRequest { method, path, query: "", accept: None, content_type: Some("application/json"), body };
-        rest::route(&request, &node.schemas().unwrap(), "cluster")
-    };
-    let knows_schema =
-        |node: &Node| matches!(route(node, "GET", "/schemas/ids/1", b""), Next::Answer(it) if it.status == 200);
 
     // Broker 2 gets the record, but not the high watermark.
     brokers.isolate(&[3]);
-    let registration = route(&brokers.nodes[&1], "POST", "/subjects/a/versions", br#"{"schema":"\"int\""}"#);
-    let Next::Change(change, _) = registration else { panic!("no change") };
-    brokers.nodes[&1].change_schemas(brokers.now, change, drop);
+    register_schema(&brokers.nodes[&1], brokers.now);
     brokers.run_for(100);
     brokers.isolate(&[2, 3]);
     brokers.isolate(&[2]);

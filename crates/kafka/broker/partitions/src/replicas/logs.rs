@@ -337,7 +337,11 @@ impl ReplicaManager {
             tracing::info!(%partition, bytes = recovered.restored_bytes, "restored log tail from the journal");
         }
 
-        let replica = ReplicaState::new(self.config().node_id, durability(self.config()));
+        let mut replica = ReplicaState::new(self.config().node_id, durability(self.config()));
+        // The other brokers' registries give out the ids below the high watermark.
+        if &*partition.topic == andiron_registry::TOPIC {
+            replica.hide_uncommitted();
+        }
         let syncs = Arc::clone(&self.syncs);
         let (listener, traffic) = (self.listener.clone(), self.traffic.counters(topic_id));
         Ok(Partition::new(
