@@ -86,6 +86,24 @@ def test_a_new_replica_copies_only_the_local_records(new_cluster, tmp_path):
     hand_over(cluster, [cluster.nodes[1], cluster.nodes[2]])
 
 
+def test_a_new_replica_joins_a_leader_that_has_lost_the_epochs_of_its_tiered_records(new_cluster, tmp_path):
+    cluster = new_cluster(settings=tiers.in_folder(tmp_path / "tier")).start()
+    leader, follower = cluster.nodes[1], cluster.nodes[2]
+    cluster.create(TOPIC, replica_assignment=[[3]], config={**tiers.TIERED, "min.insync.replicas": "1"})
+    # The tiered and the local records get the same epoch, which is not the first.
+    cluster.reassign(TOPIC, [[leader.id]])
+    write(cluster.bootstrap, range(RECORDS))
+    await_tier(leader.bootstrap)
+    leader.stop()
+    (leader.log_dir / f"{TOPIC}-0/leader-epoch-checkpoint").unlink()
+    leader.start()
+    cluster.wait_until_in_sync(TOPIC)
+
+    cluster.reassign(TOPIC, [[follower.id]])
+    wait_for("the leader", lambda: list_offset(follower.bootstrap, EARLIEST_LOCAL) > 0)
+    assert read(follower.bootstrap, RECORDS) == list(range(RECORDS))
+
+
 def test_a_follower_that_was_filled_after_a_compaction_deletes_its_tiered_segments(new_cluster, tmp_path):
     cluster = new_cluster(settings={**tiers.in_folder(tmp_path / "tier"), "log.cleaner.backoff.ms": 100}).start()
     leader, follower = cluster.nodes[1], cluster.nodes[3]

@@ -71,7 +71,7 @@ impl Tier {
     /// Asks for the leader epoch of the record before `offset`, which has `epoch` itself.
     fn find_previous_epoch(&self, restart: Restart, offset: i64, epoch: i32) {
         if epoch <= 0 {
-            return self.load_state(restart, offset, epoch);
+            return self.load_state(restart, offset, epoch, epoch);
         }
         let Ok(endpoint) = self.endpoint(restart.leader) else { return };
         let partition = OffsetForLeaderPartition::default()
@@ -86,20 +86,22 @@ impl Tier {
             let ended = response.ok().and_then(|mut response| response.topics.pop()?.partitions.pop());
             if let Ok(ended) = ended.ok_or(ErrorCode::NetworkException).and_then(|it| check(it.error_code).map(|()| it))
             {
-                tier.load_state(restart, offset, if ended.end_offset < offset { epoch } else { ended.leader_epoch });
+                let previous = if ended.end_offset < offset { epoch } else { ended.leader_epoch };
+                tier.load_state(restart, offset, epoch, previous);
             }
         });
     }
 
-    /// Loads the state at the end of a segment that has the leader's record before `offset`, which is of `epoch` or, if the leader
-    /// has lost the epochs of its tiered records, of an earlier one.
-    fn load_state(&self, restart: Restart, offset: i64, epoch: i32) {
+    /// Loads the state at the end of a segment that has the leader's record before `offset`, whose epoch is `previous`. If the
+    /// leader has lost the epochs of its tiered records, it may be an earlier one, or the `epoch` of `offset` itself.
+    fn load_state(&self, restart: Restart, offset: i64, epoch: i32, previous: i32) {
         let (id, segments) = (restart.task.id, self.segments_of(restart.task.id));
         let image_offset = self.replicas.image().offset();
         let Some(tier_epoch) = restart.replica.tier_epoch() else { return };
         let candidates = segments.containing(offset - 1).filter(|segment| {
             let is_current = !segment.is_before(tier_epoch) && segment.metadata_offset <= Some(image_offset);
-            is_current && segment.epoch_at(offset - 1) <= Some(epoch)
+            let found = segment.epoch_at(offset - 1);
+            is_current && (found <= Some(previous) || found == Some(epoch))
         });
         let best = candidates.max_by_key(|segment| (segment.epoch_at(offset - 1), -segment.offsets.end));
         let Some(segment) = best.cloned() else { return self.read_metadata_of([id], self.now()) };
