@@ -96,7 +96,7 @@ impl Service {
             Self::Azure => ("fs.azure.account.key or the other credentials", "fs.azure.endpoint"),
         };
         let secrets = config.iter().filter(|(key, _)| is_secret(key)).map(|(_, value)| Secret::new(value)).collect();
-        // Azure's signature covers the checksum, and no container demands one.
+        // No container of Azure demands a checksum.
         let peer = Peer::Store { takes_checksum: self != Self::Azure };
         Connector { bucket, credential_settings, endpoint_setting, secrets, peer, signer: Signer::None, aws: None }
     }

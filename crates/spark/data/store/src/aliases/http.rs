@@ -28,7 +28,7 @@ pub(crate) struct Aliasing<T> {
     pub(crate) signer: Signer,
 }
 
-/// Signs a request again that is translated or repeated.
+/// Signs a request again that is changed or repeated.
 #[derive(Debug, Clone)]
 pub(crate) enum Signer {
     S3(AwsCredentialProvider),

@@ -53,7 +53,7 @@ pub(crate) struct Connector {
 
 #[derive(Debug, Clone)]
 pub(crate) enum Peer {
-    /// `takes_checksum`: a header `Content-MD5` may be added to a request that is already signed.
+    /// `takes_checksum`: uploads get the header `Content-MD5`.
     Store {
         takes_checksum: bool,
     },
@@ -101,7 +101,9 @@ impl From<HttpError> for Failure {
 #[async_trait]
 impl HttpService for Transport {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        self.prepare(&mut request).await;
+        if let Err(error) = self.prepare(&mut request).await {
+            return Err(HttpError::new(HttpErrorKind::Unknown, remote_error(error)));
+        }
         let started = Instant::now();
         let mut first_failure = None;
         let mut retries = 0;
@@ -148,7 +150,7 @@ impl Transport {
         self.has_responded.load(Ordering::Relaxed)
     }
 
-    async fn prepare(&self, request: &mut HttpRequest) {
+    async fn prepare(&self, request: &mut HttpRequest) -> object_store::Result<()> {
         // The client of Cloud Storage sends an empty token with an anonymous write.
         if request.headers().get(AUTHORIZATION).is_some_and(|value| value == "Bearer ") {
             request.headers_mut().remove(AUTHORIZATION);
@@ -164,7 +166,10 @@ impl Transport {
             if let Ok(checksum) = HeaderValue::try_from(BASE64_STANDARD.encode(digest.finalize())) {
                 request.headers_mut().insert("content-md5", checksum);
             }
+            // Amazon S3 answers 403 if the signature does not cover this header.
+            self.names.signer.sign(request).await?;
         }
+        Ok(())
     }
 
     /// How long the peer may be silent before its response begins.
