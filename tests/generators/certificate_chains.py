@@ -255,7 +255,7 @@ def main() -> None:
     parser.add_argument("--count", type=int, default=800)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--java", default="java")
-    parser.add_argument("--output", type=pathlib.Path, default=ROOT / "crates/kafka/security/testdata/chains.jsonl.gz")
+    parser.add_argument("--output", type=pathlib.Path, default=ROOT / "crates/wire/security/testdata/chains.jsonl.gz")
     options = parser.parse_args()
 
     cases = answered([Case(f"{options.seed}-{number}").fields() for number in range(options.count)], options.java)

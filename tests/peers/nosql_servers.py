@@ -18,7 +18,7 @@ from peers import HERE, ApacheSpark, Server, jars, wait_for_port
 from server import free_port
 
 MONGODB_VERSION = "8.3.7"
-CERTIFICATES = HERE.parents[1] / "crates/kafka/security/testdata/stores"
+CERTIFICATES = HERE.parents[1] / "crates/wire/security/testdata/stores"
 # Starts faster; benchmarks leave it out.
 QUICK_JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 

@@ -66,7 +66,7 @@ const JOURNAL: Check = Check::Tests("journal_crash");
 const MUTANTS: [Mutant; 31] = [
     Mutant {
         name: "what is not durable is acknowledged",
-        file: "crates/kafka/replication/src/partition.rs",
+        file: "crates/replicated/replication/src/partition.rs",
         original: "Durability::Synced => self.durable,",
         mutated: "Durability::Synced => i64::MAX,",
         found_by: POWER,

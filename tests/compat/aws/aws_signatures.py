@@ -18,7 +18,7 @@ from unittest import mock
 import peers
 from glue import add_aws_packages
 
-RECORDED = peers.HERE.parents[1] / "crates/kafka/aws/testdata/signatures.jsonl"
+RECORDED = peers.HERE.parents[1] / "crates/wire/aws/testdata/signatures.jsonl"
 REGIONS = ["us-east-1", "eu-central-1", "ap-southeast-2", "us-gov-west-1", "cn-north-1"]
 BASE64 = string.ascii_letters + string.digits + "+/=" * 5
 ANY = "aAbB01" * 4 + string.punctuation + "  \x1fé日😀"

@@ -322,6 +322,6 @@ def test_a_job_has_the_profile_of_its_java_options_and_stores_no_key(binary, and
 
 def test_the_launcher_and_the_server_know_the_same_properties_of_java():
     root = pathlib.Path(__file__).resolve().parents[3]
-    table = (root / "crates/kafka/aws/src/environment.rs").read_text().split("const JAVA_PROPERTIES")[1].split("\n];")[0]
+    table = (root / "crates/wire/aws/src/environment.rs").read_text().split("const JAVA_PROPERTIES")[1].split("\n];")[0]
     of_launcher = re.findall(r'"aws\.(\w+)": ', (root / "python/andiron_run/launcher.py").read_text())
     assert sorted(of_launcher) == re.findall(r'\("(\w+)", ', table) != []

@@ -22,7 +22,7 @@ from test_flights import read_all
 
 pytestmark = [pytest.mark.kafka, pytest.mark.usefixtures("java")]
 
-STORES = pathlib.Path(__file__).resolve().parents[3] / "crates/kafka/security/testdata/stores"
+STORES = pathlib.Path(__file__).resolve().parents[3] / "crates/wire/security/testdata/stores"
 PASSWORD = "hunter=2,3/x"
 MODULES = "org.apache.kafka.common.security"
 SCRAM = f'{MODULES}.scram.ScramLoginModule required username="alice" password="{PASSWORD}";'

@@ -13,7 +13,7 @@ import uuid
 from proxies import https_proxy
 from stores import exchange
 
-STORES = pathlib.Path(__file__).resolve().parents[3] / "crates/kafka/security/testdata/stores"
+STORES = pathlib.Path(__file__).resolve().parents[3] / "crates/wire/security/testdata/stores"
 NOON = datetime.datetime(2024, 2, 29, 12, 0, 1, 250_000)
 
 

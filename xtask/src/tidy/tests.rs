@@ -5,7 +5,7 @@ use super::dependencies::{self, Member};
 use super::files::{self, Source};
 use super::licences::{self, Package};
 
-const WORKSPACE: &str = "kafka/protocol kafka/storage kafka/replication kafka/coordinator kafka/client kafka/broker server \
+const WORKSPACE: &str = "wire/protocol kafka/storage replicated/replication kafka/coordinator kafka/client kafka/broker server \
     simulator spark/data/plan spark/execution/planner spark/connectors/connector-api spark/connectors/delta \
     spark/sql/analyzer spark/service/engine";
 

@@ -52,10 +52,10 @@ fn source(path: &Path) -> String {
 
 #[test]
 fn the_code_reads_the_honoured_keys_and_none_of_the_harmless_ones() {
-    let crates = ["kafka/broker", "kafka/coordinator", "kafka/metadata", "kafka/network", "kafka/security", "server"];
+    let crates = ["kafka/broker", "kafka/coordinator", "kafka/metadata", "kafka/network", "wire/security", "server"];
     let mut code: String = crates.iter().map(|name| source(&root().join("crates").join(name))).collect();
     // A node logs in at other nodes with the code of the client.
-    let login = ["kafka/client/src/sasl.rs", "kafka/http/src/oauth.rs", "kafka/http/src/oauth"];
+    let login = ["kafka/client/src/sasl.rs", "wire/http/src/oauth.rs", "wire/http/src/oauth"];
     code.extend(login.map(|path| source(&root().join("crates").join(path))));
     let is_named = |name: &str| code.contains(&format!("\"{name}\""));
     let inherited: BTreeSet<&str> =
