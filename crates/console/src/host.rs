@@ -112,7 +112,7 @@ pub trait Engine: Send + Sync {
     /// Starts no engine process.
     async fn queries(&self) -> Vec<Query>;
 
-    async fn history(&self, run_id: &str) -> Result<History, ApiError>;
+    async fn history(&self, run_id: &str) -> Result<QueryHistory, ApiError>;
 
     async fn stop(&self, run_id: &str) -> Result<(), ApiError>;
 
@@ -201,7 +201,7 @@ pub struct Batch {
 
 /// Empty for a query whose session has ended.
 #[derive(Default)]
-pub struct History {
+pub struct QueryHistory {
     pub plan: Option<String>,
     pub batches: Vec<Batch>,
 }

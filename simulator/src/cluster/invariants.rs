@@ -40,7 +40,7 @@ use committed_offsets::CommittedOffsets;
 use deliveries::Deliveries;
 pub(super) use deliveries::{Acknowledge, Delivery, ShareEvent};
 use ended_copies::EndedCopies;
-use history::History;
+use history::RecordHistory;
 pub(super) use history::RecordId;
 use no_duplicates::NoDuplicates;
 use registered_schemas::RegisteredSchemas;
@@ -148,7 +148,7 @@ pub(super) struct Invariants {
     watched: BTreeMap<i32, Watched>,
     /// The high watermarks that replicas have not committed yet. A restart lowers a high watermark, but syncs nothing.
     unsynced: BTreeMap<(i32, PartitionId), i64>,
-    histories: BTreeMap<PartitionId, History>,
+    histories: BTreeMap<PartitionId, RecordHistory>,
     leaders: SingleLeader,
     metadata: SingleMetadataLog,
     duplicates: NoDuplicates,
@@ -175,7 +175,7 @@ impl Invariants {
     }
 
     pub(super) fn committed_end(&self, partition: PartitionId) -> i64 {
-        self.histories.get(&partition).map_or(0, History::end)
+        self.histories.get(&partition).map_or(0, RecordHistory::end)
     }
 
     /// Whether a leader whose commits wait for the disk lets consumers read records that it has neither synced nor
@@ -250,7 +250,7 @@ impl Invariants {
     ) -> Result<()> {
         no_false_loss::check(status).context("no_false_loss")?;
         let id = node.config().node_id;
-        let history = self.histories.entry(partition).or_insert_with(|| History::new(topic, partition.1));
+        let history = self.histories.entry(partition).or_insert_with(|| RecordHistory::new(topic, partition.1));
         if let Some(epoch) = status.leader_epoch {
             if self.leaders.newest(partition).is_none_or(|(newest, _)| newest < epoch) {
                 self.elected_at.insert(partition, now);

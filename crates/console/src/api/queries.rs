@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{NoParameters, limit};
 use crate::call::Call;
-use crate::host::{History, Query, Restriction, Table};
+use crate::host::{Query, QueryHistory, Restriction, Table};
 use crate::limits::{SQL_ROWS_DEFAULT, SQL_ROWS_MAX};
 use crate::reply::{self, FileFormat, Outcome, object};
 use crate::{ApiError, Code, inventory};
@@ -42,7 +42,7 @@ pub(super) async fn list(call: &Call<'_>, _: NoParameters) -> Outcome {
 
 pub(super) async fn describe(call: &Call<'_>, OfRun { run_id }: OfRun) -> Outcome {
     let query = find(call, &run_id).await?;
-    let History { plan, batches } = call.engine()?.history(&run_id).await?;
+    let QueryHistory { plan, batches } = call.engine()?.history(&run_id).await?;
     let plan = plan.filter(|_| !call.is_confined());
     object! {"query": query, "plan": plan, "lastProgress": query.last_progress, "batches": batches}
 }

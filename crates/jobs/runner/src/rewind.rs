@@ -35,7 +35,7 @@ use futures::future::BoxFuture;
 use self::apply::Steps;
 use self::decide::{Decided, Scope, Undone};
 use self::folder::Folder;
-use self::history::History;
+use self::history::CheckpointHistory;
 pub use self::jobs::{NamedJob, OtherJob, plan};
 use self::recorder::Recorder;
 pub(crate) use self::refresh::{RESET_ALLOWED, forbids_refresh};
@@ -116,7 +116,11 @@ async fn attempt(steps: &mut Steps<'_>, queries: &[Query], rewind: &Rewind) -> R
     Ok(queries.iter().map(moved).collect())
 }
 
-async fn decision(session: &Session, histories: &[History<'_>], scope: Scope<'_>) -> Result<Decided, SparkError> {
+async fn decision(
+    session: &Session,
+    histories: &[CheckpointHistory<'_>],
+    scope: Scope<'_>,
+) -> Result<Decided, SparkError> {
     if scope.mode.is_full_refresh() {
         return decide::decide(session, histories, Scope { to_ms: 0, ..scope }).await;
     }
@@ -130,7 +134,7 @@ async fn decision(session: &Session, histories: &[History<'_>], scope: Scope<'_>
 
 /// Names the earliest later time to which the queries can go back. What is gone for one time is mostly gone for
 /// all earlier ones.
-async fn alternatives(session: &Session, histories: &[History<'_>], scope: Scope<'_>) -> String {
+async fn alternatives(session: &Session, histories: &[CheckpointHistory<'_>], scope: Scope<'_>) -> String {
     let to_ms = scope.to_ms;
     let points = histories.iter().flat_map(|history| &history.points);
     let mut times = Vec::from_iter(points.map(|point| point.time_ms).filter(|time_ms| *time_ms > to_ms));

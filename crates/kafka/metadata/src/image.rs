@@ -23,7 +23,7 @@ pub use topic::{
     UNOPENED_DIRECTORY_FLAG,
 };
 
-use self::delta::History;
+use self::delta::ChangedResources;
 use crate::acl::AclIndex;
 use crate::records::{
     AccessControlEntryRecord, ConfigRecord, DelegationTokenRecord, Endpoint, RegisterControllerRecord,
@@ -159,7 +159,7 @@ pub struct Image {
     tokens: RedBlackTreeMapSync<String, Arc<DelegationTokenRecord>>,
     quotas: RedBlackTreeMapSync<QuotaEntity, Arc<BTreeMap<String, f64>>>,
     next_producer_id: i64,
-    history: History,
+    history: ChangedResources,
 }
 
 impl Image {
@@ -182,7 +182,7 @@ impl Image {
             tokens: RedBlackTreeMapSync::new_sync(),
             quotas: RedBlackTreeMapSync::new_sync(),
             next_producer_id: 0,
-            history: History::new(),
+            history: ChangedResources::new(),
         }
     }
 

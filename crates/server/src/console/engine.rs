@@ -4,7 +4,7 @@ use async_trait::async_trait;
 
 use andiron_client::Secret;
 use andiron_connect::Tokens;
-use andiron_console::host::{Engine, History, Query, Restriction, Table};
+use andiron_console::host::{Engine, Query, QueryHistory, Restriction, Table};
 use andiron_console::limits::SQL_BYTES_MAX;
 use andiron_console::{ApiError, Code};
 use andiron_engine::settings::{CONFINED, READABLE_TOPICS};
@@ -64,17 +64,17 @@ impl Engine for LocalEngine {
         self.metrics.queries().await.into_iter().map(progress::query).collect()
     }
 
-    async fn history(&self, run_id: &str) -> Result<History, ApiError> {
+    async fn history(&self, run_id: &str) -> Result<QueryHistory, ApiError> {
         if !self.metrics.is_engine_running() {
-            return Ok(History::default());
+            return Ok(QueryHistory::default());
         }
         let described = match QueriesClient::connect(self.url.expose()).await.map_err(api_error)?.describe(run_id).await
         {
-            Err(QueriesError::NotFound) => return Ok(History::default()),
+            Err(QueriesError::NotFound) => return Ok(QueryHistory::default()),
             described => described.map_err(api_error)?,
         };
         let reports = described.recent_progress_json.iter().filter_map(|json| serde_json::from_str(json).ok());
-        Ok(History {
+        Ok(QueryHistory {
             batches: reports.filter_map(|report| progress::batch(&report)).collect(),
             plan: Some(described.plan),
         })

@@ -3,9 +3,9 @@
 
 use anyhow::{Result, bail, ensure};
 
-use super::history::{History, RecordId};
+use super::history::{RecordHistory, RecordId};
 
-pub(super) fn check(history: &History, base_offset: i64, records: &[RecordId]) -> Result<()> {
+pub(super) fn check(history: &RecordHistory, base_offset: i64, records: &[RecordId]) -> Result<()> {
     for (offset, record) in (base_offset..).zip(records) {
         let Some(entry) = history.get(offset) else {
             bail!("{record} is acknowledged at {offset} of {history}, which is committed only up to {}", history.end());

@@ -7,17 +7,22 @@ use andiron_broker::{Node, ReplicaStatus};
 use andiron_protocol::batch::Batches;
 use anyhow::{Context as _, Result, ensure};
 
-use super::history::{Entry, History};
+use super::history::{Entry, RecordHistory};
 use crate::cluster::plan::{ARCHIVE, LEDGER, ORDERS, SCRATCH, SHARE_STATE};
 
-pub(super) fn check_leader(history: &History, status: ReplicaStatus) -> Result<()> {
+pub(super) fn check_leader(history: &RecordHistory, status: ReplicaStatus) -> Result<()> {
     let (end, committed) = (status.log_end, history.end());
     ensure!(end >= committed, "the leader's log ends at {end}, but {committed} records were committed");
     Ok(())
 }
 
 /// Compares a replica with the history from `from` to its high watermark. Returns the entries that are new.
-pub(super) fn check_replica(history: &History, node: &Node, from: i64, status: ReplicaStatus) -> Result<Vec<Entry>> {
+pub(super) fn check_replica(
+    history: &RecordHistory,
+    node: &Node,
+    from: i64,
+    status: ReplicaStatus,
+) -> Result<Vec<Entry>> {
     ensure!(status.high_watermark <= status.log_end, "the high watermark is past the log end: {status:?}");
     // A client and the share coordinator delete records, and the tier's invariants check the start of the others.
     let may_start_later = [SCRATCH, SHARE_STATE, ORDERS, ARCHIVE, LEDGER].contains(&history.topic.as_str());
@@ -40,7 +45,7 @@ pub(super) fn check_replica(history: &History, node: &Node, from: i64, status: R
     Ok(new)
 }
 
-fn read(history: &History, node: &Node, offsets: Range<i64>) -> Result<Vec<Entry>> {
+fn read(history: &RecordHistory, node: &Node, offsets: Range<i64>) -> Result<Vec<Entry>> {
     let (mut entries, mut next, mut scratch) = (Vec::new(), offsets.start, Vec::new());
     while next < offsets.end {
         let start = next;

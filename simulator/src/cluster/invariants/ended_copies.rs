@@ -11,7 +11,7 @@ use andiron_metadata::config::TOPIC_TIER_ENABLE;
 use andiron_metadata::image::{Resource, ResourceKind};
 use anyhow::{Result, ensure};
 
-use super::history::History;
+use super::history::RecordHistory;
 use super::tiered_records::{Segment, TieredRecords};
 use super::{Fetch, PartitionId};
 use crate::cluster::plan::LEDGER;
@@ -52,7 +52,7 @@ impl EndedCopies {
     pub(super) fn check_replica(
         &mut self,
         tier: &TieredRecords,
-        history: &History,
+        history: &RecordHistory,
         (node, partition): (i32, PartitionId),
         before: Option<ReplicaStatus>,
         status: ReplicaStatus,

@@ -85,7 +85,7 @@ impl std::fmt::Display for Entry {
 }
 
 #[derive(Default)]
-pub(super) struct History {
+pub(super) struct RecordHistory {
     pub(super) topic: String,
     pub(super) index: i32,
     /// Indexed by offset.
@@ -100,9 +100,9 @@ pub(super) struct History {
     latest: BTreeMap<Vec<u8>, i64>,
 }
 
-impl History {
-    pub(super) fn new(topic: &str, index: i32) -> History {
-        History { topic: topic.to_owned(), index, ..History::default() }
+impl RecordHistory {
+    pub(super) fn new(topic: &str, index: i32) -> RecordHistory {
+        RecordHistory { topic: topic.to_owned(), index, ..RecordHistory::default() }
     }
 
     pub(super) fn end(&self) -> i64 {
@@ -158,7 +158,7 @@ impl History {
     }
 }
 
-impl std::fmt::Display for History {
+impl std::fmt::Display for RecordHistory {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}-{}", self.topic, self.index)
     }

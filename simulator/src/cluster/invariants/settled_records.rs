@@ -5,14 +5,14 @@ use anyhow::{Result, ensure};
 
 use super::PartitionId;
 use super::deliveries::{Acknowledge, Deliveries};
-use super::history::History;
+use super::history::RecordHistory;
 use crate::cluster::plan::ShareGroup;
 
 /// Returns the number of records that have reached the delivery limit.
 pub(super) fn check(
     deliveries: &Deliveries,
     partition: PartitionId,
-    history: &History,
+    history: &RecordHistory,
     group: ShareGroup,
 ) -> Result<u64> {
     let mut archived = 0;

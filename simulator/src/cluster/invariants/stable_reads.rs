@@ -7,7 +7,7 @@ use andiron_broker::ReplicaStatus;
 use anyhow::{Result, ensure};
 
 use super::PartitionId;
-use super::history::History;
+use super::history::RecordHistory;
 use crate::wire::FetchedRecord;
 
 /// The response to a consumer's fetch.
@@ -20,13 +20,13 @@ pub(crate) struct Fetch {
     pub(crate) records: Vec<FetchedRecord>,
 }
 
-pub(super) fn check_replica(history: &History, status: ReplicaStatus) -> Result<()> {
+pub(super) fn check_replica(history: &RecordHistory, status: ReplicaStatus) -> Result<()> {
     let (reported, stable) = (status.last_stable, history.last_stable_offset());
     ensure!(reported <= stable, "the last stable offset is {reported}, but offset {stable} is undecided");
     Ok(())
 }
 
-pub(super) fn check_fetch(history: &History, fetch: &Fetch) -> Result<()> {
+pub(super) fn check_fetch(history: &RecordHistory, fetch: &Fetch) -> Result<()> {
     let Fetch { broker, offsets, read_committed, .. } = fetch;
     let limit = if *read_committed { history.last_stable_offset() } else { history.end() };
     ensure!(offsets.end <= limit, "node{broker} serves {offsets:?} of {history}, which is readable up to {limit}");

@@ -15,7 +15,7 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 
 use super::PartitionId;
-use super::history::{Entry, History};
+use super::history::{Entry, RecordHistory};
 use crate::cluster::plan::{ARCHIVE, ARCHIVE_BYTES, LEDGER};
 use crate::cluster::trace::trace;
 
@@ -23,7 +23,7 @@ const COPY_FINISHED: i8 = 1;
 const DELETE_FINISHED: i8 = 3;
 const SUFFIXES: [&str; 4] = ["log", "indexes", "rsm-manifest", "timestamps"];
 
-type Histories = BTreeMap<PartitionId, History>;
+type Histories = BTreeMap<PartitionId, RecordHistory>;
 
 pub(super) struct Segment {
     partition: PartitionId,
@@ -144,7 +144,7 @@ impl TieredRecords {
     }
 
     /// Returns the offsets of the records.
-    fn check_objects(&self, stem: &str, history: &History) -> Result<BTreeSet<i64>> {
+    fn check_objects(&self, stem: &str, history: &RecordHistory) -> Result<BTreeSet<i64>> {
         let objects = SUFFIXES.map(|suffix| self.get(&format!("{stem}.{suffix}")));
         ensure!(objects.iter().all(Option::is_some), "{stem} is finished without all its objects");
         let offsets = &self.segments[stem].offsets;
@@ -172,7 +172,7 @@ impl TieredRecords {
     pub(super) fn check_replica(
         &mut self,
         partition: PartitionId,
-        history: &History,
+        history: &RecordHistory,
         status: ReplicaStatus,
         image: &Image,
     ) -> Result<()> {
@@ -186,7 +186,7 @@ impl TieredRecords {
     fn check_starts(
         &mut self,
         partition: PartitionId,
-        history: &History,
+        history: &RecordHistory,
         (log, local): (i64, i64),
         image: &Image,
     ) -> Result<()> {

@@ -17,7 +17,7 @@ use andiron_values::{Options, SparkError};
 use super::definitions::{Context, Dataset, Kind, Name, TOPICS};
 use super::flow::Prepared;
 use super::graph::{Edge, Graph, Node};
-use super::history::{Admitted, History};
+use super::history::{Admitted, FlowHistory};
 use super::table::{Change, Replace, Table, run};
 
 /// What lasts from one analysis of a run to the next.
@@ -45,7 +45,7 @@ pub(super) struct Analyser {
 /// A table or topic.
 struct Target<'a> {
     table: Option<Table<'a>>,
-    history: History,
+    history: FlowHistory,
     /// Whether only flows of this pipeline have had it, and none of them has started in this run.
     is_replaceable: bool,
 }
@@ -191,7 +191,7 @@ impl Analyser {
             }
         }
         let starts_over = self.starting_over.contains(&node.dataset.name);
-        let history = History::read(session, &self.job, node, table.as_ref(), starts_over).await?;
+        let history = FlowHistory::read(session, &self.job, node, table.as_ref(), starts_over).await?;
         for (topic, types) in
             node.edges.iter().filter_map(|edge| history.record_of(&edge.flow)).flat_map(|it| &it.topics)
         {

@@ -155,7 +155,7 @@ async fn check_file_sink(session: &Session, node: &Node, flow: &Admitted) -> Res
     Ok(())
 }
 
-pub(super) struct History {
+pub(super) struct FlowHistory {
     folder: Location,
     /// The folder of the flows' checkpoints.
     checkpoints: Location,
@@ -165,7 +165,7 @@ pub(super) struct History {
     pub records: BTreeMap<String, FlowRecord>,
 }
 
-/// A flow that may start once [`History::record`] has run.
+/// A flow that may start once [`FlowHistory::record`] has run.
 pub(super) struct Admitted {
     name: String,
     pub checkpoint: CheckpointStore,
@@ -177,7 +177,7 @@ pub(super) struct Admitted {
     pub starts_over: bool,
 }
 
-impl History {
+impl FlowHistory {
     /// The files of a Delta table are always in that table, so that they are dropped with it.
     pub async fn read(
         session: &Session,

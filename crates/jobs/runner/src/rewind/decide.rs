@@ -11,7 +11,7 @@ use andiron_streaming::machine::OffsetText;
 use andiron_values::SparkError;
 
 use super::folder::{Decision, QueryDecision, TableDecision};
-use super::history::{History, Target};
+use super::history::{CheckpointHistory, Target};
 use super::sources::SourceMove;
 use super::stored_format;
 use super::tables::Tables;
@@ -64,7 +64,7 @@ fn is_within(limits: &[Limit<'_>], query: usize, offsets: &[OffsetText]) -> Resu
 /// The targets of all queries, and what they mean for each table.
 struct Candidate<'a> {
     session: &'a Session,
-    histories: &'a [History<'a>],
+    histories: &'a [CheckpointHistory<'a>],
     tables: &'a Tables,
     scope: Scope<'a>,
     targets: Vec<Target>,
@@ -204,7 +204,11 @@ impl<'a> Candidate<'a> {
 }
 
 /// Changes nothing.
-pub(super) fn decide<'a>(session: &'a Session, histories: &'a [History<'a>], scope: Scope<'a>) -> Pending<'a, Decided> {
+pub(super) fn decide<'a>(
+    session: &'a Session,
+    histories: &'a [CheckpointHistory<'a>],
+    scope: Scope<'a>,
+) -> Pending<'a, Decided> {
     Box::pin(async move {
         let mut tables = Tables::find(session, histories).await?;
         refresh::mark_named(session, &mut tables, scope.mode).await?;
@@ -231,7 +235,7 @@ pub(super) fn decide<'a>(session: &'a Session, histories: &'a [History<'a>], sco
 }
 
 /// The part of a query's plan that concerns neither its sources nor its tables.
-fn outline(history: &History<'_>, target: &Target) -> Result<QueryRewind, SparkError> {
+fn outline(history: &CheckpointHistory<'_>, target: &Target) -> Result<QueryRewind, SparkError> {
     let query = history.query;
     let tracked_from = history.description.tracked_from;
     let mut shown = QueryRewind {
@@ -257,7 +261,7 @@ fn outline(history: &History<'_>, target: &Target) -> Result<QueryRewind, SparkE
     });
     let again = "and will be written again";
     shown.warnings.extend(match (&history.sink, history.sink.topic_name()) {
-        // A table goes back too. `History::read` has refused one that cannot.
+        // A table goes back too. `CheckpointHistory::read` has refused one that cannot.
         (Endpoint::Table { .. }, _) => None,
         (Endpoint::Function, _) => Some(format!(
             "What foreachBatch has written elsewhere than in Delta tables, or from other threads, stays, {again}"
@@ -274,7 +278,7 @@ fn outline(history: &History<'_>, target: &Target) -> Result<QueryRewind, SparkE
 }
 
 /// Limited batches take a backlog in another order than it has arrived, unless it is that of one partition.
-fn late_rows(history: &History<'_>, decision: &QueryDecision) -> Result<Option<String>, SparkError> {
+fn late_rows(history: &CheckpointHistory<'_>, decision: &QueryDecision) -> Result<Option<String>, SparkError> {
     let Some(last) = history.points.last() else { return Ok(None) };
     let partitions: usize = decision.positions.iter().map(|position| position.offsets.len()).sum();
     let is_ordered = decision.sources == 1 && partitions == 1;

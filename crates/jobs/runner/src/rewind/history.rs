@@ -16,7 +16,7 @@ use andiron_engine::Session;
 const CONCURRENT_READS: usize = 16;
 const STATE_IS_GONE: &str = "CANNOT_LOAD_STATE_STORE.CANNOT_READ_DELTA_FILE_NOT_EXISTS";
 
-pub(super) struct History<'a> {
+pub(super) struct CheckpointHistory<'a> {
     pub query: &'a Query,
     pub sink: Endpoint,
     pub folder: Folder,
@@ -60,7 +60,7 @@ impl Target {
     }
 }
 
-impl<'a> History<'a> {
+impl<'a> CheckpointHistory<'a> {
     pub async fn read(session: &Session, query: &'a Query) -> Result<Self, SparkError> {
         let folder = Folder::at(&query.checkpoint, session.conf())?;
         let description = folder.description().await?.filter(|description| description.id == query.id);

@@ -13,7 +13,7 @@ use andiron_values::SparkError;
 
 use super::decide::{Decided, Scope, Undone};
 use super::folder::Folder;
-use super::history::History;
+use super::history::CheckpointHistory;
 use super::tables::{Table, Tables};
 use super::{decision, refresh};
 
@@ -34,7 +34,7 @@ pub struct OtherJob {
 
 struct Unplanned<'a> {
     job: &'a NamedJob,
-    histories: Vec<History<'a>>,
+    histories: Vec<CheckpointHistory<'a>>,
     tables: Tables,
 }
 

@@ -9,7 +9,7 @@ use andiron_engine::Session;
 use andiron_values::SparkError;
 
 use super::folder::Folder;
-use super::history::{History, Target};
+use super::history::{CheckpointHistory, Target};
 
 /// The last batch whose offsets a checkpoint has, or -1.
 async fn last_planned(checkpoint: &CheckpointStore) -> Result<i64, SparkError> {
@@ -71,7 +71,11 @@ pub(crate) async fn check_function(
 
 /// Fails if a rewind to the target would not repair the tables. It undoes later commits only together with a batch of the
 /// checkpoint, and the number with which it closes the logs must reach their transaction versions.
-pub(super) async fn check_rewind(session: &Session, history: &History<'_>, target: &Target) -> Result<(), SparkError> {
+pub(super) async fn check_rewind(
+    session: &Session,
+    history: &CheckpointHistory<'_>,
+    target: &Target,
+) -> Result<(), SparkError> {
     let checkpoint = &history.folder.checkpoint;
     let last = last_planned(checkpoint).await?;
     let is_undone = history.is_beyond(target);

@@ -7,7 +7,7 @@ use andiron_engine::Session;
 use andiron_jobs::job::{Query, RewindMode};
 use andiron_values::{SparkError, units};
 
-use super::history::History;
+use super::history::CheckpointHistory;
 use super::tables::{Table, Tables};
 
 /// The table property that protects the rows of a table whose input is gone.
@@ -21,10 +21,10 @@ pub(super) async fn histories<'a>(
     session: &Session,
     queries: &'a [Query],
     mode: &RewindMode,
-) -> Result<Vec<History<'a>>, SparkError> {
+) -> Result<Vec<CheckpointHistory<'a>>, SparkError> {
     let mut histories = Vec::new();
     for query in queries {
-        histories.push(History::read(session, query).await?);
+        histories.push(CheckpointHistory::read(session, query).await?);
     }
     if let RewindMode::FullRefresh { tables } = mode
         && !tables.is_empty()
@@ -39,7 +39,7 @@ pub(super) async fn histories<'a>(
     Ok(histories)
 }
 
-async fn check_allowed(session: &Session, histories: &[History<'_>]) -> Result<(), SparkError> {
+async fn check_allowed(session: &Session, histories: &[CheckpointHistory<'_>]) -> Result<(), SparkError> {
     for Table { format, found, path, .. } in Tables::find(session, histories).await?.all {
         let Some(format) = found.and(session.connectors().table_format(&format)) else { continue };
         let properties = format.details(&path, session.conf()).await?.properties;
@@ -53,7 +53,11 @@ async fn check_allowed(session: &Session, histories: &[History<'_>]) -> Result<(
 }
 
 /// The writers of the named tables. With each query come all that write or stream from one of its tables.
-async fn select(session: &Session, histories: &[History<'_>], names: &[String]) -> Result<BTreeSet<usize>, SparkError> {
+async fn select(
+    session: &Session,
+    histories: &[CheckpointHistory<'_>],
+    names: &[String],
+) -> Result<BTreeSet<usize>, SparkError> {
     let tables = Tables::find(session, histories).await?;
     let mut pending = Vec::new();
     for name in names {

@@ -9,7 +9,7 @@ use andiron_values::conf::Settings;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::history::{History, Target};
+use super::history::{CheckpointHistory, Target};
 use andiron_engine::Session;
 use andiron_engine::hooks::PlannedSource;
 
@@ -94,7 +94,7 @@ impl Source {
 /// A source on its way to a target.
 pub(super) struct SourceMove<'a> {
     session: &'a Session,
-    history: &'a History<'a>,
+    history: &'a CheckpointHistory<'a>,
     index: usize,
     target: &'a Target,
     endpoint: Endpoint,
@@ -106,7 +106,7 @@ pub(super) struct SourceMove<'a> {
 }
 
 impl<'a> SourceMove<'a> {
-    pub fn new(session: &'a Session, history: &'a History<'a>, index: usize, target: &'a Target) -> Self {
+    pub fn new(session: &'a Session, history: &'a CheckpointHistory<'a>, index: usize, target: &'a Target) -> Self {
         let source = &history.description.sources[index];
         Self {
             session,

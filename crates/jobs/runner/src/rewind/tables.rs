@@ -8,7 +8,7 @@ use andiron_jobs::endpoint::Endpoint;
 use andiron_jobs::job::RewindMode;
 use andiron_values::SparkError;
 
-use super::history::{History, Target};
+use super::history::{CheckpointHistory, Target};
 use super::{rewindable_format, stored_format};
 use andiron_engine::Session;
 
@@ -45,7 +45,7 @@ pub(super) struct Tables {
 }
 
 impl Tables {
-    pub async fn find(session: &Session, histories: &[History<'_>]) -> Result<Self, SparkError> {
+    pub async fn find(session: &Session, histories: &[CheckpointHistory<'_>]) -> Result<Self, SparkError> {
         let mut tables = Self::default();
         for (query, history) in histories.iter().enumerate() {
             tables.add_written(session, query, history).await?;
@@ -63,7 +63,12 @@ impl Tables {
     }
 
     /// Adds the table of the query's sink, and those that it has noted before its commits.
-    async fn add_written(&mut self, session: &Session, query: usize, history: &History<'_>) -> Result<(), SparkError> {
+    async fn add_written(
+        &mut self,
+        session: &Session,
+        query: usize,
+        history: &CheckpointHistory<'_>,
+    ) -> Result<(), SparkError> {
         let sink = Table::of_endpoint(session, &history.sink).await?;
         for records in history.tables.chunk_by(|one, other| one.path == other.path) {
             let [first, ..] = records else { continue };
@@ -118,7 +123,7 @@ impl Tables {
 }
 
 /// The definition of a table that the query's unfinished batch has begun to create.
-fn pending_definition(history: &History<'_>, records: &[WrittenTable]) -> Option<serde_json::Value> {
+fn pending_definition(history: &CheckpointHistory<'_>, records: &[WrittenTable]) -> Option<serde_json::Value> {
     if !history.is_unfinished {
         return None;
     }
@@ -182,7 +187,7 @@ impl Table {
     }
 
     /// Whether it is a sink, or a function has created it. A function may also write a few rows to a table of others.
-    fn is_owned(&self, histories: &[History<'_>]) -> bool {
+    fn is_owned(&self, histories: &[CheckpointHistory<'_>]) -> bool {
         let owns = |writer: &Writer| {
             histories[writer.query].sink != Endpoint::Function || writer.first_version.is_some_and(|first| first == 0)
         };
@@ -194,7 +199,7 @@ impl Table {
         self.url().zip(other.url()).is_some_and(|(own, other)| other.starts_with(own))
     }
 
-    pub fn rewind(&self, histories: &[History<'_>], targets: &[Target], mode: &RewindMode) -> TableRewind {
+    pub fn rewind(&self, histories: &[CheckpointHistory<'_>], targets: &[Target], mode: &RewindMode) -> TableRewind {
         let cut = |writer: &Writer| {
             let history = &histories[writer.query];
             let target = &targets[writer.query];

@@ -43,20 +43,20 @@ pub(super) fn sticky(
     };
     let (all, stateful) = (tasks(false), tasks(true));
     let mut plan = Plan::new(members, all.len(), stateful.len().saturating_mul(standbys));
-    let history = History::of(members);
+    let history = StateHolders::of(members);
     plan.assign_active(all, &history);
     plan.assign_standbys(stateful, standbys, &history);
     plan.targets
 }
 
 /// The members, by their index, that have the state of each task.
-struct History<'a> {
+struct StateHolders<'a> {
     active: BTreeMap<&'a Task, usize>,
     /// Those with a standby, then those with state left over; the most advanced first.
     copies: BTreeMap<&'a Task, Vec<usize>>,
 }
 
-impl<'a> History<'a> {
+impl<'a> StateHolders<'a> {
     fn of(members: &[Candidate<'a>]) -> Self {
         let (mut active, mut ranked) = (BTreeMap::new(), Vec::new());
         for (index, member) in members.iter().enumerate() {
@@ -147,14 +147,14 @@ impl Plan {
         }
     }
 
-    fn assign_active(&mut self, mut tasks: Vec<Task>, history: &History<'_>) {
+    fn assign_active(&mut self, mut tasks: Vec<Task>, history: &StateHolders<'_>) {
         tasks.retain(|task| !self.give_within_share(history.active.get(task).copied(), task, Role::Active));
         tasks.retain(|task| !self.give_within_share(self.least_loaded(history.copies_of(task)), task, Role::Active));
         tasks.sort();
         self.spread(tasks.iter().map(|task| (task, 1)), Role::Active);
     }
 
-    fn assign_standbys(&mut self, tasks: Vec<Task>, standbys: usize, history: &History<'_>) {
+    fn assign_standbys(&mut self, tasks: Vec<Task>, standbys: usize, history: &StateHolders<'_>) {
         let mut unplaced = BTreeMap::new();
         for task in tasks.iter().rev() {
             let placed = (0..standbys).take_while(|_| {

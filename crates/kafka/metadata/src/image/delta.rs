@@ -11,17 +11,17 @@ use crate::limits::CHANGE_HISTORY_MAX;
 /// The resources that the latest records have changed, the newest first. An image shares its entries with those that it was
 /// cloned from, so the address of an entry identifies a point in one history.
 #[derive(Clone)]
-pub(super) struct History(ListSync<Option<Resource>>);
+pub(super) struct ChangedResources(ListSync<Option<Resource>>);
 
-impl History {
+impl ChangedResources {
     /// Its first entry is in no other history.
-    pub(super) fn new() -> History {
-        History(ListSync::new_sync().push_front(None))
+    pub(super) fn new() -> ChangedResources {
+        ChangedResources(ListSync::new_sync().push_front(None))
     }
 
     pub(super) fn note(&mut self, resource: Resource) {
         if self.0.len() >= CHANGE_HISTORY_MAX {
-            *self = History::new();
+            *self = ChangedResources::new();
         }
         self.0.push_front_mut(Some(resource));
     }
@@ -31,16 +31,16 @@ impl History {
     }
 
     /// `None` unless this history continues `before`.
-    pub(super) fn since(&self, before: &History) -> Option<BTreeSet<Resource>> {
+    pub(super) fn since(&self, before: &ChangedResources) -> Option<BTreeSet<Resource>> {
         let (added, mut entries) = (self.0.len().checked_sub(before.0.len())?, self.0.iter());
         let resources = entries.by_ref().take(added).flatten().cloned().collect();
         std::ptr::eq(entries.next()?, before.0.first()?).then_some(resources)
     }
 }
 
-impl std::fmt::Debug for History {
+impl std::fmt::Debug for ChangedResources {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("History")
+        f.write_str("ChangedResources")
     }
 }
 

@@ -18,7 +18,7 @@ use datafusion::catalog::TableProvider;
 pub(crate) use self::commit::{Kind, changed_files, changed_rows, feed_files};
 use crate::change_feed::{check_recorded, fields};
 use crate::commit::TableState;
-use crate::history::{History, TimeTravel, allows_late_start, definition_at, parse_timestamp_ms};
+use crate::history::{CommitHistory, TimeTravel, allows_late_start, definition_at, parse_timestamp_ms};
 use crate::log::{CommitReader, Table};
 use crate::scan::{FileRows, FileScan, Reader};
 use crate::{evolution, features, mapping, options};
@@ -30,7 +30,7 @@ pub(crate) async fn table(
     travel: Option<TimeTravel>,
     options: &Options,
 ) -> Result<Arc<dyn TableProvider>, SparkError> {
-    let history = History::read(session, newest, true).await?;
+    let history = CommitHistory::read(session, newest, true).await?;
     let mut read = match travel {
         Some(travel) => travel.load(session, newest).await?,
         None => newest.clone(),
@@ -87,7 +87,7 @@ fn has_columns_of_end(session: &dyn ConnectorSession, travels: bool) -> Result<b
 /// time between two commits selects the later one.
 fn bound(
     session: &dyn ConnectorSession,
-    history: &History,
+    history: &CommitHistory,
     options: &Options,
     side: &str,
 ) -> Result<Option<(u64, Option<i64>)>, SparkError> {
@@ -109,7 +109,7 @@ fn bound(
         (None, Some(text)) => {
             let time_ms = parse_timestamp_ms(session, text)?;
             let may_be_late = allows_late_start(session);
-            let find = if side == "starting" { History::version_from } else { History::version_at };
+            let find = if side == "starting" { CommitHistory::version_from } else { CommitHistory::version_at };
             Ok(Some((find(history, time_ms, may_be_late)?, Some(time_ms))))
         }
         (None, None) => Ok(None),
@@ -119,7 +119,7 @@ fn bound(
 /// The first and the last version to read; none if there is none.
 fn range(
     session: &dyn ConnectorSession,
-    history: &History,
+    history: &CommitHistory,
     read: &Table,
     options: &Options,
 ) -> Result<Option<(u64, u64)>, SparkError> {
@@ -157,7 +157,7 @@ struct Feed<'a> {
 
 impl Feed<'_> {
     /// The changed rows, and whether all have the columns that are read. `first` is the definition at the start.
-    async fn files(&self, history: &History, first: TableState) -> Result<(Vec<FileRows>, bool), SparkError> {
+    async fn files(&self, history: &CommitHistory, first: TableState) -> Result<(Vec<FileRows>, bool), SparkError> {
         let Self { start, end, read, .. } = *self;
         check_recorded(&first, start, [start, end])?;
         let has_columns = |state: &TableState| state.metadata["schemaString"] == self.state.metadata["schemaString"];

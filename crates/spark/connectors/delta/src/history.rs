@@ -84,8 +84,10 @@ impl TimeTravel {
     /// Loads the requested version of a table.
     pub async fn load(self, session: &dyn ConnectorSession, newest: &Table) -> Result<Table, SparkError> {
         let version = match self {
-            Self::Version(version) => History::read(session, newest, false).await?.check_version(version)?,
-            Self::TimestampMs(time_ms) => History::read(session, newest, true).await?.version_at(time_ms, false)?,
+            Self::Version(version) => CommitHistory::read(session, newest, false).await?.check_version(version)?,
+            Self::TimestampMs(time_ms) => {
+                CommitHistory::read(session, newest, true).await?.version_at(time_ms, false)?
+            }
         };
         newest.at_version(version).await
     }
@@ -136,7 +138,7 @@ pub struct Commit {
 }
 
 /// The commits that a table's log still has.
-pub struct History {
+pub struct CommitHistory {
     pub commits: Vec<Commit>,
     /// The oldest version that can be loaded.
     earliest: u64,
@@ -144,7 +146,7 @@ pub struct History {
     zone: Zone,
 }
 
-impl History {
+impl CommitHistory {
     /// The history up to the table's version. `with_timestamps` also reads in-commit timestamps, one file for each.
     pub async fn read(
         session: &dyn ConnectorSession,

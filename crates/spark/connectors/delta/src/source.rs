@@ -35,7 +35,7 @@ use self::lookahead::Lookahead;
 use self::offset::{Offset, check_table};
 use self::options::{Limit, StreamOptions};
 use crate::commit::TableState;
-use crate::history::{History, allows_late_start, definition_at, parse_timestamp_ms};
+use crate::history::{CommitHistory, allows_late_start, definition_at, parse_timestamp_ms};
 use crate::log::{CommitDigest, CommitReader, Log, Table};
 use crate::rewind::summary::contains;
 use crate::scan::{self, FileRows, FileScan, Reader};
@@ -329,7 +329,7 @@ impl DeltaSource {
         if let Some(((last, _), state)) = parts.last().zip(definition.as_ref())
             && self.options.change_feed
         {
-            let history = History::of_log(session, &self.log, *last, Some(state)).await?;
+            let history = CommitHistory::of_log(session, &self.log, *last, Some(state)).await?;
             for (version, files) in &parts {
                 rows.extend(feed_reader::changed_rows(files, history.commit(*version)?, state)?);
             }
@@ -376,10 +376,10 @@ async fn start(session: &dyn ConnectorSession, newest: &Table, options: &Options
                 crate::options::illegal(feed_read::STARTING_VERSION.key, text, "must be greater than or equal to zero")
             };
             let version = text.parse().map_err(|_| illegal())?;
-            History::read(session, newest, false).await?.check_commit(version, allows_late_start(session))?
+            CommitHistory::read(session, newest, false).await?.check_commit(version, allows_late_start(session))?
         }
         (_, Some(text)) => {
-            let history = History::read(session, newest, true).await?;
+            let history = CommitHistory::read(session, newest, true).await?;
             history.version_from(parse_timestamp_ms(session, text)?, allows_late_start(session))?
         }
     };

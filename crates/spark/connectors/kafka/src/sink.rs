@@ -29,7 +29,7 @@ use futures::StreamExt;
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
-use self::history::History;
+use self::history::CheckpointAtStart;
 use self::transactional::{TransactionalSink, TransactionalWriter};
 use crate::errors::{NO_BROKER_AFTER, client_failed, timed_out};
 use crate::worker::{ClientSpec, WorkerClient};
@@ -368,7 +368,7 @@ impl MicroBatchSink for KafkaSink {
 
     fn open<'a>(&'a mut self, checkpoint: &'a CheckpointStore) -> Pending<'a, ()> {
         Box::pin(async move {
-            let history = History::read(checkpoint).await?;
+            let history = CheckpointAtStart::read(checkpoint).await?;
             history.append(checkpoint, history.claim_without_id()).await
         })
     }

@@ -5,7 +5,7 @@
 
 pub mod assignments;
 pub mod auto_cdc;
-pub mod changes;
+pub mod debezium;
 pub mod latest_per_key;
 pub mod merge;
 pub mod mirror;

@@ -12,7 +12,7 @@
 //! 5. Maintenance runs beside the query and commits between batches. It changes no row and cannot fail a batch.
 //!
 //! A format implements [`MirrorTable`], and decides nothing about records. `upserts` decides which record of a key wins,
-//! [`crate::changes`] does so for the changes of a database table, and [`crate::auto_cdc`] for the events of a pipeline.
+//! [`crate::debezium`] does so for the changes of a database table, and [`crate::auto_cdc`] for the events of a pipeline.
 
 mod maintenance;
 mod merged_rows;
@@ -33,7 +33,7 @@ pub use self::table::{DELETED_KEYS, MirrorTable, merge_target};
 use self::upserts::LatestRecords;
 pub use self::upserts::{is_captured, no_rows};
 use crate::auto_cdc::{Definition, Events};
-use crate::changes::Upserts;
+use crate::debezium::Upserts;
 
 pub struct MirrorSink {
     table: Box<dyn MirrorTable>,

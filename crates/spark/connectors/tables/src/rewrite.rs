@@ -13,7 +13,7 @@ use arrow::compute::cast;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use futures::TryStreamExt as _;
 
-use crate::changes::conversion;
+use crate::debezium::conversion;
 use crate::relations::{extended, projected};
 use crate::same_name;
 
@@ -95,7 +95,7 @@ pub async fn in_z_order(
 }
 
 /// Adds a column `_rescued_NAME` with the values of each column of `held` that its type in `wide` would round. Returns the
-/// rows, in which the columns of [`crate::changes::retyped`] are converted, and the added columns.
+/// rows, in which the columns of [`crate::debezium::retyped`] are converted, and the added columns.
 pub async fn with_rescued(
     session: &dyn ConnectorSession,
     rows: Resolved,

@@ -177,7 +177,7 @@ pub async fn start(
 }
 
 /// Whether these are the columns of Debezium's changes, or of a table that they are merged into. The sink has the same rule in
-/// `andiron_tables::changes::has_source`, which a client cannot use without DataFusion.
+/// `andiron_tables::debezium::has_source`, which a client cannot use without DataFusion.
 fn has_changes(columns: &[Column]) -> bool {
     columns.iter().any(|column| match &column.data_type {
         DataType::Struct(fields) => column.name == "_source" && fields.field("key_change").is_some(),

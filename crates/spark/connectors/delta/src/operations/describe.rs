@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::commit::TableState;
 use crate::conflicts::WinningCommit;
-use crate::history::History;
+use crate::history::CommitHistory;
 use crate::log::{self, Table};
 use crate::{clustering, dml, features, not_a_table};
 
@@ -31,7 +31,7 @@ pub(super) async fn history(
     limit: Option<usize>,
 ) -> Result<(String, Vec<Value>), SparkError> {
     let table = open(session, target).await?;
-    let commits = History::read(session, &table, true).await?.commits;
+    let commits = CommitHistory::read(session, &table, true).await?.commits;
     let commits: Vec<_> = commits.into_iter().rev().take(limit.unwrap_or(usize::MAX)).collect();
     let actions = table.log.first_actions(commits.iter().map(|commit| commit.version).collect()).await?;
 

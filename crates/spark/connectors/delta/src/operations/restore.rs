@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 
 use crate::commit::Operation;
 use crate::data_file::{DataFile, FileChanges};
-use crate::history::{History, parse_timestamp_ms};
+use crate::history::{CommitHistory, parse_timestamp_ms};
 use crate::log::Table;
 use crate::properties::{IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
 use crate::reads::{Predicate, ReadFiles};
@@ -86,7 +86,7 @@ async fn version_of(
     table: &Table,
     point: &RestorePoint,
 ) -> Result<(u64, (&'static str, String)), SparkError> {
-    let history = History::read(session, table, true).await?;
+    let history = CommitHistory::read(session, table, true).await?;
     let refused = |kind: &str, what: String, error: SparkError| {
         let message = format!("Cannot restore table to {what}. {}", error.message());
         SparkError::analysis(&format!("DELTA_CANNOT_RESTORE_{kind}"), "22003", message)

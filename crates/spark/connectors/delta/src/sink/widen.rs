@@ -3,7 +3,7 @@
 
 use andiron_connector_api::connector::{ConnectorSession, WriteInput};
 use andiron_plan::spec::StructType;
-use andiron_tables::changes::retyped;
+use andiron_tables::debezium::retyped;
 use andiron_tables::rewrite::with_rescued;
 use andiron_tables::widening::{Growth, grown_fields};
 use andiron_values::{Options, SparkError};

@@ -14,7 +14,7 @@ use super::expected::Expected;
 use super::offset::Offset;
 use super::options::{StreamOptions, streaming};
 use super::restart::{last_complete, void_versions};
-use crate::history::History;
+use crate::history::CommitHistory;
 use crate::log::{self, Table};
 use crate::rewind::summary::{Summary, contains};
 use crate::rewind::{missing_file, ranges};
@@ -190,7 +190,7 @@ impl<'a> RewoundStream<'a> {
             return Ok(Some(self.offset(text)?.snapshot_version()));
         }
         let Some(time_ms) = self.rewind.first_batch_ms else { return Ok(None) };
-        let commits = History::read(self.session, &self.table, true).await?.commits;
+        let commits = CommitHistory::read(self.session, &self.table, true).await?.commits;
         Ok(commits.iter().rfind(|commit| commit.timestamp_ms <= time_ms).map(|commit| commit.version))
     }
 
@@ -201,7 +201,7 @@ impl<'a> RewoundStream<'a> {
         let start = super::start(self.session, &self.table, &self.given).await;
         let start = start.map_err(|error| self.refusal(error.message()))?;
         if self.given.has(feed_read::STARTING_TIMESTAMP) && start.version > 0 && !self.rewind.is_full_refresh {
-            let commits = History::read(self.session, &self.table, false).await?.commits;
+            let commits = CommitHistory::read(self.session, &self.table, false).await?.commits;
             if commits.first().is_some_and(|oldest| oldest.version == start.version) {
                 return Err(self.refusal("its log no longer reaches back to startingTimestamp"));
             }

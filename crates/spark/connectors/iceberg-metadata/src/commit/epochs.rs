@@ -78,7 +78,7 @@ impl Epoch {
     async fn with_expired_snapshots<'a>(&self, table: &'a Table) -> Result<Cow<'a, TableMetadata>, SparkError> {
         let mut metadata = Cow::Borrowed(&*table.metadata);
         for path in table.metadata.metadata_log.iter().rev().map(|entry| &entry.metadata_file) {
-            if !self.is_in(&metadata) || History::of(&metadata).last_snapshot(&self.query_id).is_some() {
+            if !self.is_in(&metadata) || Ancestors::of(&metadata).last_snapshot(&self.query_id).is_some() {
                 break;
             }
             let Some(earlier) = metadata_log::read(table, path).await? else { break };
@@ -117,12 +117,12 @@ impl Position {
 }
 
 /// The ancestors of the current snapshot, the latest first.
-struct History<'a> {
+struct Ancestors<'a> {
     metadata: &'a TableMetadata,
     ancestors: Vec<&'a Snapshot>,
 }
 
-impl<'a> History<'a> {
+impl<'a> Ancestors<'a> {
     fn of(metadata: &'a TableMetadata) -> Self {
         Self { metadata, ancestors: metadata.ancestors(metadata.current_snapshot_id).collect() }
     }
@@ -149,7 +149,7 @@ impl<'a> History<'a> {
 
 /// The last batch of a query that a table has, even if its snapshot has expired.
 pub fn last_epoch(metadata: &TableMetadata, query_id: &str) -> Option<i64> {
-    let history = History::of(metadata);
+    let history = Ancestors::of(metadata);
     history.last_snapshot(query_id).map_or_else(|| history.expired_batch(query_id), |last| last.count(EPOCH_ID))
 }
 
@@ -165,7 +165,7 @@ pub(crate) fn record_epochs(draft: &mut Draft) {
 
 /// The new values of the properties that disagree with the history.
 fn outdated_properties(metadata: &TableMetadata) -> Properties {
-    let history = History::of(metadata);
+    let history = Ancestors::of(metadata);
     let mut changed = Properties::new();
     for query_id in metadata.properties.keys().filter_map(|key| key.strip_prefix(EPOCH_PROPERTY)) {
         let key = format!("{POSITION_PROPERTY}{query_id}");

@@ -19,7 +19,7 @@ pub(super) struct Claim {
 
 /// The checkpoint as a run finds it.
 #[derive(Debug)]
-pub(super) struct History {
+pub(super) struct CheckpointAtStart {
     /// None if only Spark or earlier versions have run the query.
     pub(super) claim: Option<Claim>,
     /// The first batch without a commit.
@@ -34,7 +34,7 @@ pub(super) struct History {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct InDoubt;
 
-impl History {
+impl CheckpointAtStart {
     pub(super) async fn read(checkpoint: &CheckpointStore) -> Result<Self, SparkError> {
         let (next_entry, content) = checkpoint.last_sink_entry().await?;
         let claim = content.map(|content| serde_json::from_slice(&content)).transpose();

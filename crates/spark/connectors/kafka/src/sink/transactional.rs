@@ -14,7 +14,7 @@ use andiron_protocol::error::ErrorCode;
 use andiron_values::{Exception, SparkError};
 use futures::future::BoxFuture;
 
-use super::history::{History, InDoubt};
+use super::history::{CheckpointAtStart, InDoubt};
 use super::{ColumnIndices, DESCRIPTION, KafkaWriter, Properties, send_failed};
 use crate::batch_log::{BatchLog, WrittenBatch};
 use crate::errors::{client_failed, reach};
@@ -156,7 +156,7 @@ impl TransactionalSink {
         self.log.last().await.map(drop)
     }
 
-    fn in_doubt(&self, history: &History) -> SparkError {
+    fn in_doubt(&self, history: &CheckpointAtStart) -> SparkError {
         let reason = match history.claim.as_ref().map(|claim| claim.transactional_id.as_deref()) {
             Some(None) => "the last run had no kafka.transactional.id".to_owned(),
             Some(Some(other)) if other != self.writer.id => {
@@ -191,7 +191,7 @@ impl MicroBatchSink for TransactionalSink {
             // A cluster that is still starting has no coordinator until it has the brokers for its internal topics.
             self.writer.fence().await?;
             self.log.create_if_missing().await?;
-            let (written, history) = (self.log.last().await?, History::read(checkpoint).await?);
+            let (written, history) = (self.log.last().await?, CheckpointAtStart::read(checkpoint).await?);
             let claim = history.claim_with_id(&self.writer.id, written.map(|written| written.batch_id));
             let claim = claim.map_err(|InDoubt| self.in_doubt(&history))?;
             match written {

@@ -11,7 +11,9 @@ use andiron_plan::spec::{DataType, Expr, Relation, RelationNode, StructField, St
 use andiron_plan::sql::expression;
 use andiron_plan::types::{struct_from_text, to_json};
 use andiron_streaming::kafka::options::kafka_source;
-use andiron_tables::changes::{self, Flag, RunParts};
+use andiron_tables::debezium::{
+    Flag, RunParts, captured_columns, check_hints, current_rows, has_source, key_of_insert, retyped,
+};
 use andiron_tables::widening::{Growth, grown, grown_fields};
 use andiron_values::{Options, SparkError};
 use arrow::array::AsArray as _;
@@ -81,7 +83,7 @@ fn hinted(value: &Column<'_>, options: &Options) -> Result<StructType, SparkErro
 /// Checks the user's types, and tells them to the decoder. It must precede the hints that stand for the kept types of a pipeline.
 pub(super) fn name_hinted_columns(topic: &str, options: &mut Options) -> Result<(), SparkError> {
     let columns = hinted(&Column::new(Part::Value, topic, &[], options), options)?;
-    changes::check_hints(&target(options)?, &columns)?;
+    check_hints(&target(options)?, &columns)?;
     options.set(debezium::HINTED_COLUMNS, to_json(&DataType::Struct(columns)));
     Ok(())
 }
@@ -116,7 +118,7 @@ pub(super) fn is_wanted(topic: &str, sample: &[ConsumerRecord], options: &Option
         return Ok(false);
     }
     let target = target(options)?;
-    let is_other_table = !target.fields.is_empty() && !changes::has_source(&target);
+    let is_other_table = !target.fields.is_empty() && !has_source(&target);
     match (is_auto, conflict(options)) {
         (true, _) if !target.fields.is_empty() => return Ok(!is_other_table),
         (true, Some(_)) => return Ok(false),
@@ -191,7 +193,7 @@ pub(super) async fn table(
     let mut columns = Vec::from_iter(row.fields.iter().map(|it| Expr::attribute(["change", &it.name]).alias(&it.name)));
     for own in [
         "if(value IS NULL, 'tombstone', change._op) AS _op",
-        &format!("coalesce(id.text, {}) AS _key", changes::key_of_insert("keyless")),
+        &format!("coalesce(id.text, {}) AS _key", key_of_insert("keyless")),
         &source_column(options, &row, has_several_origins)?,
         "change._unavailable AS _unavailable",
     ] {
@@ -202,7 +204,7 @@ pub(super) async fn table(
         return Ok(changes);
     }
     let columns = session.resolve(&changes).await?.schema()?;
-    changes::current_rows(changes, &columns, has_partial_rows)
+    current_rows(changes, &columns, has_partial_rows)
 }
 
 pub(super) struct RowType {
@@ -244,9 +246,8 @@ pub(super) fn row_type(
 
     let found = found.fields.iter().filter(|column| !column.name.is_empty());
     let found = found.filter_map(|it| Some(StructField::new(&it.name, settled(&it.data_type, is_mirror)?, true)));
-    let target = changes::retyped(&target(options)?, &hinted(value, options)?);
-    let held =
-        changes::captured_columns(&target).map(|column| StructField::new(&column.name, column.data_type.clone(), true));
+    let target = retyped(&target(options)?, &hinted(value, options)?);
+    let held = captured_columns(&target).map(|column| StructField::new(&column.name, column.data_type.clone(), true));
     let columns = grown_fields(&StructType::new(held), &StructType::new(found), Growth::FieldsAndNumbers);
     Ok(RowType {
         columns,

@@ -3,7 +3,7 @@
 use andiron_values::{Options, SparkError, option_table};
 
 pub use self::mirror_options::{LATEST_PER_KEY, SCHEMA_EVOLUTION};
-use crate::changes::OnDivergence;
+use crate::debezium::OnDivergence;
 use crate::widening::Growth;
 
 option_table! {

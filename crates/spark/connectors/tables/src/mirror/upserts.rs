@@ -15,7 +15,7 @@ use super::options::LATEST_PER_KEY;
 use super::table::MirrorTable;
 use crate::merge::{StoredSource, store_source};
 use crate::relations::filtered;
-use crate::{auto_cdc, changes, latest_per_key};
+use crate::{auto_cdc, debezium, latest_per_key};
 
 /// This column is null for a tombstone. It is not stored.
 const RAW_VALUE: &str = "raw_value";
@@ -26,7 +26,7 @@ pub(super) fn check(rows: &Resolved, mode: OutputMode) -> Result<(), SparkError>
     }
     let columns = rows.schema()?;
     let needed: &[&str] = if is_captured(rows) {
-        &[changes::OP, "_key", "_unavailable"]
+        &[debezium::OP, "_key", "_unavailable"]
     } else {
         &["raw_key", RAW_VALUE, "partition", "offset", "timestamp"]
     };
@@ -40,14 +40,14 @@ pub(super) fn check(rows: &Resolved, mode: OutputMode) -> Result<(), SparkError>
 
 /// Whether the rows are the changes of a database table.
 pub fn is_captured(rows: &Resolved) -> bool {
-    !auto_cdc::are_events(rows) && rows.schema().is_ok_and(|columns| changes::has_source(&columns))
+    !auto_cdc::are_events(rows) && rows.schema().is_ok_and(|columns| debezium::has_source(&columns))
 }
 
 fn stored_names(rows: &Resolved) -> impl Iterator<Item = &String> {
     let omitted: &[&str] = if auto_cdc::are_events(rows) {
         &[auto_cdc::SEQUENCE, auto_cdc::IS_DELETE]
     } else if is_captured(rows) {
-        &[changes::OP]
+        &[debezium::OP]
     } else {
         &[RAW_VALUE]
     };

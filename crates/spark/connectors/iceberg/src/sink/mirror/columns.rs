@@ -18,7 +18,7 @@ use andiron_iceberg_metadata::snapshot::Operation;
 use andiron_iceberg_metadata::transform::Transform;
 use andiron_plan::spec::{DataType, StructField, StructType};
 use andiron_plan::types::catalog_string;
-use andiron_tables::changes::retyped;
+use andiron_tables::debezium::retyped;
 use andiron_tables::rewrite::with_rescued;
 use andiron_tables::same_name;
 use andiron_tables::widening::{Growth, grown, grown_fields};

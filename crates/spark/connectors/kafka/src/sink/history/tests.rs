@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Claim, History, InDoubt};
+use super::{CheckpointAtStart, Claim, InDoubt};
 
 type Id = Option<&'static str>;
 
@@ -35,8 +35,12 @@ struct Query {
 
 impl Query {
     fn run(mut self, id: Id, end: End) -> Result<Self, InDoubt> {
-        let history =
-            History { claim: self.claim.clone(), batch: self.batch, is_planned: self.is_planned, next_entry: 0 };
+        let history = CheckpointAtStart {
+            claim: self.claim.clone(),
+            batch: self.batch,
+            is_planned: self.is_planned,
+            next_entry: 0,
+        };
         let claim = match id {
             Some(id) => history.claim_with_id(id, self.topics.get(id).copied())?,
             None => history.claim_without_id(),
