@@ -1,4 +1,4 @@
-"""Relative links, images and anchors resolve, in the repository and in the book."""
+"""Relative links, images and anchors resolve, in the repository and in the book. Pages for users name no commits."""
 import collections
 import functools
 import html.parser
@@ -53,6 +53,19 @@ def test_the_pages_that_other_files_name_exist():
     named = re.findall(r"^(.*?:\d+):.*?(docs/.*\.md)#?(.*)", found.stdout, re.MULTILINE)
     broken = [f"{where}: {page} {anchor}" for where, page, anchor in named if not resolves(ROOT / page, anchor)]
     assert tracked("*.md") and named and not broken, "\n".join(broken)
+
+
+def test_user_docs_name_commits_only_in_the_table_of_data_formats():
+    commit = re.compile(r"(?<![\w#-])(?=[a-f]*\d)(?=\d*[a-f])[0-9a-f]{7,40}(?![\w-])")
+    upgrading = ROOT / "docs/operations/upgrading.md"
+    table = re.search(r"^## Data formats\n(?:[^|#].*\n|\n)*((?:\|.*\n)+)", upgrading.read_text(), re.MULTILINE)
+    assert commit.search(table[1])
+
+    files = tracked("README.md", "COMPAT.md", "SECURITY.md", "CHANGELOG.md", "docs", "examples", "deploy", ":!docs/development", ":!*.png")
+    found = [(file, match) for file in files for match in commit.finditer(file.read_text())]
+    named = [f"{place(file, match.string, match.start())}: {match[0]}" for file, match in found
+             if file != upgrading or match.start() not in range(*table.span(1))]
+    assert not named, "\n".join(named)
 
 
 class Html(html.parser.HTMLParser):
