@@ -6,7 +6,8 @@ import pathlib
 import subprocess
 from collections.abc import Iterator, Mapping
 
-from peers import Server, jars, tool, wait_for_port
+from peers import Server, jars, tool
+from readiness import probe_kafka, probe_line, wait_until_ready
 from server import free_port
 
 SMALL_BROKER = {"offsets.topic.num.partitions": 2, "transaction.state.log.num.partitions": 2, "group.initial.rebalance.delay.ms": 0,
@@ -28,8 +29,17 @@ class JavaServer(Server):
                 ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", f"-Dlog4j2.configurationFile={self.peer / 'tools.properties'}",
                  "-cp", f"{self.peer / 'jars'}/*", self.main, str(self.config)], stdout=log, stderr=subprocess.STDOUT)
 
-    def wait_until_listening(self) -> None:
-        wait_for_port(self.port, self.process, 240)
+    def probe(self) -> None:
+        probe_kafka(self.port)
+
+    def wait_until_ready(self) -> None:
+        wait_until_ready(self.process, self.probe, 240)
+
+
+class ZooKeeper(JavaServer):
+    def probe(self) -> None:
+        """`srvr` is the only four-letter command that is enabled by default."""
+        probe_line(self.port, b"srvr", prefix=b"Zookeeper version")
 
 
 @contextlib.contextmanager
@@ -39,7 +49,7 @@ def running(servers: list[JavaServer]) -> Iterator[None]:
             server.launch()
             stack.callback(server.kill)
         for server in servers:
-            server.wait_until_listening()
+            server.wait_until_ready()
         yield
 
 
@@ -47,7 +57,7 @@ def running(servers: list[JavaServer]) -> Iterator[None]:
 def zookeeper_cluster(version: str, folder: pathlib.Path) -> Iterator[list[JavaServer]]:
     """Brokers 0 and 1. Broker 1 starts first, so that the controller is not the broker with the lowest id."""
     peer, port = f"kafka-{version}", free_port()
-    zookeeper = JavaServer(peer, "org.apache.zookeeper.server.ZooKeeperServerMain", folder / "zookeeper", port, {
+    zookeeper = ZooKeeper(peer, "org.apache.zookeeper.server.ZooKeeperServerMain", folder / "zookeeper", port, {
         "dataDir": folder / "zookeeper/data", "clientPort": port, "clientPortAddress": "127.0.0.1", "admin.enableServer": "false"})
     brokers = [JavaServer(peer, "kafka.Kafka", folder / f"broker-{node}", port, {
         **SMALL_BROKER, "broker.id": node, "listeners": f"PLAINTEXT://127.0.0.1:{port}", "log.dirs": folder / f"broker-{node}/log",

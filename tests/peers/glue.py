@@ -11,7 +11,8 @@ from typing import Any
 
 from fetch import python_environment
 from iceberg_rest import CatalogProxy, Request, Response
-from peers import Server, wait_for_port
+from peers import Server
+from readiness import probe_http, wait_until_ready
 from server import free_port
 
 REGION = "us-east-1"
@@ -32,6 +33,11 @@ def operation_of(request: Request) -> str:
     return request.headers["x-amz-target"].removeprefix("AWSGlue.")
 
 
+def glue_request(operation: str, **arguments: Any) -> Request:
+    headers = {"x-amz-target": f"AWSGlue.{operation}", "content-type": "application/x-amz-json-1.1", "authorization": AUTHORIZATION}
+    return Request("POST", "/", headers, json.dumps(arguments).encode())
+
+
 def glue_error(name: str, status: int = 400) -> Response:
     return Response(status, {"__type": name, "Message": "from the proxy"})
 
@@ -47,7 +53,7 @@ class Moto(Server):
                      "AWS_SECRET_ACCESS_KEY": "tests", "AWS_ENDPOINT_URL": f"http://127.0.0.1:{self.port}"}
         with open(self.folder / "moto.log", "a") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=subprocess.STDOUT, env=variables)
-        wait_for_port(self.port, self.process)
+        wait_until_ready(self.process, lambda: probe_http(self.port, *glue_request("GetDatabases")))
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -65,8 +71,7 @@ class Glue(CatalogProxy):
 
     def call(self, operation: str, **arguments: Any) -> Response:
         """Asks moto directly."""
-        headers = {"x-amz-target": f"AWSGlue.{operation}", "content-type": "application/x-amz-json-1.1", "authorization": AUTHORIZATION}
-        return self.forward(Request("POST", "/", headers, json.dumps(arguments).encode()))
+        return self.forward(glue_request(operation, **arguments))
 
     def table(self, database: str, name: str) -> Any:
         return self.call("GetTable", DatabaseName=database, Name=name).body.get("Table")

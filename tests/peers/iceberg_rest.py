@@ -11,7 +11,8 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 import java_17
-from peers import HERE, Server, jars, wait_for_port
+from peers import HERE, Server, jars
+from readiness import probe_http, wait_until_ready
 from server import free_port
 from stores import exchange
 
@@ -38,7 +39,7 @@ class ReferenceCatalog(Server):
                    str(HERE / "IcebergRest.java"), str(self.port), str(self.folder)]
         with open(self.folder / "catalog.log", "a") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=subprocess.STDOUT)
-        wait_for_port(self.port, self.process)
+        wait_until_ready(self.process, lambda: probe_http(self.port, "GET", "/v1/config"))
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -13,8 +13,8 @@ from typing import Any, Optional
 
 import java_17
 from fetch import conda_package
-from nodes import wait_for
-from peers import HERE, ApacheSpark, Server, jars, wait_for_port
+from peers import HERE, ApacheSpark, Server, jars
+from readiness import NotReady, probe_cassandra, probe_http, wait_until_ready
 from server import free_port
 
 MONGODB_VERSION = "8.3.7"
@@ -35,7 +35,10 @@ class Database(Server):
     def run(self, *command: object) -> None:
         with open(self.folder / "server.log", "a") as log:
             self.process = subprocess.Popen([str(word) for word in command], stdout=log, stderr=subprocess.STDOUT, cwd=self.folder)
-        wait_for_port(self.port, self.process, 300)
+        wait_until_ready(self.process, self.probe, 300)
+
+    def probe(self) -> None:
+        raise NotImplementedError
 
     def start(self) -> None:
         raise NotImplementedError
@@ -96,19 +99,20 @@ class Cassandra(Database):
                  "-Dlogback.configurationFile=logback.xml", *(f"-Dcassandra.{name}={value}" for name, value in properties.items()),
                  *(f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in opened),
                  "-cp", f"{folder}/*", "org.apache.cassandra.service.CassandraDaemon")
-        wait_for("Cassandra's first user", self.connect)
         self.cql("CREATE KEYSPACE IF NOT EXISTS test WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}")
 
-    def connect(self) -> bool:
+    def probe(self) -> None:
+        """Opens the session. The first user is created after the port has opened."""
         from cassandra.auth import PlainTextAuthProvider
         from cassandra.cluster import Cluster, NoHostAvailable
 
+        # A failed attempt of the driver costs much more.
+        probe_cassandra(self.port)
         login = PlainTextAuthProvider("cassandra", "cassandra")
         try:
             self.session = Cluster(["127.0.0.1"], self.port, auth_provider=login, protocol_version=4, schema_metadata_enabled=False).connect()
-        except NoHostAvailable:
-            return False
-        return True
+        except NoHostAvailable as error:
+            raise NotReady(error) from error
 
     def stop(self) -> None:
         if self.session:
@@ -137,14 +141,22 @@ class MongoDb(Database):
         self.arguments, self.uri = arguments, f"mongodb://127.0.0.1:{self.port}"
 
     def start(self) -> None:
-        self.run(conda_package("mongodb", MONGODB_VERSION) / "bin/mongod", "--bind_ip", "127.0.0.1", "--port", self.port, "--nounixsocket",
-                 "--dbpath", self.folder, "--wiredTigerCacheSizeGB", 0.5, "--setParameter", "diagnosticDataCollectionEnabled=false", *self.arguments)
-        self.connect()
-
-    def connect(self) -> None:
         import pymongo
 
+        program = conda_package("mongodb", MONGODB_VERSION) / "bin/mongod"
         self.client = pymongo.MongoClient(self.uri, directConnection=True)
+        self.run(program, "--bind_ip", "127.0.0.1", "--port", self.port, "--nounixsocket",
+                 "--dbpath", self.folder, "--wiredTigerCacheSizeGB", 0.5, "--setParameter", "diagnosticDataCollectionEnabled=false", *self.arguments)
+
+    def probe(self) -> None:
+        """`ping` needs neither a login nor an initiated replica set."""
+        import pymongo
+
+        try:
+            with pymongo.timeout(2):
+                self.client.admin.command("ping")
+        except pymongo.errors.PyMongoError as error:
+            raise NotReady(error) from error
 
     def stop(self) -> None:
         if self.client:
@@ -170,7 +182,10 @@ class OpenSearch(Database):
             "indices.breaker.total.use_real_memory": "false", "compatibility.override_main_response_version": "true"}
         self.run(java_17.program(), "-Xmx1g", *self.jvm, "-cp", f"{jars('opensearch') / 'jars'}/*", HERE / "OpenSearchNode.java",
                  *(f"{name}={value}" for name, value in settings.items()))
-        wait_for("OpenSearch's shards", lambda: self.request("GET", "_cluster/health").get("status") in ("yellow", "green"))
+
+    def probe(self) -> None:
+        """The status is 408 until all primary shards are assigned."""
+        probe_http(self.port, "GET", "/_cluster/health?wait_for_status=yellow&timeout=10s")
 
     def request(self, method: str, path: str, body: Optional[object] = None) -> Any:
         data = None if body is None else json.dumps(body).encode()

@@ -9,13 +9,12 @@ import pathlib
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
-import time
 
 import java_17
 from fetch import CACHE, Missing, fetched, needs
+from readiness import probe_grpc, probe_kafka, probe_line, wait_until_ready
 from server import free_port
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -95,18 +94,6 @@ class Jvm:
         self.process.wait(30)
 
 
-def wait_for_port(port, process, seconds=180):
-    deadline = time.monotonic() + seconds
-    while time.monotonic() < deadline:
-        with socket.socket() as s:
-            if s.connect_ex(("127.0.0.1", port)) == 0:
-                return
-        if process.poll() is not None:
-            raise RuntimeError(f"the process on port {port} ended with exit code {process.returncode}")
-        time.sleep(0.02)
-    raise RuntimeError(f"nothing listened on port {port} for {seconds} s")
-
-
 class Server:
     """A child process that is stopped by SIGTERM and knows its memory and CPU."""
 
@@ -151,7 +138,7 @@ class ApacheKafka(Server):
             ["java", "-Xms512m", "-Xmx1g", "-XX:+UseG1GC", f"-Dlog4j2.configurationFile={folder / 'log4j2.properties'}",
              "-cp", f"{folder / 'jars'}/*", "kafka.Kafka", str(config)],
             stdout=open(self.folder / "kafka.log", "a"), stderr=subprocess.STDOUT)
-        wait_for_port(self.port, self.process)
+        wait_until_ready(self.process, lambda: probe_kafka(self.port))
         return self
 
     def said(self):
@@ -194,7 +181,7 @@ class ApacheSpark(Server):
              *(word for k, v in settings.items() for word in ("--conf", f"{k}={v}")), "spark-internal"],
             stdout=open(self.folder / "spark.log", "w"), stderr=subprocess.STDOUT, cwd=self.folder,
             env={**os.environ, "SPARK_HOME": home, "SPARK_LOCAL_IP": "127.0.0.1", "PYSPARK_PYTHON": self.python, "PYTHONPATH": f"{home}/python"})
-        wait_for_port(self.port, self.process, 120)
+        wait_until_ready(self.process, lambda: probe_grpc(self.port), 120)
         return self
 
     def stop(self):
@@ -226,5 +213,5 @@ class SparkAnswers(Server):
              "-cp", f"{spark_home(self.python)}/jars/*", str(HERE / "Answers.java"), str(self.port)],
             stdout=open(self.folder / "spark.log", "w"), stderr=subprocess.STDOUT, cwd=self.folder,
             env={**os.environ, "SPARK_LOCAL_IP": "127.0.0.1"})
-        wait_for_port(self.port, self.process, 300)
+        wait_until_ready(self.process, lambda: probe_line(self.port, b"version \n"), 300)
         return self

@@ -18,12 +18,12 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
 from fetch import conda_package, debian_packages
-from peers import CACHE, jars, wait_for_port
+from peers import CACHE, jars
+from readiness import NotReady, probe_mysql, probe_postgresql, wait_until_ready
 from server import free_port
 
 POSTGRESQL_VERSION, MYSQL_VERSION = "18.6", "9.6.0"
@@ -77,14 +77,14 @@ class SqlServer:
         with open(log, "a") as output:
             self.process = subprocess.Popen(command, stdout=output, stderr=output, **self.process_options)
 
-        deadline = time.monotonic() + 180
-        while self.process.poll() is None and time.monotonic() < deadline:
-            with contextlib.suppress(RuntimeError):
-                self.sql("SELECT 1")
-                return
-            time.sleep(0.1)
-        self.stop()
-        raise RuntimeError(f"{self.name} did not start: {log.read_text()[-2000:]}")
+        try:
+            wait_until_ready(self.process, self.probe)
+        except RuntimeError as error:
+            self.stop()
+            raise RuntimeError(f"{self.name} did not start: {log.read_text()[-2000:]}") from error
+
+    def probe(self) -> None:
+        raise NotImplementedError
 
     def stop(self) -> None:
         """Ends the server as a crash would."""
@@ -115,6 +115,9 @@ class PostgreSql(SqlServer):
         self.server = [*AS_OWNER, programs / "postgres", "-D", "data", "-h", "127.0.0.1", "-k", self.folder]
         self.client = [programs / "psql", "-XqAt", "-F\t", "-Pnull=NULL", "-vON_ERROR_STOP=1", "-h", self.folder, f"-p{self.port}", "shop", USER]
 
+    def probe(self) -> None:
+        probe_postgresql(self.port, USER, "shop")
+
     @contextlib.contextmanager
     def pgbouncer(self, **settings: Any) -> Iterator[int]:
         """The port of a PgBouncer in front of this server. It asks for no password."""
@@ -127,7 +130,7 @@ class PostgreSql(SqlServer):
         command: list[Any] = [root / "usr/sbin/pgbouncer", "--quiet", *(["--user=nobody"] if IS_ROOT else []), "pgbouncer.ini"]
         with subprocess.Popen(command, cwd=self.folder, env={"LD_LIBRARY_PATH": libraries(root)}) as process:
             try:
-                wait_for_port(port, process)
+                wait_until_ready(process, lambda: probe_postgresql(port, USER, "shop"))
                 yield port
             finally:
                 process.kill()
@@ -140,6 +143,14 @@ class MySql(SqlServer):
         self.set_commands(conda_package("mysql-server", MYSQL_VERSION) / "bin/mysqld", conda_package("mysql-client", MYSQL_VERSION) / "bin/mysql")
         self.server += ["--mysqlx=OFF", *([] if "log-bin" in self.settings else ["--skip-log-bin"])]
         self.run([*self.server, "--initialize-insecure"])
+
+    def probe(self) -> None:
+        """Starts the client only once the server accepts connections."""
+        probe_mysql(self.port)
+        try:
+            self.sql("SELECT 1")
+        except RuntimeError as error:
+            raise NotReady(error) from error
 
     def set_commands(self, server: pathlib.Path, client: pathlib.Path) -> None:
         (self.folder / "init.sql").write_text(

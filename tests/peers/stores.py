@@ -19,7 +19,8 @@ import urllib.parse
 from xml.etree import ElementTree
 
 from fetch import conda_package, fetched, needs
-from peers import Server, wait_for_port
+from peers import Server
+from readiness import NotReady, wait_until_ready
 from server import free_port
 
 MINIO_VERSION = "2025.01.20.14.49.07"
@@ -61,13 +62,14 @@ class Minio(Server):
             stdout=open(self.folder / "minio.log", "a"), stderr=subprocess.STDOUT,
             env={"PATH": os.environ["PATH"], "HOME": str(self.folder), "MINIO_ROOT_USER": self.ACCESS_KEY, "MINIO_ROOT_PASSWORD": self.SECRET_KEY,
                  "MINIO_BROWSER": "off", "MINIO_UPDATE": "off", "MINIO_CALLHOME_ENABLE": "off", "MINIO_CI_CD": "on"})
-        wait_for_port(self.port, self.process)
-
-        deadline = time.monotonic() + 60
-        while (response := self.signed("PUT", f"/{self.BUCKET}"))[0] != 200:
-            assert time.monotonic() < deadline, response
-            time.sleep(0.05)
+        wait_until_ready(self.process, self.create_bucket)
         return self
+
+    def create_bucket(self):
+        """MinIO answers 503 while it initialises, and 409 if an earlier request has created the bucket."""
+        status, _, content = self.signed("PUT", f"/{self.BUCKET}")
+        if status != 200 and b"BucketAlreadyOwnedByYou" not in content:
+            raise NotReady(f"CreateBucket has the status {status}: {content!r}")
 
     def signed(self, method, target, body=b""):
         return exchange(self.port, method, target, self.signature(method, target, body), body)
@@ -132,9 +134,7 @@ class Azurite(Server):
             [program, "--blobHost", "127.0.0.1", "--blobPort", str(self.port), "--inMemoryPersistence", "--disableTelemetry"],
             stdout=open(self.folder / "azurite.log", "a"), stderr=subprocess.STDOUT, cwd=self.folder,
             env={"PATH": os.environ["PATH"], "AZURITE_ACCOUNTS": f"{self.ACCOUNT}:{self.KEY}"})
-        wait_for_port(self.port, self.process)
-
-        self.request("PUT", query={"restype": "container"})
+        wait_until_ready(self.process, lambda: self.request("PUT", query={"restype": "container"}))
         return self
 
     def request(self, method, blob="", body=b"", query=None):

@@ -13,7 +13,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from fetch import Missing, fetched
-from peers import Server, wait_for_port
+from peers import Server
+from readiness import probe_grpc, wait_until_ready
 from server import free_port
 
 QUERY_FILES = {"tpch": 22, "tpcds": 99}
@@ -82,7 +83,7 @@ class Sail(Server):
         variables = {**os.environ, "PYTHONPATH": str(pathlib.Path(pyspark.__file__).parent.parent)}
         with open(self.folder / "sail.log", "w") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=log, cwd=self.folder, env=variables)
-        wait_for_port(self.port, self.process)
+        wait_until_ready(self.process, lambda: probe_grpc(self.port))
         return self
 
 

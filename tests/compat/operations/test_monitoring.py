@@ -19,6 +19,7 @@ from differential.wire import CLOSED, Connection
 from fetch import debian_packages
 from monitoring import LISTENERS, ODD_GROUP, SHIPPED, commit, get, new_url, scrape, subscribe, with_http
 from nodes import wait_for
+from readiness import probe_http, wait_until_ready
 from server import free_port, free_ports
 
 pytestmark = pytest.mark.kafka
@@ -262,7 +263,8 @@ def prometheus(programs, folder, targets):
     """Runs the shipped configuration with other targets and shorter intervals. Yields a function that evaluates an expression."""
     config = (SHIPPED / "prometheus.yml").read_text().replace("15s", "1s").replace("- alerts.yml", f"- {SHIPPED}/alerts.yml")
     (folder / "prometheus.yml").write_text(re.sub("targets: .*", f"targets: {targets}".replace("http://", ""), config))
-    address = f"127.0.0.1:{free_port()}"
+    port = free_port()
+    address = f"127.0.0.1:{port}"
 
     def query(expression):
         status, body = get(f"http://{address}/api/v1/query?query={urllib.parse.quote(expression)}")
@@ -271,6 +273,7 @@ def prometheus(programs, folder, targets):
     options = ["--config.file=prometheus.yml", "--storage.tsdb.path=data", f"--web.listen-address={address}", "--log.level=warn"]
     with subprocess.Popen([programs / "prometheus", *options], cwd=folder) as process:
         try:
+            wait_until_ready(process, lambda: probe_http(port, "GET", "/-/ready"))
             yield query
         finally:
             process.kill()

@@ -1,11 +1,13 @@
 """Clusters that ask who comes: Apache Kafka with TLS, client certificates and every SASL mechanism, reached by our shell tools and by
 streaming queries."""
 import base64
+import functools
 import http.server
 import json
 import os
 import pathlib
 import re
+import ssl
 import subprocess
 import sys
 import threading
@@ -15,8 +17,9 @@ import pytest
 from confluent_kafka import Producer
 from deltalake import DeltaTable
 from demo import HERE
-from peers import ApacheKafka, wait_for_port
+from peers import ApacheKafka
 from pyspark.sql import SparkSession
+from readiness import probe_kafka, wait_until_ready
 from server import free_port
 from test_flights import read_all
 
@@ -63,6 +66,16 @@ def tokens():
     server.shutdown()
 
 
+def wait_for_listeners(server):
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls.load_verify_locations(STORES / "ca.pem")
+    tls.load_cert_chain(STORES / "client.pem")
+    for protocol, address in server.at.items():
+        port = int(address.split(":")[1])
+        probe = functools.partial(probe_kafka, port, tls if protocol.endswith("SSL") else None)
+        wait_until_ready(server.process, probe)
+
+
 @pytest.fixture(scope="module")
 def kafka(binary, tmp_path_factory):
     """Apache Kafka with a listener of each kind; `at[protocol]` says where."""
@@ -84,8 +97,7 @@ def kafka(binary, tmp_path_factory):
             f"listener.name.{name}.scram-sha-512.sasl.jaas.config": f"{MODULES}.scram.ScramLoginModule required;",
             f"listener.name.{name}.oauthbearer.sasl.jaas.config": oauth})
     server.start()
-    for place in server.at.values():
-        wait_for_port(int(place.split(":")[1]), server.process)
+    wait_for_listeners(server)
     for mechanism in "SCRAM-SHA-256", "SCRAM-SHA-512":  # Apache Kafka refuses both in one request
         users = subprocess.run(
             [binary, "kafka-configs", "--bootstrap-server", server.bootstrap, "--alter", "--entity-type", "users", "--entity-name", "alice",

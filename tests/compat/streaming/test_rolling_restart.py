@@ -87,7 +87,7 @@ def restart_in_turn(brokers, queries):
             broker = brokers[turn % len(brokers)]
             (broker.kill if turn % 2 else broker.stop)()
             broker.launch()
-            broker.wait_until_listening()
+            broker.wait_until_ready()
             await_all_in_sync(broker)
 
 

@@ -8,7 +8,7 @@ from differential.session import NODE
 from differential.suite import SETTINGS, Runner
 from differential.wire import Connection
 from nodes import Node
-from peers import wait_for_port
+from readiness import probe_kafka, wait_until_ready
 from server import free_ports
 
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:other; User:ANONYMOUS"}
@@ -61,10 +61,15 @@ def add_sasl_listeners(node, users):
     return addresses
 
 
+def wait_for_listener(node, address):
+    port = int(address.rsplit(":", 1)[1])
+    wait_until_ready(node.process, lambda: probe_kafka(port), 240)
+
+
 def start(node, address, *format_options):
     node.format(*format_options)
     node.start()
-    wait_for_port(int(address.rsplit(":", 1)[1]), node.process, 240)
+    wait_for_listener(node, address)
 
 
 @contextlib.contextmanager
@@ -78,6 +83,8 @@ def secured(binary, folder, users, settings=()):
     with contextlib.ExitStack() as stack:
         stack.callback(lambda: node.is_running() and node.kill())
         start(node, node.bootstrap, "--standalone")
+        for address in addresses.values():
+            wait_for_listener(node, address)
 
         @functools.cache
         def connect(user, role="broker"):
