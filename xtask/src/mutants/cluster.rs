@@ -197,8 +197,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "tier: the objects of a tier that is off stay",
-        file: "crates/kafka/broker/partitions/src/tier/tasks.rs",
-        original: "metadata_offsets: FOREIGN..image.offset() + 1,",
+        file: "crates/kafka/tier/src/ended.rs",
+        original: "metadata_offsets: FOREIGN..image_offset + 1,",
         mutated: "metadata_offsets: FOREIGN..0,",
         found_by: Check::Seed(1),
     },
@@ -211,9 +211,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "tier: a leader and its follower wait for each other behind deleted segments",
-        file: "crates/kafka/broker/partitions/src/tier/tasks.rs",
-        original: "if start.offset.min(status.committed) > status.lineage.start {",
-        mutated: "if start.offset <= status.committed {",
+        file: "crates/kafka/tier/src/replica.rs",
+        original: "Some(StartAdoption::RaiseAndWait(self.committed))",
+        mutated: "Some(StartAdoption::Wait)",
         found_by: Check::Tests("cluster::followers_join_a_leader"),
     },
 ];

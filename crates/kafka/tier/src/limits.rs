@@ -17,3 +17,13 @@ pub(crate) const INDEX_GUESSES: usize = 2;
 
 /// The segments into which one read reads ahead, with its own.
 pub(crate) const READ_AHEAD_SEGMENTS: usize = 3;
+
+/// The most segments in one deletion step.
+pub(crate) const DELETIONS_MAX: usize = 100;
+
+/// The grace period of an obsolete, unfinished copy, in units of `remote.log.manager.task.interval.ms`. It keeps the
+/// puts of the copying broker from arriving after the deletion.
+pub(crate) const GRACE_INTERVALS: i64 = 40;
+
+/// How long an expired segment that the tier lacks waits for its copy, before it is deleted without one.
+pub(crate) const UNCOPIED_MS: i64 = 3_000;

@@ -68,6 +68,10 @@ impl Lineage {
         }
     }
 
+    pub(crate) fn epoch_at(&self, offset: i64) -> Option<i32> {
+        epoch_at(&self.epochs, offset)
+    }
+
     fn end_of(&self, epoch: i32) -> Option<i64> {
         let at = self.epochs.binary_search_by_key(&epoch, |(epoch, _)| *epoch).ok()?;
         Some(self.epochs.get(at + 1).map_or(self.end, |(_, next)| *next))

@@ -162,6 +162,12 @@ impl RemoteSegments {
         later.take_while(move |(offset, _)| *offset < offsets.end).filter_map(|(_, id)| self.get(*id))
     }
 
+    /// Whether the topic is known to have existed at or before this offset of the cluster's metadata log. If the image
+    /// at that offset lacks the topic, it was deleted.
+    pub fn topic_existed_by(&self, image_offset: i64) -> bool {
+        self.existed_at.is_some_and(|offset| offset <= image_offset)
+    }
+
     pub fn is_empty(&self) -> bool {
         self.finished.is_empty() && self.changing.is_empty()
     }

@@ -148,13 +148,6 @@ pub(crate) const OWN_COMMIT_MS_MAX: i32 = 7_000;
 /// The pauses after failed reads of the metadata of tiered segments.
 pub(crate) const TIER_METADATA_RETRY: Backoff = Backoff::new(50, 2_000);
 
-/// The segments whose deletion starts, or is carried out, at a time.
-pub(crate) const TIER_DELETIONS_MAX: usize = 100;
-
-/// For so many `remote.log.manager.task.interval.ms` an unfinished copy stays after it has become useless, so that the puts of
-/// its broker do not arrive after the deletion.
-pub(crate) const TIER_GRACE_INTERVALS: i64 = 40;
-
 /// How long a failed request for an object is not repeated, and how long the parts of a damaged segment stay cached.
 pub(crate) const TIER_FAILURE_MS: i64 = 1_000;
 
@@ -187,9 +180,6 @@ pub(crate) const TIER_ENTRY_BYTES_MIN: u64 = 4_096;
 /// The partitions for which the cache had no room, or the quota no bytes, try again at this interval, so many at a time.
 pub(crate) const TIER_BUSY_MS: i64 = 50;
 pub(crate) const TIER_BUSY_WAKES_MAX: usize = 32;
-
-/// How long an expired segment that the tier lacks waits for its copy, before it is deleted without one.
-pub(crate) const TIER_UNCOPIED_MS: i64 = 3_000;
 
 /// The least number of records of a metadata partition between two of its snapshots.
 pub(crate) const TIER_SNAPSHOT_RECORDS_MIN: usize = 64;

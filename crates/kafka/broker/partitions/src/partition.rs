@@ -43,7 +43,6 @@ pub use held::RetentionHold;
 pub(crate) use leader::FollowerRead;
 pub use read::ReadLimits;
 pub use scan::{BatchScan, ScannedBatch};
-pub(crate) use tiered::TierStatus;
 pub use tiered::{PartitionTier, TierWork};
 pub(crate) use watch::ChangeListener;
 

@@ -10,8 +10,9 @@
 //!
 //! The leader copies. A follower does so only for segments that it could otherwise never delete under the first rule.
 //!
-//! `metadata` reads the records, and after each of its rounds `tasks` decides on the next step of each partition, which `steps`
-//! carries out. Reads go through `cache`, for which `loads` sends the requests.
+//! `metadata` reads the records. After each of its rounds, `tasks` gathers the facts of each partition with news,
+//! [`andiron_tier::task`] decides the next step, and `steps` carries it out. Reads go through `cache`, for which
+//! `loads` sends the requests.
 
 mod cache;
 mod follower;
@@ -33,12 +34,13 @@ use andiron_broker_context::{Component, Context};
 use andiron_protocol::Uuid;
 use andiron_tier::Lineage;
 use andiron_tier::read::{ReadError, RemoteLog};
+use andiron_tier::replica::Epochs;
 
 use self::cache::Cache;
 use self::loads::Wakes;
 use self::metadata::Metadata;
 use self::status::Activity;
-use self::tasks::{Epochs, Task};
+use self::tasks::Task;
 use crate::partition::{FetchPosition, Partition, PartitionId, PartitionTier, TierWork};
 use crate::replicas::{ChangedReplicas, ReplicaManager};
 use crate::replication::throttle::Throttle;

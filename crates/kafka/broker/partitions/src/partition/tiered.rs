@@ -7,6 +7,7 @@ use std::sync::Arc;
 use andiron_broker_context::response::FramePart;
 use andiron_storage::{AbortedTransaction, ClosedSegment, LogError};
 use andiron_tier::read::{ReadError, ReadRequest, RemoteLog, RemoteRead};
+use andiron_tier::replica::{self, Epochs, TierStatus};
 use andiron_tier::retention::{LocalSegment, Retention};
 use andiron_tier::{Lineage, RemoteSegments};
 
@@ -22,19 +23,6 @@ pub trait PartitionTier {
     fn read(&self, id: PartitionId, leader_epoch: i32, lineage: &Lineage, work: TierWork<'_>) -> Result<(), ReadError>;
     /// Lets a follower continue behind the records that its leader has only in the tier.
     fn restart_follower(&self, replica: Arc<Partition>, position: FetchPosition, leader: i32);
-}
-
-/// What a task decides on, apart from the metadata.
-pub(crate) struct TierStatus {
-    pub(crate) lineage: Lineage,
-    pub(crate) leader_epoch: i32,
-    pub(crate) leads: bool,
-    pub(crate) committed: i64,
-    /// `None` if only its local records expire, or none.
-    pub(crate) retention: Option<Retention>,
-    /// Empty unless it leads.
-    pub(crate) untiered: Vec<LocalSegment>,
-    pub(crate) to_copy: Option<Range<i64>>,
 }
 
 impl LogOffsetSnapshot {
@@ -143,11 +131,12 @@ impl Partition {
         Ok(LogRead { bounds, parts: read.batches.into_iter().map(FramePart::Bytes).collect(), aborted, is_loading })
     }
 
-    /// Tells the log what the tier has of it, and returns its state. `None` if it is deleted or offline. `image_offset` is that of
-    /// the node's image.
+    /// Tells the log which of its records the tier has, and returns its status. Returns `None` if the log is deleted or
+    /// offline, or no longer has these `epochs`. `image_offset` is the offset of the node's metadata image.
     pub(crate) fn compare_with_tier(
         &self,
         segments: &RemoteSegments,
+        epochs: Epochs,
         image_offset: i64,
         now: i64,
     ) -> Option<TierStatus> {
@@ -156,10 +145,8 @@ impl Partition {
         let leads = core.replica.leader_epoch().is_some();
         let log = core.log.as_mut().filter(|log| !log.is_offline())?;
         let lineage = Lineage::of(log);
-        let covered = segments.covered_to(lineage.local_start.max(log.tiered_end()), &lineage);
-        // A copy that is newer than the image may be of a later tier epoch. The image before that gives up what is not local.
-        if covered > lineage.local_start && segments.existed_at <= Some(image_offset) {
-            log.raise_tiered_end(covered);
+        if let Some(tiered_end) = replica::tiered_end(segments, &lineage, log.tiered_end(), image_offset) {
+            log.raise_tiered_end(tiered_end);
         }
 
         let (config, stable) = (log.config(), bounds.last_stable.min(committed));
@@ -170,7 +157,7 @@ impl Partition {
             offsets,
             bytes,
         });
-        Some(TierStatus {
+        let status = TierStatus {
             leader_epoch: bounds.leader_epoch,
             leads,
             committed,
@@ -178,7 +165,8 @@ impl Partition {
             untiered: untiered.collect(),
             to_copy: log.segment_to_copy(stable, self.wall_clock.at(now)).ok().flatten(),
             lineage,
-        })
+        };
+        (status.epochs() == epochs).then_some(status)
     }
 
     /// Syncs the log, and returns what the tier takes of one of its segments; `None` if that has changed.

@@ -11,9 +11,10 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use andiron_protocol::messages::{BrokerId, OffsetForLeaderEpochRequest, TopicName};
 use andiron_tier::read::{ReadError, state_after};
+use andiron_tier::replica::Epochs;
 
 use super::metadata::{OffsetRequest, check};
-use super::tasks::{Epochs, Task};
+use super::tasks::Task;
 use super::{Tier, retry_while_loading};
 use crate::limits::OWN_REQUEST_MS_MAX;
 use crate::partition::{FetchPosition, Partition, Truncation};

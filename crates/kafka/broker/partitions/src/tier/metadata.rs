@@ -357,8 +357,8 @@ impl Tier {
 }
 
 /// A topic that the image lacks may also be newer than the image.
-pub(super) fn is_deleted(id: PartitionId, segments: &RemoteSegments, image: &Image) -> bool {
-    image.topic_by_id(id.0).is_none() && segments.existed_at.is_some_and(|offset| offset <= image.offset())
+fn is_deleted(id: PartitionId, segments: &RemoteSegments, image: &Image) -> bool {
+    image.topic_by_id(id.0).is_none() && segments.topic_existed_by(image.offset())
 }
 
 pub(super) fn check(code: i16) -> Result<(), ErrorCode> {

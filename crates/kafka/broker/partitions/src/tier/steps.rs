@@ -12,9 +12,10 @@ use andiron_broker_context::gather::Gather;
 use andiron_tier::copy::SegmentCopy;
 use andiron_tier::objects::Object;
 use andiron_tier::records::{LogStart, Record};
+use andiron_tier::task::{Attempt, Step};
 use andiron_tier::{Lineage, RemoteSegment, SegmentState};
 
-use super::tasks::{Attempt, Step, Task};
+use super::tasks::Task;
 use super::{Operation, Tier};
 use crate::partition::Partition;
 
@@ -27,7 +28,8 @@ struct Copying {
 }
 
 impl Tier {
-    pub(super) fn run(&self, task: Arc<Task>, step: Step) {
+    /// Starts a step. Only a copy needs the `replica`.
+    pub(super) fn run(&self, task: Arc<Task>, replica: Option<Arc<Partition>>, step: Step) {
         match step {
             Step::StartDeletion(segments, start) => {
                 self.record(task, &segments, SegmentState::DeleteStarted, Some(start))
@@ -43,7 +45,11 @@ impl Tier {
                 task.state.lock().attempt = None;
                 tier.end_step(&task, Operation::Delete, Ok(()), now);
             }),
-            Step::Copy(replica, offsets, start) => {
+            Step::Copy(offsets, start) => {
+                let Some(replica) = replica else {
+                    let why = "the broker has no tiered replica".to_owned();
+                    return self.end_step(&task, Operation::Copy, Err(why), self.now());
+                };
                 self.spawn_disk_job(move |tier, now| tier.start_copy(task, replica, offsets, start, now));
             }
         }
