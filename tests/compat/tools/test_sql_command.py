@@ -99,7 +99,7 @@ def converse(andiron, history, steps):
     """Each step is keys or a signal, and the texts that then appear."""
     terminal, device = pty.openpty()
     shell = subprocess.Popen([andiron.binary, "sql", "--json", "--remote", andiron.remote], stdin=device, stdout=device, stderr=device,
-                             env={**os.environ, "ANDIRON_SQL_HISTORY": str(history)})
+                             env={**os.environ, "TERM": "xterm", "ANDIRON_SQL_HISTORY": str(history)})
     try:
         seen = b""
         for keys, *texts in [(b"", b"sql> "), *steps, (b"\x04",)]:
@@ -128,3 +128,15 @@ def test_the_shell_goes_on_after_errors_and_keeps_its_history(andiron, tmp_path)
         (b"SELECT 'password' AS c;\r", b'{"c":', b"sql> ")])
     assert "password" not in history.read_text() and history.stat().st_mode & 0o077 == 0
     converse(andiron, history, [(b"\x1b[A\r", b'{"b":42}', b"sql> ")])
+
+
+def test_the_shell_runs_pasted_statements_and_drops_an_interrupted_one(andiron, tmp_path):
+    history = tmp_path / "history"
+    converse(andiron, history, [
+        (b"SELECT\r'unfinished\x03", b"unfinished", b"\n", b"sql> "),
+        (b"\x1b[200~SELECT\t1 AS a;\rSELECT 2 AS b;\x1b[201~\r", b'{"a":1}', b'{"b":2}', b"sql> ")])
+    assert list(map(json.loads, history.read_text().splitlines())) == ["SELECT\t1 AS a;\nSELECT 2 AS b;"]
+
+
+def test_the_shell_runs_statements_that_are_typed_ahead(andiron, tmp_path):
+    converse(andiron, tmp_path / "history", [(b"SELECT 1 AS a;\rSELECT 2 AS b;\r", b'{"a":1}', b'{"b":2}', b"sql> ")])

@@ -1,37 +1,41 @@
 //! The interactive shell and its history.
 
 use std::fs::File;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use andiron_tools::print::{print_error, print_line};
-use liner::{BasicCompleter, Context, Editor, Emacs, KeyMap, Prompt};
-use termion::event::Key;
-use termion::input::TermRead;
-use termion::raw::IntoRawMode;
+use rustyline::completion::Completer;
+use rustyline::error::ReadlineError;
+use rustyline::highlight::Highlighter;
+use rustyline::hint::Hinter;
+use rustyline::history::DefaultHistory;
+use rustyline::validate::{ValidationContext, ValidationResult, Validator};
+use rustyline::{CompletionType, Config, Context, Editor, Helper};
 
 use super::statements;
 
 const HISTORY_VARIABLE: &str = "ANDIRON_SQL_HISTORY";
+const HISTORY_ENTRIES_MAX: usize = 1000;
 /// A statement with one of these may have a credential, and is not saved.
 const SECRET_WORDS: [&str; 7] = ["password", "secret", "token", "jaas", "user.info", ".key=", ".key ="];
+
+type SqlEditor = Editor<SqlHelper, DefaultHistory>;
 
 /// Reads statements until Ctrl-D, `exit` or `quit`.
 pub(super) fn run(execute: impl Fn(&str) -> anyhow::Result<ExitCode>) -> anyhow::Result<()> {
     print_line("End a statement with a semicolon. SHOW TABLES IN kafka; lists the topics. Ctrl-D exits.");
-    let mut context = Context::new();
-    let mut history = open_history(&mut context).unwrap_or_else(|error| {
+    let mut editor = new_editor()?;
+    let mut history_file = open_history(&mut editor).unwrap_or_else(|error| {
         print_error(format_args!("andiron: the history is not saved ({HISTORY_VARIABLE}): {error}"));
         None
     });
-    // One reader for all lines, because it reads ahead in pasted text.
-    let mut keys = io::stdin().keys();
     loop {
-        let text = match read_statements(&mut context, &mut keys) {
-            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(()),
+        let text = match editor.readline("sql> ") {
+            Err(ReadlineError::Interrupted) => continue,
+            Err(ReadlineError::Eof) => return Ok(()),
             text => text?,
         };
         if is_exit(&text) {
@@ -40,11 +44,12 @@ pub(super) fn run(execute: impl Fn(&str) -> anyhow::Result<ExitCode>) -> anyhow:
         if text.trim().is_empty() {
             continue;
         }
-        context.history.push(text.as_str().into())?;
-        if let Some(file) =
-            history.as_mut().filter(|_| !SECRET_WORDS.iter().any(|word| text.to_lowercase().contains(word)))
+        editor.add_history_entry(text.as_str())?;
+        if let Some(file) = &mut history_file
+            && !may_contain_secret(&text)
         {
-            let _ = file.write_all((serde_json::to_string(&text)? + "\n").as_bytes());
+            let line = serde_json::to_string(&text)? + "\n";
+            let _ = file.write_all(line.as_bytes());
         }
         if let Err(error) = execute(&text) {
             print_error(error);
@@ -52,42 +57,64 @@ pub(super) fn run(execute: impl Fn(&str) -> anyhow::Result<ExitCode>) -> anyhow:
     }
 }
 
+fn new_editor() -> rustyline::Result<SqlEditor> {
+    // `List` inserts a single candidate at once; the default cycles through the candidates with each Tab.
+    let config = Config::builder().completion_type(CompletionType::List).max_history_size(HISTORY_ENTRIES_MAX)?;
+    let mut editor = Editor::with_config(config.build())?;
+    editor.set_helper(Some(SqlHelper));
+    Ok(editor)
+}
+
 fn is_exit(text: &str) -> bool {
     ["exit", "quit", "\\q"].iter().any(|word| text.trim().trim_end_matches(';').eq_ignore_ascii_case(word))
 }
 
+fn may_contain_secret(text: &str) -> bool {
+    let lowercase = text.to_lowercase();
+    SECRET_WORDS.iter().any(|word| lowercase.contains(word))
+}
+
 /// Loads the history and opens it for appending. Each line is a JSON string, since a statement can have several lines.
-fn open_history(context: &mut Context) -> io::Result<Option<File>> {
+///
+/// The editor's own history file would also get the statements with secrets, which must stay in memory.
+fn open_history(editor: &mut SqlEditor) -> rustyline::Result<Option<File>> {
     let in_home = || Some(std::env::home_dir()?.join(".andiron_sql_history"));
     let path = std::env::var_os(HISTORY_VARIABLE).map(PathBuf::from).or_else(in_home);
     let Some(path) = path.filter(|path| !path.as_os_str().is_empty()) else { return Ok(None) };
     let file = File::options().read(true).append(true).create(true).mode(0o600).open(path)?;
     for entry in io::read_to_string(&file)?.lines().filter_map(|line| serde_json::from_str::<String>(line).ok()) {
-        context.history.push(entry.into())?;
+        editor.add_history_entry(entry)?;
     }
     Ok(Some(file))
 }
 
-fn read_statements(context: &mut Context, keys: &mut impl Iterator<Item = io::Result<Key>>) -> io::Result<String> {
-    let mut terminal = io::stdout().into_raw_mode()?;
-    let mut read_line = |prompt: &str| {
-        let mut editor = Editor::new(&mut terminal, Prompt::from(prompt), None, context)?;
-        let (mut keymap, mut completer) = (Emacs::new(), BasicCompleter::new(Vec::<String>::new()));
-        keymap.init(&mut editor);
-        loop {
-            match keys.next().ok_or(ErrorKind::UnexpectedEof)?? {
-                // The editor would drop the tabs of pasted text.
-                Key::Char('\t') => editor.insert_after_cursor('\t')?,
-                key if keymap.handle_key(key, &mut editor, &mut completer)? => {
-                    return io::Result::Ok(String::from(editor));
-                }
-                _ => {}
-            }
+struct SqlHelper;
+
+impl Validator for SqlHelper {
+    /// Enter starts a new line until the last statement has its semicolon.
+    fn validate(&self, context: &mut ValidationContext<'_>) -> rustyline::Result<ValidationResult> {
+        let text = context.input();
+        if statements::split(text).is_complete || is_exit(text) {
+            Ok(ValidationResult::Valid(None))
+        } else {
+            Ok(ValidationResult::Incomplete)
         }
-    };
-    let mut text = read_line("sql> ")?;
-    while !statements::split(&text).is_complete && !is_exit(&text) {
-        text = format!("{text}\n{}", read_line("  -> ")?);
     }
-    Ok(text)
 }
+
+impl Completer for SqlHelper {
+    type Candidate = &'static str;
+
+    /// Tab inserts itself. The editor would drop the tabs of text that is pasted without bracketed paste.
+    fn complete(&self, _: &str, cursor: usize, _: &Context<'_>) -> rustyline::Result<(usize, Vec<&'static str>)> {
+        Ok((cursor, vec!["\t"]))
+    }
+}
+
+impl Hinter for SqlHelper {
+    type Hint = String;
+}
+
+impl Highlighter for SqlHelper {}
+
+impl Helper for SqlHelper {}
