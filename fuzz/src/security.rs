@@ -2,7 +2,7 @@
 
 use andiron_broker::config::Providers;
 use andiron_metadata::config::properties;
-use andiron_registry::users::{Users, latin1};
+use andiron_registry::users::Users;
 use andiron_security::jaas::{JaasFile, LoginModule};
 use andiron_security::jwt::KeySet;
 use andiron_security::principal::MappingRules;
@@ -18,7 +18,7 @@ pub fn security(data: &[u8]) {
     let _ = (JaasFile::parse(&text), KeySet::parse(data));
     let _ = MappingRules::parse("DEFAULT").map(|rules| rules.user_of_certificate(data));
     let _ = text.split_once('\n').map(|(rules, subject)| MappingRules::parse(rules)?.user(subject));
-    if let Ok(Ok(users)) = properties::parse(&latin1(data)).map(Users::parse) {
+    if let Ok(Ok(users)) = properties::parse(&andiron_text::decode_latin1(data)).map(Users::parse) {
         let _ = (users.authenticate("Basic YWxpY2U6c2VjcmV0"), users.authenticate(&text));
     }
 

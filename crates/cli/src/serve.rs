@@ -164,10 +164,10 @@ impl Serve {
     }
 }
 
-/// The text of a file, in whatever encoding it was saved.
+/// Reads a text file. The errors name the file.
 pub(crate) fn read_text(file: &Path) -> anyhow::Result<String> {
     let bytes = std::fs::read(file).map_err(|error| crate::advice::unreadable(file, &error))?;
-    config::text::decode(&bytes).with_context(|| format!("cannot read {}", file.display()))
+    andiron_text::decode(&bytes).with_context(|| format!("cannot read {}", file.display()))
 }
 
 /// Stops one node after the other: first the one whose queries may still write, then brokers before controllers.

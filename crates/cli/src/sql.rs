@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use andiron_connect_client::SparkSession;
-use andiron_metadata::config::text;
 use andiron_server::TOPIC_TABLE_PREFIX;
 use andiron_tools::load_properties;
 use anyhow::{Context as _, anyhow};
@@ -83,13 +82,15 @@ impl Sql {
         if let Some(statements) = self.statements.as_ref().or(self.execute.as_ref()) {
             return Ok(Some(statements.clone()));
         }
-        let mut bytes = Vec::new();
-        match &self.file {
-            Some(file) => bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?,
-            None if io::stdin().is_terminal() && io::stdout().is_terminal() => return Ok(None),
-            None => _ = io::stdin().read_to_end(&mut bytes).context("cannot read standard input")?,
+        if let Some(file) = &self.file {
+            return andiron_text::read(file).map(Some).with_context(|| format!("cannot read {}", file.display()));
         }
-        Ok(Some(text::decode(&bytes)?))
+        if io::stdin().is_terminal() && io::stdout().is_terminal() {
+            return Ok(None);
+        }
+        let mut bytes = Vec::new();
+        io::stdin().read_to_end(&mut bytes).context("cannot read standard input")?;
+        andiron_text::decode(&bytes).map(Some).context("cannot read standard input")
     }
 
     /// Stops at the first error, or at Ctrl-C.

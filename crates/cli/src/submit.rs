@@ -12,7 +12,6 @@ use andiron_jobs::api::{JobError, Request, State};
 use andiron_jobs::definition::{Content, Definition, Program, Script};
 use andiron_jobs::limits::DEFINITION_BYTES_MAX;
 use andiron_jobs::options;
-use andiron_metadata::config::text;
 use andiron_tools::print::{print_error, print_json, print_line};
 use anyhow::{Context as _, bail, ensure};
 use base64::Engine as _;
@@ -74,7 +73,9 @@ impl Submit {
                 ensure!(spark_files.is_empty() && self.spark.py_files.is_empty(), "a file of SQL takes no other files");
                 ensure!(self.requirements.is_none(), "a file of SQL takes no --requirements");
                 self.spark.warn_of_archives(&settings);
-                Program::Sql { file: file_name(file)?, text: text::decode(&read(file)?)? }
+                let bytes = read(file)?;
+                let text = andiron_text::decode(&bytes).with_context(|| format!("cannot read {}", file.display()))?;
+                Program::Sql { file: file_name(file)?, text }
             }
             Some("jar" | "scala") => {
                 bail!("{} needs a JVM; a job is a PySpark script or a file of SQL", file.display())
@@ -165,7 +166,7 @@ fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
 /// Python does not read UTF-16, so source in it is converted.
 fn content(bytes: Vec<u8>, is_source: bool) -> anyhow::Result<Content> {
     if is_source && [b"\xff\xfe", b"\xfe\xff"].iter().any(|mark| bytes.starts_with(*mark)) {
-        return Ok(Content::Text(text::decode(&bytes)?));
+        return Ok(Content::Text(andiron_text::decode(&bytes)?));
     }
     let encoded =
         |error: std::string::FromUtf8Error| base64::engine::general_purpose::STANDARD.encode(error.as_bytes());
@@ -193,7 +194,6 @@ let id = new_id();
 let of_mirror = if let Program::Mirror(mirror) = &definition.program { &mirror.options[..] } else { &[] };
 let keys = definition.settings.keys().chain(of_mirror.iter().map(|(key, _)| key));
 crate::other_cluster::warn_if_unread(server, keys).await;
-        client.require(if definition.owner.is_some() { options::LEVEL } else { definition.level() }).await?;
         let request =
             Request::Submit { name: name.to_owned(), id: id.clone(), node: -1, definition: definition.into() };
         let outcome = match client.call(&request).await {

@@ -331,11 +331,12 @@ def test_files_of_any_editor_are_read(binary, tmp_path):
     text = ("# größe\nprocess.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\n"
             "listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0\nlog.retention.ms=soon\n")
     file = tmp_path / "server.properties"
-    for encoding, ends in ("utf-8-sig", "\n"), ("utf-16", "\r\n"), ("latin-1", "\n"), ("utf-8", "\r"):
+    for encoding, ends in ("utf-8-sig", "\n"), ("utf-16", "\r\n"), ("utf-8", "\r"):
         file.write_bytes(text.replace("\n", ends).encode(encoding))
         for command in ["serve", file], ["kafka-storage", "info", "--config", file]:
             code, out, err = run(binary, *command)
             assert code == 1 and "log.retention.ms" in out + err and "soon" in out + err, f"{encoding}: {out}{err}"
-    file.write_bytes(text.encode("utf-16-le"))
-    code, _, err = run(binary, "serve", file)
-    assert code == 1 and f"cannot read {file}" in err and "save it in UTF-8" in err, err
+    for encoding, cause in ("utf-16-le", "UTF-16 without a byte order mark"), ("latin-1", "line 1 is not valid UTF-8"):
+        file.write_bytes(text.encode(encoding))
+        code, _, err = run(binary, "serve", file)
+        assert code == 1 and f"cannot read {file}" in err and cause in err, err

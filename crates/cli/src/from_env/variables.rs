@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, bail, ensure};
 
-use andiron_metadata::config::{properties, text};
+use andiron_metadata::config::properties;
 
 const PREFIX: &str = "KAFKA_";
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
@@ -163,7 +163,7 @@ pub(super) fn client_auth_listener(name: &str) -> Option<&str> {
 /// Reads a file that a variable names. An error omits the path, because a password is easily put in its place.
 pub(super) fn read_value(path: &Path, variable: &str) -> anyhow::Result<String> {
     let unreadable = || format!("cannot read the file that {variable} names");
-    let text = text::decode(&std::fs::read(path).with_context(unreadable)?).with_context(unreadable)?;
+    let text = andiron_text::read(path).with_context(unreadable)?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 

@@ -9,7 +9,6 @@ mod roles;
 mod security;
 mod subscriptions;
 mod support;
-pub mod text;
 mod tier;
 
 #[cfg(test)]

@@ -13,7 +13,6 @@ use parking_lot::Mutex;
 use andiron_broker::Endpoint;
 use andiron_broker::config::{BrokerConfig, SecurityProtocol};
 use andiron_client::NodeLogin;
-use andiron_metadata::config::text;
 use andiron_metadata::image::{Image, Resource, ResourceKind};
 use andiron_metadata::records::UserScramCredentialRecord;
 use andiron_protocol::scram::{Keys, Mechanism};
@@ -274,8 +273,6 @@ pub fn read_jaas(path: &str) -> Result<JaasFile, String> {
     file.map_err(|reason| format!("cannot read the JAAS file {path}: {reason}"))
 }
 
-/// A file in whatever encoding it was saved.
 fn read_text(path: &str) -> Result<String, String> {
-    let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
-    text::decode(&bytes).map_err(|error| error.to_string())
+    andiron_text::read(path).map_err(|error| error.to_string())
 }

@@ -25,7 +25,7 @@ struct User {
 }
 
 impl Users {
-    /// Takes the file's properties, decoded by [`latin1`].
+    /// Takes the file's properties, decoded as ISO 8859-1, in which Jetty reads both the file and the header.
     pub fn parse(entries: Vec<(String, String)>) -> Result<Users, InvalidEntry> {
         let user = |((name, value), number): ((String, String), usize)| {
             let mut fields = value.split(',').map(str::trim_ascii);
@@ -44,7 +44,7 @@ impl Users {
 
     /// The same for `NAME:PASSWORD`.
     pub fn log_in(&self, credentials: &[u8]) -> Option<(&str, &[String])> {
-        let credentials = latin1(credentials);
+        let credentials = andiron_text::decode_latin1(credentials);
         let (name, password) = credentials.split_once(':')?;
 
         let presented = digest(password)?;
@@ -56,11 +56,6 @@ impl Users {
     pub fn roles(&self) -> impl Iterator<Item = &[String]> {
         self.0.values().map(|user| &user.roles[..])
     }
-}
-
-/// Decodes ISO 8859-1, in which Jetty reads both the file and the header.
-pub fn latin1(bytes: &[u8]) -> String {
-    bytes.iter().copied().map(char::from).collect()
 }
 
 fn digest(password: &str) -> Option<u128> {

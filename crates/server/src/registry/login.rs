@@ -6,9 +6,9 @@ use hyper::Request;
 use hyper::header::{AUTHORIZATION, HeaderValue, WWW_AUTHENTICATE};
 
 use andiron_broker::config::BrokerConfig;
-use andiron_metadata::config::{properties, text};
+use andiron_metadata::config::properties;
 use andiron_registry::RegistryError;
-use andiron_registry::users::{Users, latin1};
+use andiron_registry::users::Users;
 use andiron_security::jaas::{self, FILE_PROPERTY};
 
 use super::{failed, respond};
@@ -136,10 +136,11 @@ fn password_file(config: &BrokerConfig, realm: &str) -> Result<String, String> {
 /// Jetty reads each byte as a character. A file with a byte order mark is read like its plain UTF-8 form.
 fn read_users(file: &str) -> Result<Users, Box<dyn std::error::Error>> {
     let mut bytes = std::fs::read(file)?;
-    if let [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = bytes[..] {
-        bytes = text::decode(&bytes)?.into_bytes();
+    if andiron_text::has_byte_order_mark(&bytes) {
+        bytes = andiron_text::decode(&bytes)?.into_bytes();
     }
-    Ok(Users::parse(properties::parse(&latin1(&bytes))?)?)
+    let entries = properties::parse(&andiron_text::decode_latin1(&bytes))?;
+    Ok(Users::parse(entries)?)
 }
 
 #[cfg(test)]

@@ -70,10 +70,8 @@ fn present_sections(file: &Path) -> Result<Sections, Error> {
         return Ok(Vec::new());
     }
     let invalid = |cause: String| Error::Invalid(format!("Cannot read the profiles in {} ({cause}).", file.display()));
-    match std::fs::read(file) {
-        Ok(bytes) => {
-            parse(&String::from_utf8_lossy(&bytes)).map_err(|line| invalid(format!("line {line} is malformed")))
-        }
+    match andiron_text::read(file) {
+        Ok(text) => parse(&text).map_err(|line| invalid(format!("line {line} is malformed"))),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
         Err(error) => Err(invalid(error.to_string())),
     }
@@ -85,7 +83,7 @@ fn parse(text: &str) -> Result<Sections, usize> {
     // The last property that is not nested, with its indentation.
     let mut outer: Option<(String, usize)> = None;
 
-    for (number, line) in (1_usize..).zip(text.trim_start_matches('\u{feff}').lines()) {
+    for (number, line) in (1_usize..).zip(text.lines()) {
         let indentation = line.len() - line.trim_start().len();
         let line = without_comment(line.trim());
         if line.is_empty() {
@@ -165,4 +163,24 @@ impl Profiles {
 
 pub(crate) fn invalid(profile: &str, fault: &str) -> Error {
     Error::Invalid(format!("The AWS profile `{profile}` {fault}."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_saved_on_windows_is_read_or_its_encoding_is_named() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let marked = "\u{feff}[p]\r\nregion = eu-west-1\r\n";
+        for bytes in [marked.as_bytes().to_vec(), marked.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+            std::fs::write(&file, bytes).unwrap();
+            let section = Section::from([("region".to_owned(), "eu-west-1".to_owned())]);
+            assert_eq!(present_sections(file.path()), Ok(vec![("p".to_owned(), section)]));
+        }
+
+        std::fs::write(&file, b"[p]\r\n# Z\xfcrich\r\n").unwrap();
+        let error = present_sections(file.path()).unwrap_err().to_string();
+        assert!(error.contains("line 2 is not valid UTF-8"), "{error}");
+    }
 }

@@ -190,7 +190,7 @@ impl Tokens {
         let (token, lifetime) = match &self.source {
             Source::Endpoint(endpoint) => endpoint.token(retries).await?,
             Source::File(path) => {
-                let text = std::fs::read_to_string(path).map_err(|error| {
+                let text = andiron_text::read(path).map_err(|error| {
                     TokenError::Fatal(format!(
                         "the token {path} cannot be read: {error} (sasl.oauthbearer.token.endpoint.url)"
                     ))

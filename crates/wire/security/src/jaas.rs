@@ -20,7 +20,7 @@ pub struct JaasFile(BTreeMap<String, Vec<LoginModule>>);
 impl JaasFile {
     /// Reads `Name { module; ... };` any number of times. The errors show no value.
     pub fn parse(text: &str) -> Result<JaasFile, String> {
-        let chars = text.trim_start_matches('\u{feff}').chars().peekable();
+        let chars = text.chars().peekable();
         let mut tokens = Tokens { chars, marks: &[';', '=', '{', '}'] };
         let mut entries = BTreeMap::new();
         while let Some(first) = tokens.find(|token| !matches!(token, Token::Mark(';'))) {
@@ -97,7 +97,7 @@ impl LoginModule {
         };
         let located = |reason: String| format!("{reason} ({file}, named in KAFKA_OPTS)");
         let text =
-            std::fs::read_to_string(file).map_err(|error| located(format!("the JAAS file cannot be read: {error}")))?;
+            andiron_text::read(file).map_err(|error| located(format!("the JAAS file cannot be read: {error}")))?;
 
         let file = JaasFile::parse(&text).map_err(located)?;
         file.entry("KafkaClient").and_then(<[_]>::first).cloned().ok_or_else(|| located(NO_ENTRY.to_owned()))
@@ -276,6 +276,12 @@ mod tests {
         .unwrap();
         let module = LoginModule::of_java_options(&options).unwrap();
         assert_eq!((module.class.as_str(), module.option("username")), ("c.D", Some("me")));
+
+        let marked = "\u{feff}KafkaClient {\r\n e.F required;\r\n};\r\n";
+        for bytes in [marked.as_bytes().to_vec(), marked.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+            std::fs::write(file.path(), bytes).unwrap();
+            assert_eq!(LoginModule::of_java_options(&options).unwrap().class, "e.F");
+        }
 
         std::fs::write(file.path(), server).unwrap();
         assert!(LoginModule::of_java_options(&options).unwrap_err().starts_with(NO_ENTRY));

@@ -1,7 +1,6 @@
 //! Creates the admin client from `--bootstrap-server` and `--command-config`, with Java's error messages.
 
 use andiron_client::{Admin, Client, ClientConfig, ConfigError};
-use andiron_metadata::config::text;
 
 use crate::args::options::ParsedArgs;
 use crate::failure::{JavaException, ToolExit};
@@ -28,7 +27,7 @@ pub(crate) fn load_optional(file: Option<&str>) -> Result<Vec<(String, String)>,
 
 /// `Utils.readFileAsString`.
 pub(crate) fn read_file(file: &str) -> Result<String, JavaException> {
-    let text = |bytes: Vec<u8>| text::decode(&bytes).map_err(JavaException::io);
+    let text = |bytes: Vec<u8>| andiron_text::decode(&bytes).map_err(JavaException::io);
     match bytes(file).and_then(text) {
         Ok(text) => Ok(text),
         Err(cause) => Err(JavaException {

@@ -1,12 +1,12 @@
 //! Java's properties files, with the error messages of Kafka's tools.
 
-use andiron_metadata::config::{properties, text};
+use andiron_metadata::config::properties;
 
 use crate::failure::JavaException;
 
 /// Returns the entries in order. For a repeated name the last entry counts.
 pub fn parse(bytes: &[u8]) -> Result<Vec<(String, String)>, JavaException> {
-    let text = text::decode(bytes).map_err(JavaException::io)?;
+    let text = andiron_text::decode(bytes).map_err(JavaException::io)?;
     let parsed =
         properties::parse(&text).map_err(|_| JavaException::illegal_argument("Malformed \\uxxxx encoding."))?;
     let mut entries: Vec<(String, String)> = Vec::with_capacity(parsed.len());
@@ -30,7 +30,8 @@ mod tests {
     #[test]
     fn invalid_files_have_the_errors_of_java() {
         for (bytes, expected) in [
-            (&b"a\0=\x001\0"[..], "java.io.IOException: the file is in UTF-16 or UTF-32 without a byte order mark"),
+            (&b"a\0=\x001\0"[..], "java.io.IOException: the file has NUL characters"),
+            (b"a=1\nb=\xe9", "java.io.IOException: line 2 is not valid UTF-8"),
             (b"a=\\u12", "java.lang.IllegalArgumentException: Malformed \\uxxxx encoding."),
         ] {
             let exception = parse(bytes).err().map(|exception| exception.to_string()).unwrap_or_default();

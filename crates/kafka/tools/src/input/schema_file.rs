@@ -3,11 +3,10 @@
 use std::io::Read;
 use std::path::Path;
 
-use andiron_client::schema_registry::{Reference, Schema};
 pub(crate) use andiron_inspect::serdes::language;
-use andiron_metadata::config::text;
 use andiron_registry::SchemaType;
 use andiron_registry::limits::BODY_BYTES_MAX;
+use andiron_registry_client::{Reference, Schema};
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use serde_json::Value;
@@ -61,7 +60,7 @@ fn read_limited(path: &Path, limit: usize) -> anyhow::Result<String> {
             "it is larger than {} MiB",
             limit >> 20
         );
-        Ok(text::decode(&bytes)?)
+        Ok(andiron_text::decode(&bytes)?)
     };
     read().with_context(|| format!("cannot read {}", path.display()))
 }

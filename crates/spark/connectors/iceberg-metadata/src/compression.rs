@@ -4,6 +4,7 @@ use std::io::{Read as _, Write as _};
 
 use andiron_values::{Exception, SparkError};
 
+use crate::errors::damaged;
 use crate::limits::METADATA_BYTES_MAX;
 
 pub(crate) fn compressed(json: &[u8]) -> std::io::Result<Vec<u8>> {
@@ -16,7 +17,10 @@ pub(crate) fn compressed(json: &[u8]) -> std::io::Result<Vec<u8>> {
 pub(crate) fn decompressed(content: Vec<u8>, file: &str) -> Result<Vec<u8>, SparkError> {
     if !content.starts_with(&[0x1f, 0x8b]) {
         // An editor may have added a byte order mark.
-        return Ok(content.strip_prefix("\u{feff}".as_bytes()).map(Vec::from).unwrap_or(content));
+        if andiron_text::has_byte_order_mark(&content) {
+            return andiron_text::decode(&content).map(String::into_bytes).map_err(|error| damaged(file, error));
+        }
+        return Ok(content);
     }
     let mut json = Vec::new();
     match flate2::read::MultiGzDecoder::new(&content[..]).take(METADATA_BYTES_MAX as u64).read_to_end(&mut json) {

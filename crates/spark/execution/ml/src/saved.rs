@@ -68,13 +68,14 @@ impl Row {
 impl Saved {
     /// Reads the metadata, which must be that of this class.
     pub async fn open(store: Store, class: &str, memory: MemoryReservation) -> Result<Self, SparkError> {
-        let Some((key, mut content)) = files(&store, METADATA, &memory).await?.into_iter().find(|it| !it.1.is_empty())
+        let Some((key, content)) = files(&store, METADATA, &memory).await?.into_iter().find(|it| !it.1.is_empty())
         else {
             return Err(SparkError::path_not_found(&format!("{}/part-*", store.root().join(METADATA).plain())));
         };
         let file: Arc<str> = store.root().join(&key).plain().into();
-        content.drain(..if content.starts_with("\u{feff}".as_bytes()) { 3 } else { 0 });
-        let value = Value::parse(content).ok_or_else(|| damaged(&file, "it is not JSON in UTF-8"))?;
+        let text = andiron_text::decode(&content).ok();
+        let value = text.and_then(|text| Value::parse(text.into_bytes()));
+        let value = value.ok_or_else(|| damaged(&file, "it is not JSON in UTF-8"))?;
         memory.free();
         let metadata = Row { value, file, memory: Arc::new(memory) };
 

@@ -78,7 +78,7 @@ impl Assertion {
 }
 
 fn read(file: &str, setting: &str) -> Result<String, String> {
-    std::fs::read_to_string(file).map_err(|error| format!("{file} cannot be read: {error} ({setting})"))
+    andiron_text::read(file).map_err(|error| format!("{file} cannot be read: {error} ({setting})"))
 }
 
 impl Signed {

@@ -3,7 +3,7 @@
 use std::path::{Component, Path};
 
 use andiron_java::regex::Pattern;
-use andiron_metadata::config::{properties, text};
+use andiron_metadata::config::properties;
 
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 
@@ -102,8 +102,7 @@ fn read_file(path: &Path, allowed: Option<&str>) -> Result<String, String> {
     if allowed.is_some_and(|allowed| !allowed.is_empty() && !allowed.split(',').map(str::trim).any(is_inside)) {
         return Err("the file is outside the provider's allowed.paths".to_owned());
     }
-    let bytes = std::fs::read(path).map_err(|error| format!("the file cannot be read: {error}"))?;
-    text::decode(&bytes).map_err(|error| error.to_string())
+    andiron_text::read(path).map_err(|error| format!("the file cannot be read: {error}"))
 }
 
 #[cfg(test)]

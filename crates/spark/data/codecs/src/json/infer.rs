@@ -8,7 +8,6 @@ use andiron_values::{Options, SparkError};
 
 use super::lenient;
 use super::options::JsonReadOptions;
-use super::records::text_of;
 use super::strict::StrictParser;
 use super::tape::{TapeNode, Token};
 use crate::csv::number::precision_and_scale;
@@ -242,7 +241,7 @@ impl<'r> Inference<'r> {
         let is_valid =
             if rules.prefers_decimal { None } else { strict.parse(record, |tape| merge_record(root, tape, rules)) };
         let is_valid = is_valid.unwrap_or_else(|| {
-            let text = text_of(record);
+            let text = andiron_text::decode_json(record);
             let tape = text.as_deref().and_then(|text| lenient::parse(text, &rules.options));
             tape.is_some_and(|tape| merge_record(root, &tape, rules))
         });

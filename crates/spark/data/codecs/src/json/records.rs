@@ -1,8 +1,6 @@
 //! Reads the records of JSON files. A record is an object, which is one row, or an array of objects, which is one row
 //! for each.
 
-use std::borrow::Cow;
-
 use andiron_plan::spec::DataType as SparkType;
 use andiron_values::SparkError;
 use arrow::array::{Array, RecordBatch, RecordBatchOptions, StructArray};
@@ -16,24 +14,6 @@ use super::lenient::{self, LenientNode};
 use super::strict::StrictParser;
 use super::tape::{TapeNode, Token};
 use crate::parse_mode::{ParseMode, malformed};
-
-/// Decodes a record as UTF-8 or UTF-16, according to its first bytes. Returns `None` for invalid UTF-8.
-pub(super) fn text_of(record: &[u8]) -> Option<Cow<'_, str>> {
-    let utf16 = |big_endian: bool, from: usize| {
-        let (units, _) = record[from..].as_chunks::<2>();
-        let units =
-            units.iter().map(|unit| if big_endian { u16::from_be_bytes(*unit) } else { u16::from_le_bytes(*unit) });
-        let text: String = char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect();
-        Some(Cow::Owned(text))
-    };
-    match record {
-        [0xff, 0xfe, ..] => utf16(false, 2),
-        [0xfe, 0xff, ..] => utf16(true, 2),
-        [0, second, ..] if *second != 0 => utf16(true, 0),
-        [first, 0, ..] if *first != 0 => utf16(false, 0),
-        _ => std::str::from_utf8(record).ok().map(|text| Cow::Borrowed(text.trim_start_matches('\u{feff}'))),
-    }
-}
 
 /// The builder of a batch.
 struct Rows {
@@ -145,7 +125,7 @@ impl JsonReader {
                 continue;
             }
 
-            let text = text_of(record);
+            let text = andiron_text::decode_json(record);
             match text.as_deref().and_then(|text| lenient::parse(text, self.options())) {
                 Some(mut tape) if let Some(name) = &self.options().single_variant_column => {
                     let object = LenientNode::Object { len: 1, count: tape.len() + 1, source: "" };
