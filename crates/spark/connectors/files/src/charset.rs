@@ -1,8 +1,13 @@
 //! Character sets by Java's names, and their decoding to UTF-8.
 
-use std::io::{self, Read};
+use std::collections::VecDeque;
+use std::io::{self, BufReader, Read};
 
 use andiron_values::{Exception, SparkError};
+use encoding_rs_io::DecodeReaderBytesBuilder;
+
+/// A multiple of four, so that no block ends within a character of UTF-32.
+const BLOCK_BYTES: usize = 64 * 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Charset {
@@ -54,15 +59,18 @@ impl Charset {
 
     /// Wraps a reader so that it yields UTF-8.
     pub fn decoding(self, from: Box<dyn Read + Send>) -> Box<dyn Read + Send> {
-        let decoder = match self {
+        let mut builder = DecodeReaderBytesBuilder::new();
+        match self {
             Self::Utf8 => return from,
-            Self::Latin1 => Decoder::Latin1,
-            Self::Utf32(big_endian) => Decoder::Utf32(big_endian),
-            // This decoder honours a little-endian byte order mark.
-            Self::Utf16 => Decoder::Table(Box::new(encoding_rs::UTF_16BE.new_decoder())),
-            Self::Other(encoding) => Decoder::Table(Box::new(encoding.new_decoder_with_bom_removal())),
+            Self::Latin1 => return Box::new(FixedWidthReader::new(from, FixedWidth::Latin1)),
+            Self::Utf32(big_endian) => return Box::new(FixedWidthReader::new(from, FixedWidth::Utf32(big_endian))),
+            // Without `strip_bom`, a file that has nothing but the mark would give a character.
+            Self::Utf16 => builder.encoding(Some(encoding_rs::UTF_16BE)).bom_override(true).strip_bom(true),
+            Self::Other(encoding) => builder.encoding(Some(encoding)),
         };
-        Box::new(Decoding { from, decoder, input: Vec::new(), output: Vec::new(), consumed: 0, is_at_end: false })
+        let decoded = builder.build(BufReader::with_capacity(BLOCK_BYTES, from));
+        // A read of fewer than four bytes would lose a part of the last character of a truncated file.
+        Box::new(BufReader::new(decoded))
     }
 }
 
@@ -80,85 +88,120 @@ fn standard_label(alias: &str) -> Option<String> {
     })
 }
 
-enum Decoder {
+/// The character sets that `encoding_rs_io` lacks. Its ISO-8859-1 is windows-1252.
+enum FixedWidth {
     Latin1,
     Utf32(Option<bool>),
-    Table(Box<encoding_rs::Decoder>),
 }
 
-/// Text in another character set, read as UTF-8.
-struct Decoding {
-    from: Box<dyn Read + Send>,
-    decoder: Decoder,
-    input: Vec<u8>,
-    output: Vec<u8>,
-    consumed: usize,
-    is_at_end: bool,
-}
-
-const BLOCK_BYTES: usize = 64 * 1024;
-
-impl Decoding {
-    fn decode(&mut self) -> io::Result<()> {
-        self.output.clear();
-        self.consumed = 0;
-
-        let kept = self.input.len();
-        self.input.resize(kept + BLOCK_BYTES, 0);
-        let read = loop {
-            match self.from.read(&mut self.input[kept..]) {
-                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                other => break other?,
-            }
+impl FixedWidth {
+    fn decode(&mut self, block: &[u8]) -> String {
+        let Self::Utf32(big_endian) = self else {
+            return andiron_text::decode_latin1(block).into_owned();
         };
-        self.input.truncate(kept + read);
-        self.is_at_end = read == 0;
-
-        let mut push = |c: char| {
-            let mut bytes = [0; 4];
-            self.output.extend_from_slice(c.encode_utf8(&mut bytes).as_bytes());
-        };
-        let used = match &mut self.decoder {
-            Decoder::Latin1 => {
-                self.input.iter().for_each(|b| push(char::from(*b)));
-                self.input.len()
+        let mut text = String::new();
+        let (units, rest) = block.as_chunks::<4>();
+        for unit in units {
+            let is_big = *big_endian.get_or_insert(*unit != [0xff, 0xfe, 0, 0]);
+            let number = if is_big { u32::from_be_bytes(*unit) } else { u32::from_le_bytes(*unit) };
+            if number != 0xfeff {
+                text.push(char::from_u32(number).unwrap_or(char::REPLACEMENT_CHARACTER));
             }
-            Decoder::Utf32(big_endian) => {
-                let (units, rest) = self.input.as_chunks::<4>();
-                for unit in units {
-                    let is_big = *big_endian.get_or_insert(*unit != [0xff, 0xfe, 0, 0]);
-                    let number = if is_big { u32::from_be_bytes(*unit) } else { u32::from_le_bytes(*unit) };
-                    if number != 0xfeff {
-                        push(char::from_u32(number).unwrap_or(char::REPLACEMENT_CHARACTER));
-                    }
-                }
-                if self.is_at_end && !rest.is_empty() {
-                    push(char::REPLACEMENT_CHARACTER);
-                }
-                self.input.len() - rest.len()
-            }
-            Decoder::Table(decoder) => {
-                let capacity = decoder.max_utf8_buffer_length(self.input.len()).unwrap_or(self.input.len() * 4 + 16);
-                self.output.resize(capacity, 0);
-                let (_, used, written, _) = decoder.decode_to_utf8(&self.input, &mut self.output, self.is_at_end);
-                self.output.truncate(written);
-                used
-            }
-        };
-
-        self.input.drain(..used);
-        Ok(())
+        }
+        if !rest.is_empty() {
+            text.push(char::REPLACEMENT_CHARACTER);
+        }
+        text
     }
 }
 
-impl Read for Decoding {
+/// Text in a fixed-width character set, read as UTF-8.
+struct FixedWidthReader {
+    from: Box<dyn Read + Send>,
+    charset: FixedWidth,
+    decoded: VecDeque<u8>,
+    /// Reported after the text that precedes it, which `ignoreCorruptFiles` keeps.
+    failure: Option<io::Error>,
+}
+
+impl FixedWidthReader {
+    fn new(from: Box<dyn Read + Send>, charset: FixedWidth) -> Self {
+        Self { from, charset, decoded: VecDeque::new(), failure: None }
+    }
+}
+
+impl Read for FixedWidthReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.consumed == self.output.len() && !self.is_at_end {
-            self.decode()?;
+        while self.decoded.is_empty() {
+            if let Some(failure) = self.failure.take() {
+                return Err(failure);
+            }
+            let mut block = Vec::with_capacity(BLOCK_BYTES);
+            match self.from.by_ref().take(BLOCK_BYTES as u64).read_to_end(&mut block) {
+                Ok(0) => break,
+                result => self.failure = result.err(),
+            }
+            self.decoded = self.charset.decode(&block).into_bytes().into();
         }
-        let length = buffer.len().min(self.output.len() - self.consumed);
-        buffer[..length].copy_from_slice(&self.output[self.consumed..self.consumed + length]);
-        self.consumed += length;
-        Ok(length)
+        self.decoded.read(buffer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Cursor, Write as _};
+
+    use super::*;
+
+    fn decoding(name: &str, bytes: Vec<u8>) -> Box<dyn Read + Send> {
+        Charset::parse(name).unwrap().decoding(Box::new(Cursor::new(bytes)))
+    }
+
+    #[test]
+    fn marks_and_truncated_characters_are_decoded_in_reads_of_any_size() {
+        for (name, bytes, expected) in [
+            ("ISO-8859-1", &b"\xe9\x80"[..], "é\u{80}"),
+            ("Cp1252", b"\xe9\x80", "é€"),
+            ("Cp1252", b"\xff\xfea", "ÿþa"),
+            ("GBK", b"\xc4\xe3\xc4", "你\u{fffd}"),
+            ("UTF-16", b"\0\xe9", "é"),
+            ("UTF-16", b"\xfe\xff\0\xe9", "é"),
+            ("UTF-16", b"\xff\xfe\xe9\0", "é"),
+            ("UTF-16", b"\xff\xfe", ""),
+            ("UTF-16LE", b"\xff\xfe\xe9\0a", "é\u{fffd}"),
+            ("UTF-32", b"\0\0\0\xe9", "é"),
+            ("UTF-32", b"\xff\xfe\0\0\xe9\0\0\0a", "é\u{fffd}"),
+        ] {
+            let mut reader = decoding(name, bytes.to_vec());
+            let mut decoded = Vec::new();
+            while reader.by_ref().take(1).read_to_end(&mut decoded).unwrap() > 0 {}
+            assert_eq!(str::from_utf8(&decoded), Ok(expected), "{name} {bytes:x?}");
+        }
+    }
+
+    #[test]
+    fn characters_survive_the_boundaries_of_blocks() {
+        let text = "a😀".repeat(BLOCK_BYTES / 2);
+        let marked = format!("\u{feff}{text}");
+        let utf16 = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let utf32 = marked.chars().map(u32::from).flat_map(u32::to_le_bytes).collect();
+        for (name, bytes) in [("UTF-16", utf16), ("UTF-32", utf32)] {
+            assert!(io::read_to_string(decoding(name, bytes)).unwrap() == text, "{name}");
+        }
+    }
+
+    #[test]
+    fn the_text_before_a_failure_is_returned() {
+        let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        encoder.write_all(b"caf\xe9\n").unwrap();
+        let mut truncated = encoder.finish().unwrap();
+        truncated.pop();
+        for name in ["ISO-8859-1", "Cp1252"] {
+            let file = flate2::read::GzDecoder::new(Cursor::new(truncated.clone()));
+            let mut decoded = Vec::new();
+            let result = Charset::parse(name).unwrap().decoding(Box::new(file)).read_to_end(&mut decoded);
+            assert!(result.is_err(), "{name}");
+            assert_eq!(decoded, "café\n".as_bytes(), "{name}");
+        }
     }
 }
