@@ -45,6 +45,17 @@ fn a_fixed_time_counts_once_when_the_clocks_change() {
 }
 
 #[test]
+fn a_range_with_a_step_is_a_fixed_time() {
+    assert_times("0-59/20 2 * * *", "Europe/Berlin", &["2026-03-28 12:00", "2026-03-29 01:00", "2026-03-30 00:00"]);
+    assert_times("0-59/20 2 * * *", "Europe/Berlin", &["2026-10-25 00:40", "2026-10-26 01:00"]);
+}
+
+#[test]
+fn a_skipped_time_runs_even_if_the_change_ends_its_day() {
+    assert_times("30 23 * * sat", "America/Nuuk", &["2027-03-27 12:00", "2027-03-28 01:00", "2027-04-04 00:30"]);
+}
+
+#[test]
 fn a_wildcard_keeps_its_interval_when_the_clocks_change() {
     assert_times("30 * * * *", "Europe/Berlin", &["2026-03-29 00:30", "2026-03-29 01:30"]);
     assert_times("*/30 * * * *", "Europe/Berlin", &["2026-10-25 00:30", "2026-10-25 01:00", "2026-10-25 01:30"]);
