@@ -79,7 +79,9 @@ fn defect(acl: &AclCreation) -> Option<String> {
 }
 
 fn defect_of_host(image: &Image, host: &str) -> Option<(ErrorCode, String)> {
-    if !host.contains('/') {
+    if host.is_empty() {
+        Some((ErrorCode::InvalidRequest, "Host pattern cannot be null or empty".to_owned()))
+    } else if !host.contains('/') {
         None
     } else if image.metadata_version() < ACL_SUBNETS_SINCE {
         let message = "CIDR-based ACL host patterns require metadata version 4.4-IV1 or higher.";
@@ -199,9 +201,27 @@ mod tests {
         assert_eq!(response.results[0].error_code, ErrorCode::UnsupportedVersion.code());
 
         let (image, response) = created(["10.1.0.0/16", "10.2/16", ""].map(|host| read("t", "User:a", host)).to_vec());
-        assert_eq!(response.results.iter().map(|result| result.error_code).collect::<Vec<_>>(), [0, 42, 0]);
+        assert_eq!(response.results.iter().map(|result| result.error_code).collect::<Vec<_>>(), [0, 42, 42]);
         let rule = |at: &str| image.acl_index().rule("a", at.parse().unwrap(), Operation::Read, Resource::Topic("t"));
         assert_eq!([rule("10.1.2.3"), rule("10.2.0.0")], [Rule::Allow, Rule::NoMatch]);
+    }
+
+    #[test]
+    fn a_stored_acl_with_an_empty_host_is_loaded_and_can_be_deleted() {
+        let mut image = Image::new("");
+        let stored = record(&read("t", "User:a", ""), Uuid::from_u128(1));
+        image.apply(0, &stored.into()).unwrap();
+
+        let filter = DeleteAclsFilter::default()
+            .with_resource_type_filter(ANY)
+            .with_resource_name_filter(None)
+            .with_pattern_type_filter(ANY)
+            .with_principal_filter(None)
+            .with_host_filter(Some("".into()))
+            .with_operation(ANY)
+            .with_permission_type(ANY);
+        let (records, _) = delete(&image, &DeleteAclsRequest::default().with_filters(vec![filter]));
+        assert_eq!(records, [Record::from(RemoveAccessControlEntryRecord { id: Uuid::from_u128(1) })]);
     }
 
     #[test]

@@ -4,8 +4,9 @@
 use andiron_protocol::messages::BrokerId;
 use andiron_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 
+use super::configs;
 use super::partition_change::{Election, PartitionChangeBuilder};
-use super::{configs, reassignments};
+use super::reassignments::{self, Requester};
 use crate::balance::planner::{Change, Plan};
 use crate::balance::settings::{
     DONE, MOVING, NEW_REPLICAS, NewReplica, OWN_RATE, RUN, Run, STATUS, Settings, THROTTLED_RATE, cluster,
@@ -80,7 +81,7 @@ impl Draft<'_> {
     fn reassign(&mut self, topic: &str, index: i32, replicas: Option<&[i32]>) -> Result<(), String> {
         let replicas = replicas.map(|ids| ids.iter().copied().map(BrokerId).collect());
         let asked = ReassignablePartition::default().with_partition_index(index).with_replicas(replicas);
-        let change = reassignments::alter_one(&self.image, self.config, topic, &asked, true);
+        let change = reassignments::alter_one(&self.image, self.config, topic, &asked, Requester::Balancer);
         if let Some(change) = change.map_err(|(code, message)| message.unwrap_or_else(|| code.message()))? {
             self.push(change.into());
         }

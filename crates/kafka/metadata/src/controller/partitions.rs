@@ -26,15 +26,21 @@ pub(super) fn create(
     let mut seen = BTreeSet::new();
     let twice: BTreeSet<&str> =
         request.topics.iter().filter(|topic| !seen.insert(topic.name.as_str())).map(|t| t.name.as_str()).collect();
+    let once = request.topics.iter().filter(|topic| !twice.contains(topic.name.as_str()));
+    let added: usize = once.map(|topic| added_partitions(image, topic)).sum();
+
     let mut told = BTreeSet::new();
     for topic in &request.topics {
-        let outcome = if twice.contains(topic.name.as_str()) {
+        let outcome = if added > PARTITIONS_PER_REQUEST_MAX {
+            let message = "Excessively large number of additional partitions per request.";
+            Err((ErrorCode::PolicyViolation, Some(message.into())))
+        } else if twice.contains(topic.name.as_str()) {
             if !told.insert(topic.name.as_str()) {
                 continue;
             }
             Err((ErrorCode::InvalidRequest, Some("Duplicate topic name.".into())))
         } else {
-            create_one(image, config, topic, records.len())
+            create_one(image, config, topic)
         };
         let (code, message) = match outcome {
             Ok(new) => {
@@ -54,12 +60,13 @@ pub(super) fn create(
     (records, CreatePartitionsResponse::default().with_results(results))
 }
 
-fn create_one(
-    image: &Image,
-    config: &BrokerConfig,
-    request: &CreatePartitionsTopic,
-    before: usize,
-) -> Result<Vec<Record>, Refusal> {
+fn added_partitions(image: &Image, request: &CreatePartitionsTopic) -> usize {
+    let Some(topic) = image.topic(&request.name) else { return 0 };
+    let wanted = usize::try_from(request.count).unwrap_or(0);
+    wanted.saturating_sub(topic.partitions.len())
+}
+
+fn create_one(image: &Image, config: &BrokerConfig, request: &CreatePartitionsTopic) -> Result<Vec<Record>, Refusal> {
     let topic = image.topic(&request.name).ok_or((ErrorCode::UnknownTopicOrPartition, None))?;
     let now = topic.partitions.len();
     let invalid = |message: String| (ErrorCode::InvalidPartitions, Some(message));
@@ -80,10 +87,6 @@ fn create_one(
         )));
     }
     let more = wanted - now;
-    if before + more > PARTITIONS_PER_REQUEST_MAX {
-        let message = "Excessively large number of additional partitions per request.";
-        return Err((ErrorCode::PolicyViolation, Some(message.into())));
-    }
     let replicas_of_first =
         topic.partitions.first().map_or(1, |first| first.replicas.len() - first.removing_replicas.len());
     let placements = match &request.assignments {

@@ -140,8 +140,7 @@ fn check_value(known: &[(&str, bool)], key: &str, value: f64) -> Result<(), Refu
     let Some((_, whole)) = known.iter().find(|(name, _)| *name == key) else {
         return Err(invalid(format!("Invalid configuration key {key}")));
     };
-    // An infinite percentage is no limit.
-    if !value.is_finite() && (*whole || value != f64::INFINITY) {
+    if !value.is_finite() {
         return Err(invalid(format!("Quota {key} must be a finite number")));
     }
     if value <= 0.0 {

@@ -11,11 +11,21 @@ use andiron_protocol::messages::alter_partition_reassignments_response::{
 use andiron_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
 use super::partition_change::{Election, PartitionChangeBuilder};
-use super::topics::check_manual_replicas;
+use super::topics::{check_manual_replicas, check_replicas};
 use super::{Refusal, words};
 use crate::config::BrokerConfig;
 use crate::image::{Image, Partition};
 use crate::records::{PartitionChangeRecord, Record};
+
+/// The origin of a reassignment.
+#[derive(Clone, Copy)]
+pub(super) enum Requester {
+    Client {
+        may_change_factor: bool,
+    },
+    /// Adds no replica to a cordoned broker, but must be able to move the other replicas of that broker's partitions.
+    Balancer,
+}
 
 pub(super) fn alter(
     image: &Image,
@@ -25,10 +35,11 @@ pub(super) fn alter(
     let mut records = Vec::new();
     let mut responses = Vec::new();
     let mut changed = BTreeSet::new();
+    let requester = Requester::Client { may_change_factor: request.allow_replication_factor_change };
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in &topic.partitions {
-            let outcome = alter_one(image, config, &topic.name, asked, request.allow_replication_factor_change);
+            let outcome = alter_one(image, config, &topic.name, asked, requester);
             let (code, message) = match outcome {
                 // Each record is a difference from the same image, so two of them cannot be combined.
                 Ok(Some(change)) if !changed.insert((change.topic_id, change.partition_id)) => {
@@ -59,7 +70,7 @@ pub(super) fn alter_one(
     config: &BrokerConfig,
     name: &str,
     asked: &ReassignablePartition,
-    may_change_factor: bool,
+    requester: Requester,
 ) -> Result<Option<PartitionChangeRecord>, Refusal> {
     let unknown = |message: String| (ErrorCode::UnknownTopicOrPartition, Some(message));
     let number = asked.partition_index;
@@ -84,11 +95,16 @@ pub(super) fn alter_one(
         return Ok(builder.build(number, cancel));
     };
     let wanted: Vec<i32> = replicas.iter().map(|id| id.0).collect();
-    check_manual_replicas(image, &wanted, None)?;
-    let before = without(&partition.replicas, &partition.removing_replicas).len();
-    if !may_change_factor && wanted.len() != before {
-        let message = format!("The replication factor is changed from {before} to {}", wanted.len());
-        return Err((ErrorCode::InvalidReplicationFactor, Some(message)));
+    match requester {
+        Requester::Balancer => check_replicas(image, &wanted)?,
+        Requester::Client { may_change_factor } => {
+            check_manual_replicas(image, &wanted, None)?;
+            let before = without(&partition.replicas, &partition.removing_replicas).len();
+            if !may_change_factor && wanted.len() != before {
+                let message = format!("The replication factor is changed from {before} to {}", wanted.len());
+                return Err((ErrorCode::InvalidReplicationFactor, Some(message)));
+            }
+        }
     }
     Ok(builder.with_election(Election::Online).build(number, |target| start(target, &wanted)))
 }

@@ -429,6 +429,21 @@ fn partitions_are_added_but_never_taken_away() {
 }
 
 #[test]
+fn too_many_added_partitions_fail_all_topics_of_the_request() {
+    let mut cluster = Cluster::up();
+    cluster.create(vec![topic("a", 1, 1), topic("b", 1, 1)]);
+    let topics = [("a", 2), ("b", 10_001)].map(|(name, count)| {
+        CreatePartitionsTopic::default().with_name(named(name)).with_count(count).with_assignments(None)
+    });
+    let request = CreatePartitionsRequest::default().with_topics(topics.to_vec());
+    let Response::CreatePartitions(response) = cluster.ask(Request::CreatePartitions(request)) else { panic!() };
+
+    let codes: Vec<i16> = response.results.iter().map(|result| result.error_code).collect();
+    assert_eq!(codes, [ErrorCode::PolicyViolation.code(); 2]);
+    assert_eq!(cluster.image().topic("a").unwrap().partitions.len(), 1);
+}
+
+#[test]
 fn configs_are_set_appended_subtracted_and_removed() {
     let mut cluster = Cluster::up();
     cluster.create(vec![topic("t", 1, 1)]);

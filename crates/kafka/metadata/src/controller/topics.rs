@@ -240,8 +240,8 @@ fn check_count(partitions: usize) -> Result<(), Refusal> {
     Err((ErrorCode::PolicyViolation, Some(message)))
 }
 
-/// Replicas that someone chose by hand must be brokers that exist, each once, and as many for each partition.
-pub(super) fn check_manual_replicas(image: &Image, replicas: &[i32], factor: Option<usize>) -> Result<(), Refusal> {
+/// Checks that the replicas are registered brokers, each once.
+pub(super) fn check_replicas(image: &Image, replicas: &[i32]) -> Result<(), Refusal> {
     let invalid = |message: String| Err((ErrorCode::InvalidReplicaAssignment, Some(message)));
     if replicas.is_empty() {
         return invalid("The manual partition assignment includes an empty replica list.".into());
@@ -254,6 +254,21 @@ pub(super) fn check_manual_replicas(image: &Image, replicas: &[i32], factor: Opt
         if image.broker(*id).is_none() {
             return invalid(format!(
                 "The manual partition assignment includes broker {id}, but no such broker is registered."
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Checks the replicas that a client has chosen. `factor` is that of the topic's other partitions.
+pub(super) fn check_manual_replicas(image: &Image, replicas: &[i32], factor: Option<usize>) -> Result<(), Refusal> {
+    check_replicas(image, replicas)?;
+
+    let invalid = |message: String| Err((ErrorCode::InvalidReplicaAssignment, Some(message)));
+    for id in replicas {
+        if image.broker(*id).is_some_and(|broker| broker.is_cordoned()) {
+            return invalid(format!(
+                "The manual partition assignment includes broker {id}, but all its log directories are cordoned."
             ));
         }
     }

@@ -206,6 +206,28 @@ fn a_new_topic_avoids_drained_brokers_and_those_that_register_as_cordoned() {
 }
 
 #[test]
+fn only_the_balancer_moves_a_partition_that_stays_on_a_cordoned_broker() {
+    let mut cluster = Cluster::draining("3");
+    let broker = cluster.image().broker(2).unwrap().clone();
+    let heartbeat = BrokerHeartbeatRequest::default()
+        .with_broker_id(BrokerId(2))
+        .with_broker_epoch(broker.epoch)
+        .with_current_metadata_offset(cluster.log.len() as i64 - 1)
+        .with_cordoned_log_dirs(Some(broker.log_dirs.clone()));
+    cluster.ask(Request::Heartbeat(heartbeat));
+
+    let message = "The manual partition assignment includes broker 2, but all its log directories are cordoned.";
+    let refusal = (ErrorCode::InvalidReplicaAssignment.code(), message.to_owned());
+    assert_eq!(reassign(&mut cluster, "t", 0, Some(&[2, 5, 4])), refusal);
+    let created = cluster.create(vec![assigned("manual", &[(0, &[2])])]).topics;
+    assert_eq!(created[0].error_message.as_deref(), Some(message));
+
+    cluster.balance();
+    cluster.set_isr(&[2, 3, 4, 5]);
+    assert_eq!(cluster.partition().replicas, [2, 5, 4]);
+}
+
+#[test]
 fn invalid_settings_are_refused() {
     let mut cluster = Cluster::up();
     for (broker, key, value) in [

@@ -49,6 +49,7 @@ fn quotas_are_set_taken_back_and_refused() {
     let refused: &[(Entity<'_>, &str, f64, &str)] = &[
         (user, "producer_byte_rate", -1.0, "Quota producer_byte_rate must be greater than 0"),
         (user, "producer_byte_rate", 1.5, "producer_byte_rate cannot be a fractional value."),
+        (user, "request_percentage", f64::INFINITY, "Quota request_percentage must be a finite number"),
         (user, "nope", 1.0, "Invalid configuration key nope"),
         (user, "connection_creation_rate", 1.0, "Invalid configuration key connection_creation_rate"),
         (&[], "producer_byte_rate", 1.0, "Invalid empty client quota entity"),
