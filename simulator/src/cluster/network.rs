@@ -5,7 +5,6 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 
 use andiron_broker::{Endpoint, Network, NetworkError, Refusal, Reply, ResponseCallback, ResponseFrame};
 use andiron_protocol::frame;
-use andiron_protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use andiron_protocol::messages::{ApiKey, WriteTxnMarkersRequest};
 use anyhow::{Result, bail};
 use bytes::{Buf as _, Bytes};
@@ -236,10 +235,8 @@ impl Request {
             ApiKey::WriteTxnMarkers => {
                 let request = frame::read(self.frame.clone())
                     .and_then(|(_, body)| frame::decode::<WriteTxnMarkersRequest>(self.version, body));
-                // A tagged field has the transaction version. In version 1 consecutive transactions share an epoch.
-                let is_version_2 =
-                    |marker: &WritableTxnMarker| marker.unknown_tagged_fields.values().any(|tag| tag[..] == [0, 2]);
-                request.is_ok_and(|request| request.markers.iter().all(is_version_2))
+                // With transaction version 1 consecutive transactions share an epoch.
+                request.is_ok_and(|request| request.markers.iter().all(|marker| marker.transaction_version == 2))
             }
             _ => true,
         }

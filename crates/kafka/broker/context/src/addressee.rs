@@ -1,6 +1,6 @@
 //! Names the node for which a request is meant. An address can lead to another node, for example while DNS has the old
-//! address of a pod. Most requests fail there by themselves; ApiVersions and ListOffsets would not. Apache Kafka and
-//! earlier versions ignore the field.
+//! address of a pod. Most requests fail there by themselves; ApiVersions and ListOffsets would not. Apache Kafka
+//! ignores the field.
 
 use std::collections::BTreeMap;
 

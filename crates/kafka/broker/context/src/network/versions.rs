@@ -61,7 +61,7 @@ fn usable(key: i16, newest: i16) -> RangeInclusive<i16> {
         Ok(ApiKey::ListOffsets) => 4,
         // Older versions are for clients.
         Ok(ApiKey::AddPartitionsToTxn) => 4,
-        // A tagged field repeats what version 2 adds.
+        // Version 2 only adds the transaction version, which a leader with version 1 does not check.
         Ok(ApiKey::WriteTxnMarkers) => 1,
         Ok(ApiKey::AlterPartitionReassignments) => 0,
         // Version 1 only adds a count for the lag.

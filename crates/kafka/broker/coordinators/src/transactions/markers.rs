@@ -23,15 +23,11 @@ use super::channel::by_topic;
 use crate::groups::{CoordinatorResult, Groups};
 use crate::machine_runtime::is_logged_elsewhere;
 
-/// A tagged field of a marker with its transaction version, by which a leader recognises a late copy (KIP-1228). Earlier
-/// versions of Andiron have only version 1 of WriteTxnMarkers, which has no field for that.
-const TRANSACTION_VERSION_TAG: i32 = 10_001;
-
 /// The content of a transaction marker.
 #[derive(Debug, Clone, Copy)]
 pub struct Marker {
     pub end: EndOfTransaction,
-    /// The transaction version that determines how the marker's epoch is validated.
+    /// The transaction version that determines how the marker's epoch is validated (KIP-1228).
     pub(crate) transaction_version: i16,
 }
 
@@ -43,11 +39,7 @@ impl Marker {
             coordinator_epoch: marker.coordinator_epoch,
             committed: marker.transaction_result,
         };
-        let version = marker.unknown_tagged_fields.get(&TRANSACTION_VERSION_TAG).and_then(|bytes| bytes.first_chunk());
-        Marker {
-            end,
-            transaction_version: version.copied().map_or(marker.transaction_version.into(), i16::from_be_bytes),
-        }
+        Marker { end, transaction_version: marker.transaction_version.into() }
     }
 
     pub(super) fn to_wire(self, partitions: &BTreeSet<TopicPartition>) -> WritableTxnMarker {
@@ -59,7 +51,6 @@ impl Marker {
             .with_transaction_result(self.end.committed)
             .with_transaction_version(i8::try_from(self.transaction_version).unwrap_or(i8::MAX))
             .with_topics(by_topic(partitions).map(topic).collect())
-            .with_unknown_tagged_field(TRANSACTION_VERSION_TAG, self.transaction_version.to_be_bytes().to_vec().into())
     }
 }
 

@@ -465,24 +465,24 @@ impl Drop for Stops<'_> {
 
 #[test]
 fn a_late_marker_of_another_broker_does_not_end_the_next_transaction() {
-    let transaction_version = (10_001, vec![0, 2]);
-    let attempt = |retries: i64| (10_002, [7, retries].map(i64::to_be_bytes).concat());
+    let of_version_2 = WritableTxnMarker::default().with_transaction_version(2);
+    let attempt = |retries: i64| {
+        let field = [7, retries].map(i64::to_be_bytes).concat();
+        WritableTxnMarker::default().with_unknown_tagged_field(10_002, field.into())
+    };
     let cases = [
-        (transaction_version.clone(), transaction_version, ErrorCode::InvalidProducerEpoch),
+        (of_version_2.clone(), of_version_2, ErrorCode::InvalidProducerEpoch),
         (attempt(1), attempt(0), ErrorCode::RequestTimedOut),
     ];
     for (retry, late, refusal) in cases {
         let f = begin();
         let me = init(&f).unwrap();
-        let write = |(tag, value): (i32, Vec<u8>)| {
+        let write = |marker: WritableTxnMarker| {
             let topic = WritableTxnMarkerTopic::default().with_name(name_of("orders")).with_partition_indexes(vec![0]);
-            let marker = WritableTxnMarker::default()
-                .with_producer_id(ProducerId(me.id))
-                .with_producer_epoch(me.epoch)
-                .with_topics(vec![topic])
-                .with_unknown_tagged_field(tag, value.into());
-            f.ask(1, &WriteTxnMarkersRequest::default().with_markers(vec![marker])).markers[0].topics[0].partitions[0]
-                .error_code
+            let marker =
+                marker.with_producer_id(ProducerId(me.id)).with_producer_epoch(me.epoch).with_topics(vec![topic]);
+            let response = f.ask(2, &WriteTxnMarkersRequest::default().with_markers(vec![marker]));
+            response.markers[0].topics[0].partitions[0].error_code
         };
         assert_eq!(write(retry), 0);
         assert_eq!(produce(&f, V2, me, 0), ErrorCode::None);
