@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use andiron_client::http::HttpServer;
+use andiron_http::HttpServer;
 use andiron_metadata::config;
 use andiron_tools::print::print_line;
 use anyhow::{Context as _, anyhow, ensure};

@@ -107,15 +107,6 @@ const PARTS: [(&str, &[&str]); 4] = [
     ("server", &["network", "connect::"]),
 ];
 
-/// Targets that have had another name, by that name.
-const ALIASES: [(&str, &str); 5] = [
-    ("andiron_connectors", "andiron_connector_api"),
-    ("andiron_delta_log", "andiron_delta"),
-    ("andiron_iceberg_catalog", "andiron_iceberg_metadata::catalogs"),
-    ("andiron_resolver", "andiron_analyzer"),
-    ("andiron_topics", "andiron_kafka_connector"),
-];
-
 /// Reads a filter as in `ANDIRON_LOG`.
 pub(crate) fn parse_filter(text: &str) -> EnvFilter {
     let mut directives = Vec::new();
@@ -127,7 +118,7 @@ pub(crate) fn parse_filter(text: &str) -> EnvFilter {
     }
 
     // Of two directives for one crate the later counts.
-    directives.push(ALIASES.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new)));
+    directives.push(text.to_owned());
     EnvFilter::new(directives.join(","))
 }
 
@@ -220,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_keeps_its_earlier_name() {
-        assert_eq!(parse_filter("andiron_topics::sink=debug").to_string(), "andiron_kafka_connector::sink=debug");
+    fn a_target_without_parts_is_taken_as_written() {
+        assert_eq!(parse_filter("andiron_topics::sink=debug").to_string(), "andiron_topics::sink=debug");
     }
 }

@@ -3,10 +3,10 @@
 use std::fmt::Display;
 
 use andiron_client::admin::Refusal;
-use andiron_client::schema_registry::RegistryError;
 use andiron_client::{AdminError, FetchError, ListOffsetsError, MetadataError, ProduceError, SendError};
 use andiron_jobs::api::JobError;
 use andiron_protocol::ErrorCode;
+use andiron_registry_client::RegistryError;
 use hyper::StatusCode;
 use serde::Serialize;
 use serde_json::json;

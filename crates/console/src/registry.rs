@@ -3,10 +3,10 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use andiron_client::schema_registry::{LocalRegistry, Method, RegistryClient, RegistryError};
 use andiron_metadata::acl::{Operation, Resource};
 use andiron_registry::rest::{self, HttpRequest, Next};
 use andiron_registry::{State, TOPIC};
+use andiron_registry_client::{LocalRegistry, Method, RegistryClient, RegistryError};
 use serde_json::Value;
 
 use crate::call::Call;

@@ -1,9 +1,9 @@
 //! Writes one record.
 
-use andiron_client::schema_registry::RegistryClient;
 use andiron_client::{Header, ProducerRecord};
 use andiron_inspect::serdes::{Part, RecordEncoder};
 use andiron_metadata::acl::Operation;
+use andiron_registry_client::RegistryClient;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::Deserialize;
 

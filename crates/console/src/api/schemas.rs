@@ -1,9 +1,9 @@
 //! The subjects of the schema registry.
 
-use andiron_client::schema_registry::{RegistryClient, Schema, escape};
 use andiron_metadata::acl::Operation;
 use andiron_registry::Version;
 use andiron_registry::lines::{edits, indented};
+use andiron_registry_client::{RegistryClient, Schema, escape};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 
 use andiron_client::ConsumerRecord;
-use andiron_client::schema_registry::SchemaId;
 use andiron_inspect::serdes::{Decoded, Part, RecordDecoder};
 use andiron_registry::SchemaType;
+use andiron_registry_client::SchemaId;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use serde::de::IgnoredAny;

@@ -41,8 +41,6 @@ mod wire;
 pub const NETWORK_LOG: &str = "andiron_client::network";
 
 pub use admin::Admin;
-pub use andiron_http as http;
-pub use andiron_registry_client as schema_registry;
 pub use andiron_security::secret;
 pub use client::Client;
 pub use cluster::{PartitionInfo, TopicIds, TopicInfo, TopicPartition, Topics};

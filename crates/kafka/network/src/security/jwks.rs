@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use parking_lot::RwLock;
 
 use andiron_backoff::Backoff;
-use andiron_client::http::HttpServer;
+use andiron_http::HttpServer;
 use andiron_security::jaas::LoginModule;
 use andiron_security::jwt::KeySet;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use andiron_client::schema_registry::{Reference, RegistryClient, RegistryError, Schema, SchemaId};
 pub(crate) use andiron_inspect::serdes::{Part, RecordDecoder, RecordEncoder};
 use andiron_inspect::serdes::{codec, latest, writable};
+use andiron_registry_client::{Reference, RegistryClient, RegistryError, Schema, SchemaId};
 use anyhow::{Context as _, anyhow, bail};
 
 use crate::failure::JavaException;

@@ -7,10 +7,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use andiron_client::schema_registry::{
-    Method, RegistryClient, RegistryError, Schema, SchemaId, context_of, escape, optional,
-};
 use andiron_registry::lines::indented;
+use andiron_registry_client::{Method, RegistryClient, RegistryError, Schema, SchemaId, context_of, escape, optional};
 use anyhow::{Context as _, anyhow, bail};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};

@@ -2,9 +2,9 @@
 
 use std::process::ExitCode;
 
-use andiron_client::schema_registry::optional;
 use andiron_inspect::serdes::comparable_text;
 use andiron_registry::lines::edits;
+use andiron_registry_client::optional;
 use anyhow::Context as _;
 use clap::Args;
 use serde_json::json;

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use andiron_client::schema_registry::{
+use andiron_registry_client::{
     Method, RegistryClient, RegistryError, Schema, SchemaId, SchemaVersion, context_of, escape, optional,
 };
 use anyhow::{Context as _, bail, ensure};

@@ -1,12 +1,12 @@
 //! The decoders of keys and values: `--value-decoder-class`, `--offsets-decoder` and the others.
 
-use andiron_client::schema_registry::RegistryError;
 use andiron_coordinator::record::json::{PrintError, PrintedRecord};
 use andiron_coordinator::record::{self, share_state};
 use andiron_metadata::records::{Record as MetadataRecord, RecordError};
 use andiron_protocol::batch::Record;
 use andiron_protocol::consumer_protocol::{Assignment, Subscription};
 use andiron_protocol::schema::{Json, Message};
+use andiron_registry_client::RegistryError;
 
 use super::JavaException;
 use crate::clients::schema_records::{Part, RecordDecoder, serialization_error};
