@@ -2,13 +2,16 @@
 
 On a loaded machine any node may be silent for longer than its lease, so no case relies on a job staying where it is.
 """
+import itertools
+import json
+import os
 import signal
 import subprocess
 
 import job_faults
 import pytest
 from job_cluster import DeltaLog, JobCluster, paused, processes, send, with_descendants
-from job_commands import produce
+from job_commands import Jobs, produce
 from nodes import wait_for
 
 pytestmark = pytest.mark.spark
@@ -220,3 +223,50 @@ def test_a_mirror_from_the_latest_offsets_of_an_empty_topic_has_its_first_record
     cluster.jobs().ok("mirror", "--name", "first", *options, "first", log.url)
     send_ids(cluster, "first", [0, 1])
     wait_for_ids(cluster, log.url, 2)
+
+
+def make_coordinator(cluster, node):
+    topic = "__andiron_jobs"
+    followers = [other for other in cluster.nodes if other != node.id]
+    cluster.reassign(topic, [[node.id, *followers]])
+    cluster.wait_until_in_sync(topic)
+    cluster.tool("kafka-leader-election", "--election-type", "preferred", "--topic", topic, "--partition", 0)
+    wait_for(f"node {node.id} to be the coordinator", lambda: cluster.partitions(topic)[0].leader == node.id)
+
+
+def upgrade(cluster, node):
+    assert node.stop() == 0, node.output()[-2000:]
+    node.binary = cluster.binary
+    cluster.start()
+
+
+@pytest.mark.wide
+def test_jobs_and_their_commands_work_during_a_rolling_upgrade(binary, tmp_path):
+    previous = os.environ.get("ANDIRON_EARLIER") or pytest.skip("ANDIRON_EARLIER names no binary")
+    with JobCluster(binary, tmp_path) as cluster:
+        for node in cluster.nodes.values():
+            node.binary = previous
+        log = mirror(cluster.start(), "upgraded")
+        new_node, old_node, last_node = cluster.nodes.values()
+        upgrade(cluster, new_node)
+
+        for record_id, coordinator in enumerate([old_node, new_node], start=1):
+            make_coordinator(cluster, coordinator)
+            send_ids(cluster, "upgraded", [record_id])
+            wait_for_ids(cluster, log.url, record_id + 1)
+
+            for number, (client, node) in enumerate(itertools.product([previous, binary], [old_node, new_node])):
+                jobs = Jobs(client, cluster.commands[node.id].remote, tmp_path)
+                # A script without a query runs only on the node that gets the command.
+                name = f"hourly-{coordinator.id}-{number}"
+                jobs.submit(name, "hourly.py", "pass", "--every", "1h")
+                jobs.wait(name, state="done", node=node.id)
+                plan = json.loads(jobs.ok("jobs", "rewind", "upgraded", "--to", "start", "--json"))
+                assert (plan["name"], len(plan["queries"])) == ("upgraded", 1)
+
+        upgrade(cluster, old_node)
+        upgrade(cluster, last_node)
+        send_ids(cluster, "upgraded", [3])
+        wait_for_ids(cluster, log.url, 4)
+        log.assert_each_batch_once()
+        assert sum(job["nextRunMs"] is not None for job in cluster.jobs().all().values()) == 8

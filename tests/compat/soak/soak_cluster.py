@@ -26,10 +26,9 @@ from stores import Minio, Proxy, minio_program
 
 FAULTS = ["kill", "kill-two", "kill-engine", "pause", "pause-engine", "partition", "full-disk", "failing-store", "drain", "rolling-restart"]
 DISK_MEGABYTES = 300
-SETTINGS = {"replica.lag.time.max.ms": 8_000, "remote.log.manager.task.interval.ms": 2_000, "log.retention.check.interval.ms": 2_000}
-# An earlier build may not know these.
-NEW_SETTINGS = {"andiron.balancer.enable": "true", "andiron.balancer.interval.ms": 5_000, "andiron.balancer.tolerance.bytes": 100_000,
-                "share.coordinator.state.topic.num.partitions": 3, "group.share.delivery.count.limit": 10}
+SETTINGS = {"replica.lag.time.max.ms": 8_000, "remote.log.manager.task.interval.ms": 2_000, "log.retention.check.interval.ms": 2_000,
+            "andiron.balancer.enable": "true", "andiron.balancer.interval.ms": 5_000, "andiron.balancer.tolerance.bytes": 100_000,
+            "share.coordinator.state.topic.num.partitions": 3, "group.share.delivery.count.limit": 10}
 ICEBERG_TABLE = f"s3://{Minio.BUCKET}/faulty/faulty_iceberg"
 
 
@@ -59,15 +58,12 @@ class SoakCluster:
         for node in self.nodes:
             if earlier:
                 node.binary = str(earlier)
-            else:
-                node.properties.update(NEW_SETTINGS)
         self.cluster.start()
         for topic in TOPICS:
             self.cluster.create(topic, PARTITIONS, config={**tiers.TIERED, "segment.ms": "30000"})
 
     def upgrade(self, node: Node) -> None:
         node.binary = self.cluster.binary
-        node.properties.update(NEW_SETTINGS)
         self.restart(node)
 
     def restart(self, node: Node) -> None:
@@ -75,8 +71,6 @@ class SoakCluster:
         self.cluster.start()
 
     def prepare_share_group(self, group: str) -> None:
-        # A cluster that an earlier build has formatted may lack the feature.
-        self.cluster.tool("kafka-features", "upgrade", "--feature", "share.version=2")
         self.cluster.tool("kafka-configs", "--alter", "--group", group, "--add-config", "share.isolation.level=read_committed")
         start_at_earliest(self.cluster.bootstrap, group)
 

@@ -60,25 +60,10 @@ impl JobsClient {
                     }
                 }
                 Err(QueriesError::Unsupported { url }) => {
-                    return Err(anyhow!(
-                        "the server at {url} has no jobs: it is no Andiron, or an older one, or needs /;use_ssl=true"
-                    ));
+                    return Err(anyhow!("the server at {url} has no jobs: it is no Andiron, or needs /;use_ssl=true"));
                 }
                 Err(error) => return Err(error.into()),
             }
-        }
-    }
-
-    /// Fails if the server or the coordinator would ignore the options of a job that needs this feature level.
-    pub(crate) async fn require(&mut self, level: u32) -> anyhow::Result<()> {
-        if level == 0 {
-            return Ok(());
-        }
-        match self.call(&Request::Require { level }).await {
-            Err(error) if matches!(error.downcast_ref(), Some(JobError::Invalid(_))) => {
-                Err(anyhow!("a node has an earlier release, which would ignore the job's options; upgrade all nodes"))
-            }
-            answer => answer.map(drop),
         }
     }
 

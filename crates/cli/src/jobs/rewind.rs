@@ -66,7 +66,7 @@ impl RewindJobs {
         Ok(())
     }
 
-    /// A full refresh has a time at which a node of an earlier release, which knows no modes, undoes no committed batch.
+    /// A full refresh ignores the time.
     fn time_ms(&self) -> i64 {
         self.to.unwrap_or(i64::MAX)
     }
@@ -82,18 +82,9 @@ impl RewindJobs {
     }
 
     async fn plan(&self, client: &mut JobsClient) -> anyhow::Result<Vec<RewindPlan>> {
-        let to_ms = self.time_ms();
-        let mode = self.mode();
-        let request = match &self.names[..] {
-            // Servers of earlier releases know only this request.
-            [name] if mode == RewindMode::Lossless => Request::PlanRewind { name: name.clone(), to_ms },
-            names => Request::PlanRewinds { names: names.to_vec(), to_ms, mode },
-        };
-        match client.call(&request).await? {
-            Response::Plan(plan) => Ok(vec![RewindPlan { name: self.names[0].clone(), ..plan }]),
-            Response::Plans(plans) => Ok(plans),
-            _ => Err(unexpected()),
-        }
+        let request = Request::PlanRewinds { names: self.names.clone(), to_ms: self.time_ms(), mode: self.mode() };
+        let Response::Plans(plans) = client.call(&request).await? else { return Err(unexpected()) };
+        Ok(plans)
     }
 
     async fn execute_all(&self, client: &mut JobsClient, plans: &[RewindPlan], json: bool) -> anyhow::Result<()> {

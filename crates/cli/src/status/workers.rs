@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use andiron_tools::print::table::{Cell, printable, table};
 
-/// Empty for an older server, which lacks the call.
+/// Empty if the call fails, as it does with Apache Spark.
 pub(super) async fn list(remote: &str) -> Vec<Worker> {
     async { QueriesClient::connect(remote).await?.workers().await }.await.unwrap_or_default()
 }

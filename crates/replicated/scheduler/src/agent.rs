@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use crate::heartbeat::{Assignment, Ending, Heartbeat, Member, Report, RunId, Task};
 use crate::job::{Line, Position, Query, add_write, shortened};
 use crate::limits::{LOG_BYTES_MAX, POSITIONS_INTERVAL_MS, REPORT_BYTES_MAX, RUN_REPORT_BYTES_MAX};
-use crate::options::LEVEL;
 
 pub struct Agent {
     member: Member,
@@ -16,7 +15,7 @@ pub struct Agent {
     sent_at: i64,
     lease_until: i64,
     is_leaving: bool,
-    shared_paths: Option<Vec<String>>,
+    shared_paths: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -81,13 +80,13 @@ impl Agent {
             sent_at: i64::MIN,
             lease_until: i64::MIN,
             is_leaving: false,
-            shared_paths: None,
+            shared_paths: Vec::new(),
         }
     }
 
     /// Jobs with local files outside these folders do not move to its node.
     pub fn with_shared_paths(self, paths: Vec<String>) -> Agent {
-        Agent { shared_paths: Some(paths), ..self }
+        Agent { shared_paths: paths, ..self }
     }
 
     pub fn member(&self) -> &Member {
@@ -115,7 +114,7 @@ impl Agent {
         Heartbeat {
             member: self.member.clone(),
             held,
-            level: LEVEL,
+            level: 1,
             reports,
             is_leaving: self.is_leaving,
             stalls,

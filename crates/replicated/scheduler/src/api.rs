@@ -36,12 +36,12 @@ pub enum Request {
         name: String,
         rewind: Rewind,
     },
-    /// The dry run of a rewind. An engine answers it, not the coordinator.
+    /// For a rolling upgrade: a client of 54755f9e sends it instead of [`Request::PlanRewinds`] for a single job.
     PlanRewind {
         name: String,
         to_ms: i64,
     },
-    /// The same for several jobs, or with a mode.
+    /// The dry run of a rewind. An engine answers it, not the coordinator.
     PlanRewinds {
         names: Vec<String>,
         to_ms: i64,
@@ -62,7 +62,8 @@ pub enum Request {
         from: u64,
     },
     Holds,
-    /// Fails unless the coordinator has this feature level. A node of level 0 that is to pass it on cannot read it.
+    /// For a rolling upgrade: a client of 54755f9e submits a job with options or an owner only if this is accepted, which it
+    /// always is. A coordinator of that release cannot read it without `level`.
     Require {
         level: u32,
     },
@@ -156,6 +157,7 @@ impl Request {
 pub enum Response {
     /// A change is stored. Nodes carry it out later.
     Accepted,
+    /// The response to [`Request::PlanRewind`].
     Plan(RewindPlan),
     /// In the order in which the jobs must be rewound.
     Plans(Vec<RewindPlan>),
@@ -234,7 +236,6 @@ pub struct JobStatus {
     pub node: i32,
     pub is_movable: bool,
     /// Whether it could move but for the `andiron.query.shared.paths` of the other nodes.
-    #[serde(default)]
     pub has_unshared_folders: bool,
     /// The epoch and the start of its run, if it has one.
     pub epoch: Option<i64>,
@@ -244,10 +245,8 @@ pub struct JobStatus {
     pub error: Option<Line>,
     pub queries: Vec<Query>,
     /// The queries of earlier versions that this one has not started.
-    #[serde(default)]
     pub unused: Vec<Query>,
     /// Whether a batch takes unusually long; `detail` names it.
-    #[serde(default)]
     pub is_stalled: bool,
     /// As a text to be shown.
     pub schedule: Option<String>,
@@ -271,7 +270,6 @@ pub struct Hold {
 #[serde(rename_all = "camelCase")]
 pub struct RewindPlan {
     /// The name of the job.
-    #[serde(default)]
     pub name: String,
     pub queries: Vec<QueryRewind>,
     /// Why the coordinator would refuse it to the client that has asked for the plan.

@@ -29,7 +29,6 @@ use crate::definition::Definition;
 use crate::heartbeat::RunId;
 use crate::job::Job;
 use crate::limits::{REFUSALS_MAX, RETIRED_IDS_MAX};
-use crate::options::LEVEL;
 use crate::record::Record;
 
 /// A request, and whether the coordinator's partition has other replicas, one of which might lead it by now.
@@ -107,7 +106,7 @@ struct Soft {
 struct Reported {
     stalls: Vec<(RunId, String)>,
     unrepeatable: Vec<RunId>,
-    shared_paths: Option<Vec<String>>,
+    shared_paths: Vec<String>,
 }
 
 /// The state as a request changes it. Its difference from the coordinator's gives the records.
@@ -243,8 +242,7 @@ impl Draft<'_> {
             Request::PlanRewind { .. } | Request::PlanRewinds { .. } => {
                 Err(JobError::Invalid("only an engine can plan a rewind".to_owned()))
             }
-            Request::Require { level } if level <= LEVEL => return Ok(Response::Accepted),
-            Request::Require { .. } => Err(JobError::Invalid(format!("the coordinator has feature level {LEVEL}"))),
+            Request::Require { .. } => return Ok(Response::Accepted),
             Request::By { holder, request } => {
                 return self.answer_for(&holder, Call { request: *request, is_replicated });
             }

@@ -178,11 +178,6 @@ impl Definition {
         self.settings.get(options::ARCHIVES).into_iter().flat_map(|list| Archive::list(list))
     }
 
-    /// The feature level that a node needs for it.
-    pub fn level(&self) -> u32 {
-        if options::ALL.iter().any(|key| self.settings.contains_key(*key)) { options::LEVEL } else { 0 }
-    }
-
     fn check_options(&self) -> Result<(), String> {
         let is_unknown = |key: &&String| key.starts_with(options::PREFIX) && !options::ALL.contains(&key.as_str());
         if let Some(key) = self.settings.keys().find(is_unknown) {

@@ -39,7 +39,8 @@ pub struct Heartbeat {
     pub member: Member,
     /// The runs that it was told to start.
     pub held: Vec<RunId>,
-    /// The feature level of its release. It gets no job that needs a higher one.
+    /// Always 1, for a rolling upgrade: a coordinator of 54755f9e otherwise gives the node no job with options. This
+    /// coordinator ignores it, so that the next release can leave it out.
     #[serde(default)]
     pub level: u32,
     /// Those with changes that the coordinator has not confirmed.
@@ -52,9 +53,8 @@ pub struct Heartbeat {
     /// The scripts that would write rows again if they were restarted: they have no endless query, or one without a checkpoint.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unrepeatable: Vec<RunId>,
-    /// The node's `andiron.query.shared.paths`. An earlier release does not tell them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub shared_paths: Option<Vec<String>>,
+    /// The node's `andiron.query.shared.paths`.
+    pub shared_paths: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,6 +122,5 @@ pub struct Task {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub awaited_topics: Vec<String>,
     /// Whether a failure rejects the version, until the run is ready.
-    #[serde(default)]
     pub is_trial: bool,
 }

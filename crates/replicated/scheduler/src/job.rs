@@ -40,7 +40,7 @@ pub struct Job {
     /// The topics of queries that this version could not start yet, because a topic had no record to show its columns.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub awaited_topics: Vec<String>,
-    /// The first time of its schedule after the start of its latest run. A coordinator of level 0 drops it, and the job is then due.
+    /// The first time of its schedule after the start of its latest run. Without it a job with a schedule is due.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_run_ms: Option<i64>,
 }

@@ -1,4 +1,4 @@
-//! The options of a job. They are stored among its settings, which every release keeps and signs, even if it does not know them.
+//! The options of a job. They are stored and signed among its settings.
 
 /// The beginning of their keys.
 pub(crate) const PREFIX: &str = "andiron.job.";
@@ -19,9 +19,6 @@ pub const PYTHON: &str = "andiron.job.python";
 
 pub(crate) const OF_SCRIPTS: &[&str] = &[PYTHON_MEMORY, REQUIREMENTS, ARCHIVES, PYTHON];
 pub(crate) const ALL: &[&str] = &[EVERY, CRON, TIME_ZONE, MEMORY, PYTHON_MEMORY, REQUIREMENTS, ARCHIVES, PYTHON];
-
-/// The feature level of this release. A node of level 0 knows no option, and would run a job without them.
-pub const LEVEL: u32 = 1;
 
 /// `SOURCE` or `SOURCE#ALIAS`, as in `spark.archives`.
 #[derive(Clone, Copy)]

@@ -9,6 +9,7 @@ use andiron_console::limits::SQL_BYTES_MAX;
 use andiron_console::{ApiError, Code};
 use andiron_engine::settings::{CONFINED, READABLE_TOPICS};
 use andiron_jobs::api::{Request, Response, RewindPlan, TokenHolder};
+use andiron_jobs::job::RewindMode;
 
 use super::progress;
 use crate::QueryMetrics;
@@ -53,9 +54,9 @@ impl Engine for LocalEngine {
 
     async fn plan_rewind(&self, job: &str, to_ms: i64) -> Result<RewindPlan, ApiError> {
         let mut client = QueriesClient::connect(self.url.expose()).await.map_err(api_error)?;
-        let request = Request::PlanRewind { name: job.to_owned(), to_ms };
+        let request = Request::PlanRewinds { names: vec![job.to_owned()], to_ms, mode: RewindMode::Lossless };
         match client.jobs(&request).await.map_err(ApiError::unavailable)?? {
-            Response::Plan(plan) => Ok(plan),
+            Response::Plans(mut plans) => plans.pop().ok_or_else(ApiError::unexpected_response),
             _ => Err(ApiError::unexpected_response()),
         }
     }

@@ -28,7 +28,6 @@ enum SessionState {
     Inherited,
     Heard {
         node: i32,
-        level: u32,
     },
     /// It has ended or left. A late heartbeat does not change that.
     Gone,
@@ -39,10 +38,10 @@ impl Session {
         Session { state, expires_at, lost: Ages::new() }
     }
 
-    /// Its node, if it takes the runs of jobs that need this feature level.
-    fn live_node(&self, needed: u32, now: i64) -> Option<i32> {
+    /// Its node, if it takes runs.
+    fn live_node(&self, now: i64) -> Option<i32> {
         match self.state {
-            SessionState::Heard { node, level } if now < self.expires_at && level >= needed => Some(node),
+            SessionState::Heard { node } if now < self.expires_at => Some(node),
             _ => None,
         }
     }
@@ -57,13 +56,13 @@ impl Members {
         Members { sessions: sessions.collect(), inherited_at: (!jobs.is_empty()).then_some(now) }
     }
 
-    pub(super) fn renew(&mut self, member: &Member, level: u32, now: i64) {
+    pub(super) fn renew(&mut self, member: &Member, now: i64) {
         self.sessions.retain(|_, session| now < session.expires_at.saturating_add(SESSION_MEMORY_MS));
         let earlier = self.sessions.get(&member.incarnation);
         if earlier.is_none_or(|earlier| earlier.state != SessionState::Gone) {
             // The threads that call the coordinator may overtake each other.
             let expires_at = now.saturating_add(member.timeout_ms).max(earlier.map_or(now, |it| it.expires_at));
-            let session = Session::new(SessionState::Heard { node: member.node, level }, expires_at);
+            let session = Session::new(SessionState::Heard { node: member.node }, expires_at);
             self.sessions.insert(member.incarnation.clone(), session);
         }
     }
@@ -86,13 +85,13 @@ impl Members {
         self.sessions.get(incarnation).is_some_and(|it| it.state != SessionState::Gone && now < it.expires_at)
     }
 
-    pub(super) fn takes_runs(&self, incarnation: &str, level: u32, now: i64) -> bool {
-        self.sessions.get(incarnation).is_some_and(|session| session.live_node(level, now).is_some())
+    pub(super) fn takes_runs(&self, incarnation: &str, now: i64) -> bool {
+        self.sessions.get(incarnation).is_some_and(|session| session.live_node(now).is_some())
     }
 
-    /// The nodes that take runs, from this feature level on.
-    pub(super) fn live(&self, level: u32, now: i64) -> BTreeSet<i32> {
-        self.sessions.values().filter_map(|session| session.live_node(level, now)).collect()
+    /// The nodes that take runs.
+    pub(super) fn live(&self, now: i64) -> BTreeSet<i32> {
+        self.sessions.values().filter_map(|session| session.live_node(now)).collect()
     }
 
     /// Whether nodes like this one have had the time for two heartbeats to this leader.

@@ -45,11 +45,9 @@ impl Draft<'_> {
 
     /// The other nodes that could start a job.
     fn other_nodes(&self, name: &str, loads: &Loads) -> Loads {
-        let capable = self.soft.members.live(self.level(name), self.now);
         let own = self.job(name).ok().map(|job| job.node);
         let mut others = loads.clone();
-        others
-            .retain(|node, _| capable.contains(node) && Some(*node) != own && self.policy(*node) != NodePolicy::Drain);
+        others.retain(|node, _| Some(*node) != own && self.policy(*node) != NodePolicy::Drain);
         others
     }
 
@@ -61,14 +59,14 @@ impl Draft<'_> {
     }
 
     fn shares_folders(&self, node: i32, name: &str) -> bool {
-        let Some(folders) = self.soft.reported.get(&node).and_then(|it| it.shared_paths.as_ref()) else { return true };
+        let Some(reported) = self.soft.reported.get(&node) else { return true };
         let queries = self.job(name).into_iter().flat_map(|job| job.queries.values().chain(job.unused.values()));
         let mut paths = queries.flat_map(|query| &query.local_paths);
-        paths.all(|path| folders.iter().any(|folder| Path::new(path).starts_with(folder)))
+        paths.all(|path| reported.shared_paths.iter().any(|folder| Path::new(path).starts_with(folder)))
     }
 
     pub(super) fn has_unshared_folders(&self, name: &str) -> bool {
-        let live = self.soft.members.live(0, self.now).into_iter().map(|node| (node, 0)).collect();
+        let live = self.soft.members.live(self.now).into_iter().map(|node| (node, 0)).collect();
         let others = self.other_nodes(name, &live);
         !others.is_empty() && !others.keys().any(|node| self.shares_folders(*node, name))
     }

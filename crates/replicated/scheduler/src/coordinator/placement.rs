@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use super::{Draft, JobEventKind, NodePolicy};
-use crate::definition::Definition;
 use crate::heartbeat::Member;
 use crate::job::{Job, Line, Run};
 use crate::limits::FAILURES_ON_NODE_MAX;
@@ -14,7 +13,7 @@ pub(super) type Loads = BTreeMap<i32, usize>;
 impl Draft<'_> {
     /// Ends the runs of silent processes, if they are to stop or could start elsewhere. Other runs go on when their node is back.
     pub(super) fn release_silent_runs(&mut self) {
-        let live = self.soft.members.live(0, self.now);
+        let live = self.soft.members.live(self.now);
         let is_released = |job: &Job| {
             let is_silent = |run: &&Run| !self.soft.members.may_hold_lease(&run.incarnation, self.now);
             let can_start = live.contains(&job.node) || (job.is_movable() && !live.is_empty());
@@ -41,7 +40,7 @@ impl Draft<'_> {
 
     /// Assigns the jobs that are due and belong on this node. A node that has just been heard is not about to be lost.
     pub(super) fn place_on(&mut self, member: &Member) {
-        if !self.soft.members.takes_runs(&member.incarnation, 0, self.now) {
+        if !self.soft.members.takes_runs(&member.incarnation, self.now) {
             return;
         }
         let mut loads = self.loads(|_| true);
@@ -49,11 +48,10 @@ impl Draft<'_> {
         for name in self.names(|job| job.run.is_none() && job.needs_run()) {
             let is_paused = self.soft.restarts_at.get(&name).is_some_and(|at| self.now < *at);
             let due = self.job(&name).ok().filter(|_| !is_paused && !self.soft.searches.holds_back(&name));
-            let level = self.level(&name);
             let Some(node) = due.and_then(|job| self.choose(&name, job, &loads, may_move)) else { continue };
             // Also the share of other nodes counts, so that each takes all of its own with one heartbeat.
             loads.entry(node).and_modify(|runs| *runs += 1);
-            if node != member.node || !self.soft.members.takes_runs(&member.incarnation, level, self.now) {
+            if node != member.node {
                 continue;
             }
             let run = Run {
@@ -81,21 +79,16 @@ impl Draft<'_> {
     }
 
     pub(super) fn loads(&self, counts: impl Fn(&str) -> bool) -> Loads {
-        let mut loads: Loads = self.soft.members.live(0, self.now).into_iter().map(|node| (node, 0)).collect();
+        let mut loads: Loads = self.soft.members.live(self.now).into_iter().map(|node| (node, 0)).collect();
         for (_, job) in self.jobs.iter().filter(|(name, job)| job.run.is_some() && counts(name)) {
             loads.entry(job.node).and_modify(|runs| *runs += 1);
         }
         loads
     }
 
-    /// The feature level that a job needs of its node.
-    pub(super) fn level(&self, name: &str) -> u32 {
-        self.definition(name).map_or(0, Definition::level)
-    }
-
     /// Its last node, unless that is gone, or the job keeps failing there or is being moved. Then the one with the fewest runs.
     fn choose(&self, name: &str, job: &Job, loads: &Loads, may_move: bool) -> Option<i32> {
-        let own = self.soft.members.live(self.level(name), self.now).contains(&job.node).then_some(job.node);
+        let own = self.soft.members.live(self.now).contains(&job.node).then_some(job.node);
         let keeps_failing = job.failures > 0 && job.failures.is_multiple_of(FAILURES_ON_NODE_MAX);
         let is_moving = self.soft.moving.contains(name) || self.policy(job.node) == NodePolicy::Drain;
         if !may_move || !job.is_movable() || (own.is_some() && !keeps_failing && !is_moving) {

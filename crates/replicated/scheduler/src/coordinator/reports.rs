@@ -9,10 +9,10 @@ use crate::limits::{ASSIGNED_BYTES_MAX, CULPRIT_REWIND_PAUSE_MS, RESTART, STABLE
 
 impl Draft<'_> {
     pub(super) fn heartbeat(&mut self, heartbeat: Heartbeat, is_replicated: bool) -> Response {
-        let Heartbeat { member, held, level, reports, is_leaving, stalls, unrepeatable, shared_paths } = heartbeat;
+        let Heartbeat { member, held, level: _, reports, is_leaving, stalls, unrepeatable, shared_paths } = heartbeat;
         self.soft.reported.insert(member.node, Reported { stalls, unrepeatable, shared_paths });
         member.exits.iter().for_each(|exit| self.engine_ended(member.node, exit));
-        self.soft.members.renew(&member, level, self.now);
+        self.soft.members.renew(&member, self.now);
         reports.into_iter().for_each(|report| self.report(&member, report));
         if is_leaving {
             self.soft.members.end(&member.incarnation, self.now);

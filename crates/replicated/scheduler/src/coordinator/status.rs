@@ -11,7 +11,7 @@ impl Draft<'_> {
         let job = self.job(name)?;
         let definition = self.definition(name)?;
         let program = &definition.program;
-        let (state, detail) = self.state(name, job, definition.level());
+        let (state, detail) = self.state(name, job);
         let stall = self.stall(name, job);
         Ok(JobStatus {
             name: name.to_owned(),
@@ -47,25 +47,22 @@ impl Draft<'_> {
         reported.or((is_overdue && job.rewind.is_none()).then_some("has not ended an hour after its next run was due"))
     }
 
-    fn state(&self, name: &str, job: &Job, level: u32) -> (State, Option<String>) {
+    fn state(&self, name: &str, job: &Job) -> (State, Option<String>) {
         let members = &self.soft.members;
         let node = job.node;
         let is_node_missing = match &job.run {
             Some(run) => !members.may_hold_lease(&run.incarnation, self.now),
             None => {
-                let live = members.live(level, self.now);
+                let live = members.live(self.now);
                 let can_move = job.is_movable() && !live.is_empty() && !self.has_unshared_folders(name);
                 job.needs_run() && !live.contains(&node) && !can_move
             }
         };
         if is_node_missing {
-            let is_candidate = |other: &i32| *other == node || job.is_movable();
-            let needs_upgrade = job.run.is_none() && members.live(0, self.now).iter().any(is_candidate);
             let detail = match job.queries.values().find(|query| !query.is_shared) {
                 _ if self.has_unshared_folders(name) => {
                     format!("waits for node {node}, or another whose andiron.query.shared.paths have its folders")
                 }
-                _ if needs_upgrade => "waits for a node whose release knows its options".to_owned(),
                 Some(query) => {
                     format!("waits for node {node}, which has the files of the checkpoint {}", query.checkpoint)
                 }

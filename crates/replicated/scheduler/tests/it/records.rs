@@ -3,7 +3,7 @@
 
 use andiron_jobs::api::{Request, Response, State};
 use andiron_jobs::record::Record;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::stage::{Encoded, Stage, load};
 
@@ -55,6 +55,21 @@ fn types_and_fields_of_later_releases_are_skipped() {
     assert_eq!(Record::decode(br#"{"type":"schedule","job":"a"}"#, Some(b"1")).unwrap(), None);
     let value = br#"{"epoch":1,"runLines":0,"lines":[],"level":"info"}"#;
     assert!(Record::decode(br#"{"type":"log","job":"a","first":0}"#, Some(value)).unwrap().is_some());
+}
+
+#[test]
+fn a_client_of_the_previous_release_may_submit_jobs_with_options() {
+    let sent = json!({"require": {"level": 1}});
+    let request: Request = serde_json::from_value(sent.clone()).unwrap();
+    assert_eq!(serde_json::to_value(&request).unwrap(), sent, "the node passes it on to the coordinator");
+    assert_eq!(Stage::default().call(request), Ok(Response::Accepted));
+}
+
+#[test]
+fn a_heartbeat_has_the_fields_that_a_coordinator_of_the_previous_release_needs() {
+    let sent = serde_json::to_value(Stage::default().heartbeat(1)).unwrap();
+    assert_eq!(sent["heartbeat"]["level"], 1);
+    assert_eq!(sent["heartbeat"]["sharedPaths"], json!([]), "without the field the node would share every folder");
 }
 
 #[test]

@@ -81,8 +81,6 @@ impl Scenario {
             _ => {
                 match words[..] {
                     ["delay", _] => self.delayed = Some(stage.heartbeat(node())),
-                    ["old", _] => stage.old_nodes.push(node()),
-                    ["upgrade"] => stage.old_nodes.clear(),
                     ["as", "administrator"] => stage.holder = Some(TokenHolder::Administrator),
                     ["as", _] => stage.holder = Some(TokenHolder::Named(name)),
                     ["fail-append"] => stage.fails_next_append = true,

@@ -64,8 +64,6 @@ pub struct Stage {
     pub events: Vec<JobEvent>,
     pub engines: BTreeMap<i32, Engine>,
     pub fails_next_append: bool,
-    /// The nodes of feature level 0.
-    pub old_nodes: Vec<i32>,
     /// Whose token the changes come with.
     pub holder: Option<TokenHolder>,
     processes: u32,
@@ -123,10 +121,7 @@ impl Stage {
 
     pub fn heartbeat(&mut self, node: i32) -> Request {
         let now = self.now;
-        let mut heartbeat = self.engine(node).agent.heartbeat(now);
-        if self.old_nodes.contains(&node) {
-            heartbeat.level = 0;
-        }
+        let heartbeat = self.engine(node).agent.heartbeat(now);
         Request::Heartbeat(Box::new(heartbeat))
     }
 

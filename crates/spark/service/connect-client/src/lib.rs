@@ -66,10 +66,8 @@ pub enum QueriesError {
         /// The address as given.
         url: String,
     },
-    /// Apache Spark, or an older Andiron.
-    #[error(
-        "the server at {url} does not list streaming queries: it is no Andiron, or an older one, or needs /;use_ssl=true"
-    )]
+    /// Another server, such as Apache Spark.
+    #[error("the server at {url} does not list streaming queries: it is no Andiron, or needs /;use_ssl=true")]
     Unsupported {
         /// The address as given.
         url: String,

@@ -87,7 +87,7 @@ pub(super) async fn perform(
             _ if heard.elapsed() < SILENCE_MAX => continue,
             Ok(_) => {
                 cancel(admin).await?;
-                bail!("the active controller has not begun the run; it may be Apache Kafka or an earlier release");
+                bail!("the active controller has not begun the run; it may be Apache Kafka");
             }
             Err(error) => return Err(error.context("cannot follow the run, which goes on; repeat this command")),
         };

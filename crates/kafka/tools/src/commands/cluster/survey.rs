@@ -80,7 +80,7 @@ impl Survey {
         admin
             .describe_broker_config(broker, ENABLE)
             .await?
-            .context("it is Apache Kafka or an earlier release; upgrade it, or use kafka-reassign-partitions")?;
+            .context("it is Apache Kafka; replace it with Andiron, or use kafka-reassign-partitions")?;
 
         let cordoned =
             configs.into_iter().find(|entry| entry.name == "cordoned.log.dirs").and_then(|entry| entry.value);
