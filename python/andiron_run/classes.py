@@ -6,6 +6,7 @@ import sys
 from types import ModuleType
 from typing import Any
 
+from pyspark.sql.connect.catalog import Catalog
 from pyspark.sql.connect.dataframe import DataFrame
 from pyspark.sql.connect.readwriter import DataFrameReader
 from pyspark.sql.connect.session import SparkSession
@@ -94,5 +95,6 @@ def adapt() -> None:
     DataFrame.sql_ctx = property(lambda self: SQLContext(self.sparkSession.sparkContext, self.sparkSession))
     DataFrame._sc = property(lambda self: self.sparkSession.sparkContext)
     DataFrame.writeStream = property(stream_writer)
+    Catalog._sc = property(lambda self: self._sparkSession.sparkContext)
     DataFrameReader._spark = DataStreamReader._spark = property(lambda self: self._client)
     SparkSession._getActiveSessionOrCreate = staticmethod(active_or_new)

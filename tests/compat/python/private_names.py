@@ -9,6 +9,7 @@ PYSPARK = {
     ((3, 5), NEWEST): {
         "_globals": "_NoValue",
         "accumulators": "_accumulatorRegistry",
+        "sql.connect.catalog": "_sparkSession",
         "sql.connect.client.core": "_analyze _analyze_plan_request_with_metadata _builder _channel _config_request_with_metadata "
                                    "_execute_plan_request_with_metadata _handle_error _metrics _stub _user_id",
         "sql.connect.column": "_expr",

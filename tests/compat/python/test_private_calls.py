@@ -73,7 +73,7 @@ frame = spark.range(1)
 stream = spark.readStream.format("rate").load()
 writer = stream.writeStream.format("noop")
 assert all(it._spark is spark for it in [spark.read, spark.readStream, frame.write, frame.writeTo("t"), writer])
-assert all(it._sc is spark.sparkContext for it in [spark, frame])
+assert all(it._sc is spark.sparkContext for it in [spark, frame, spark.catalog])
 assert writer._df is stream
 """
 

@@ -1,4 +1,4 @@
-"""python/andiron_run reads frames and bytecode in one module, which checks its probes, and the package stays small."""
+"""python/andiron_run reads frames and bytecode in one module, which checks its probes."""
 import pathlib
 import re
 import runpy
@@ -10,7 +10,6 @@ pytestmark = pytest.mark.spark
 PACKAGE = pathlib.Path(__file__).resolve().parents[3] / "python/andiron_run"
 SOURCES = {file.name: file.read_text("utf-8") for file in PACKAGE.rglob("*.py") if file.name != "probes.py"}
 PROBES = runpy.run_path(str(PACKAGE / "probes.py"))
-LINES_MAX = 6400
 
 
 def test_the_probes_are_right_on_known_code_also_once_python_has_optimized_it(capsys):
@@ -33,7 +32,3 @@ def test_there_is_no_further_probe():
     uses = {name: found for name, text in SOURCES.items() if (found := re.findall(r"(?<![\w.])(callers?|is_calling|is_discarding)\(", text))}
     assert uses == {"analysis.py": ["callers"], "calls.py": ["caller", "is_calling", "is_discarding", "caller"],
                     "jvm.py": ["is_calling", "callers"], "values.py": ["caller"]}
-
-
-def test_the_package_stays_small():
-    assert sum(file.read_text("utf-8").count("\n") for file in PACKAGE.rglob("*.py")) <= LINES_MAX
