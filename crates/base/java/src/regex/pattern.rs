@@ -28,10 +28,9 @@ impl Pattern {
         Ok(Self::compile(text, parse(text, "")?))
     }
 
-    /// A pattern that must match the whole text, as with `Matcher.matches`. One that is valid only within a group, such as
-    /// `a)|(b`, is put there.
+    /// A pattern that must match the whole text, as with `Matcher.matches`.
     pub fn whole(text: &str) -> Result<Self, PatternError> {
-        let Ok(tree) = parse(text, "") else { return Ok(Self::compile(text, parse(&format!("^(?:{text})$"), "")?)) };
+        let tree = parse(text, "")?;
         let root = Node::Sequence(vec![Node::Assert(Assertion::Start), tree.root, Node::Assert(Assertion::End)]);
         Ok(Self::compile(text, Tree { root, ..tree }))
     }

@@ -51,12 +51,16 @@ fn constructs_that_java_rejects_are_accepted() {
         (r"[\w--\d]", "a", "1"),
         (r"[\b\A][]a][--/]", "\u{8}].", "b]."),
         (r"(?x)a [ ] b", "a b", "ab"),
-        (r"a)|(b", "b", "c"),
     ];
     check(Pattern::whole, &rows);
     for (text, ..) in rows {
         assert!(Regex::new(text).is_err(), "{text}");
     }
+}
+
+#[test]
+fn a_whole_pattern_must_have_balanced_parentheses() {
+    assert!(Pattern::whole("a)|(b").is_err());
 }
 
 #[test]
