@@ -150,7 +150,7 @@ def test_a_users_database_hides_the_topics(andiron, spark):
     ("SELECT * FROM kafka.notes WITH (valueFormat = 'xml')", "valueFormat"),
     ("SELECT * FROM kafka.notes WITH (valueFormat = 'avro')", "no subject notes-value"),
     ("SELECT * FROM kafka.notes WITH (valueFormat = 'json')", "valueSchema"),
-    ("SELECT * FROM kafka.notes WITH (sampleSize = -1)", "sampleSize"),
+    ("SELECT * FROM kafka.notes WITH (sampleSize = '-1')", "sampleSize"),
     ("SELECT * FROM kafka.notes WITH (subscribe = 'other')", "subscribe"),
 ])
 def test_mistakes_are_named(andiron, spark, sql, message):

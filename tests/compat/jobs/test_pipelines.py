@@ -8,6 +8,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from job_commands import Jobs, produce
 from nodes import wait_for
 from pipeline_cases import ANSWERS, CASES, SETUP, error_class, in_order
+from pyspark.errors import PySparkException
 from server import free_port
 
 pytestmark = pytest.mark.spark
@@ -261,7 +262,11 @@ def test_stream_and_watermark_make_a_streaming_dataframe(spark, andiron):
     assert spark.table("counts").collect() == [(2,)]
     spark.range(1).createOrReplaceTempView("stream")
     assert spark.sql("SELECT s.id FROM stream AS s, stream WHERE s.id = stream.id").collect() == [(0,)]
-    assert spark.sql("SELECT s.id FROM stream s").collect() == [(0,)]
+    if spark.version < "4.1":
+        assert spark.sql("SELECT s.id FROM stream s").collect() == [(0,)]
+    else:
+        with pytest.raises(PySparkException, match="TABLE_OR_VIEW_NOT_FOUND"):
+            spark.sql("SELECT s.id FROM stream s").collect()
 
 
 @pytest.mark.wide

@@ -78,7 +78,7 @@ pub fn statement_in(text: &str, parameters: &Parameters, dialect: Dialect) -> Re
 
 /// Parses the text of a permanent view or function, in which nothing remains to be evaluated.
 pub fn stored_statement(text: &str, dialect: Dialect) -> Result<Statement, PlanError> {
-    parse(text, &NO_PARAMETERS, dialect, Parser::statement)
+    parse(text, &NO_PARAMETERS, dialect.for_stored_text(), Parser::statement)
 }
 
 /// The number of markers `?` in a statement.
@@ -90,7 +90,7 @@ pub fn positional_markers(text: &str, dialect: Dialect) -> Result<usize, PlanErr
 pub fn stored_view(text: &str, dialect: Dialect) -> Result<crate::spec::View, PlanError> {
     match stored_statement(text, dialect) {
         Ok(Statement::CreateView(create)) => Ok(create.view),
-        _ => parse(text, &NO_PARAMETERS, dialect, Parser::earlier_view),
+        _ => parse(text, &NO_PARAMETERS, dialect.for_stored_text(), Parser::earlier_view),
     }
 }
 

@@ -30,6 +30,16 @@ pub struct Dialect {
     pub join_precedes_comma: bool,
     /// `FROM stream t` reads `t` as a stream, as from Spark 4.1 on, instead of giving the table `stream` an alias.
     pub stream_is_keyword: bool,
+    /// The text is a stored definition. Its query may have `TABLESAMPLE (10)`, types in column aliases, and repeated keys or
+    /// bare words in options.
+    pub is_stored: bool,
+}
+
+impl Dialect {
+    /// The dialect of a permanent view or function, whose meaning must not depend on the client that reads it.
+    pub(crate) fn for_stored_text(self) -> Self {
+        Self { stream_is_keyword: false, is_stored: true, ..self }
+    }
 }
 
 /// A form that is accepted although Spark's parser refuses it. docs/queries/sql.md lists them.
@@ -65,26 +75,16 @@ pub enum Leniency {
     Synonym,
     /// `{d '2024-01-02'}`, `{fn abs(a)}`.
     OdbcEscape,
-    /// `SET a-b = c;d`, `SET a b = c`.
-    SettingSyntax,
     /// A hint with any text and in any place, and a comment directly after a star.
     Hint,
     /// LATERAL with USING or NATURAL, NATURAL SEMI JOIN, any relation as the source of a MERGE.
     JoinForm,
     /// `UNION BY NAME`.
     UnionByName,
-    /// `INSERT t`, `MERGE t`.
-    OmittedKeyword,
-    /// `a: INT NULL`, `1 INT`.
-    ColumnDefinition,
-    /// `CREATE TEMP VIEW IF NOT EXISTS d.v`, `CREATE OR ALTER VIEW`, `DROP TEMPORARY VIEW`.
-    ViewSyntax,
-    /// `COMMENT 'a' COMMENT 'b'`, `(k = 1, k = 2)`, OR REPLACE with IF NOT EXISTS, columns with AS SELECT.
-    RedundantClause,
-    /// `(k = word, n = -1)`.
-    PropertyValue,
-    /// `USE CATALOG c`, `DROP TEMPORARY TABLE t`, `DROP TABLE t CASCADE`.
-    ForeignKeyword,
+    /// `STRUCT<1 INT NULL>`, also in a schema's text.
+    FieldSyntax,
+    /// Databricks' `USE CATALOG c`.
+    UseCatalog,
 }
 
 /// Applies `rule` to all of the tokens. Each attempt gets a new `state`.

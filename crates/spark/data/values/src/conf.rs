@@ -113,7 +113,8 @@ impl Conf {
             legacy_intervals: self.value(settings::LEGACY_INTERVAL),
             legacy_set_precedence: self.value(settings::LEGACY_SET_PRECEDENCE),
             join_precedes_comma: self.value(settings::RELATION_PRECEDENCE) && self.value(settings::ANSI),
-            stream_is_keyword: false,
+            stream_is_keyword: self.version() >= SparkVersion::V4_1,
+            is_stored: false,
         }
     }
 

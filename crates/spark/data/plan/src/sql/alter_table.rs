@@ -1,12 +1,12 @@
 //! ALTER TABLE, and COMMENT ON a table or column.
 
 use super::Parser;
-use super::columns::{Constraint, NOT_ALLOWED};
+use super::columns::{ColumnStatement, Constraint, NOT_ALLOWED};
 use crate::spec::{
     ColumnChange, ColumnPosition, NameParts, NewColumn, PartitionChange, PartitionValues, Statement, StorageChange,
     TableChange, TableOperation,
 };
-use crate::syntax::{Leniency, Parsed};
+use crate::syntax::Parsed;
 
 /// Hive's actions, which Spark recognises by their first words in order to refuse them.
 const HIVE_ACTIONS: [&str; 14] = [
@@ -190,9 +190,10 @@ impl Parser<'_> {
     fn new_column(&mut self) -> Parsed<NewColumn> {
         let mut parent = self.dotted_name()?;
         let name = parent.pop().unwrap_or_default();
-        let mut field = self.before_default_collation(|parser| parser.column_definition(name))?;
+        let statement = ColumnStatement::AlterTable;
+        let mut field = self.before_default_collation(|parser| parser.column_definition(name, statement))?;
         let position = self.position()?;
-        self.column_options(&mut field)?;
+        self.column_options(&mut field, statement)?;
         self.refuse_identity(&field);
         Ok(NewColumn { parent, field, position })
     }
@@ -209,7 +210,7 @@ impl Parser<'_> {
         } else if self.eat("COMMENT") {
             change.comment = Some(Some(self.text_constant()?));
         } else if self.eat("TYPE") {
-            change = self.new_type(true)?;
+            change.data_type = Some(self.data_type()?);
         } else if self.eat("SYNC IDENTITY") {
             change.syncs_identity = true;
         } else if self.is_at_end() || self.is(",") {
@@ -217,20 +218,12 @@ impl Parser<'_> {
                 "Operation not allowed: ALTER TABLE table {verb} COLUMN requires a TYPE, a SET/DROP, a COMMENT, or a FIRST/AFTER."
             );
             self.reject(start, NOT_ALLOWED, "42601", &message);
-        } else if !self.is_any(&["FIRST", "AFTER"]) {
-            if verb == "ALTER" && !name.last().is_some_and(|name| self.peek(0).text.eq_ignore_ascii_case(name)) {
-                return self.error();
-            }
-            if verb == "ALTER" {
-                self.lenient(Leniency::ColumnDefinition);
-            }
-            return self.redefinition(&name).map(|change| (name, change));
-        }
-        if let Some(position) = self.position()? {
-            if change != ColumnChange::default() {
-                self.lenient(Leniency::ColumnDefinition);
-            }
+        } else if let Some(position) = self.position()? {
             change.position = Some(position);
+        } else if verb == "CHANGE" {
+            change = self.redefinition(&name)?;
+        } else {
+            return self.error();
         }
         Ok((name, change))
     }
@@ -243,18 +236,10 @@ impl Parser<'_> {
                 "Renaming column is not supported in Hive-style ALTER COLUMN, please run RENAME COLUMN instead.";
             self.reject(start, "_LEGACY_ERROR_TEMP_0034", "0A000", message);
         }
-        let change = self.new_type(false)?;
-        Ok(ColumnChange { position: self.position()?, ..change })
-    }
-
-    /// A type, and the comment that may follow it.
-    fn new_type(&mut self, is_alone: bool) -> Parsed<ColumnChange> {
-        let field = self.column_definition(String::new())?;
+        let field = self.column_definition(repeated, ColumnStatement::AlterTable)?;
         self.refuse_identity(&field);
-        if is_alone && !(field.metadata.is_empty() && field.nullable) {
-            self.lenient(Leniency::ColumnDefinition);
-        }
         let comment = field.metadata.get("comment").map(|comment| comment.as_str().map(str::to_owned));
-        Ok(ColumnChange { data_type: Some(field.data_type), comment, ..ColumnChange::default() })
+        let position = self.position()?;
+        Ok(ColumnChange { data_type: Some(field.data_type), comment, position, ..ColumnChange::default() })
     }
 }

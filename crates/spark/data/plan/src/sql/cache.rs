@@ -11,7 +11,7 @@ impl Parser<'_> {
         Ok(Some(match verb {
             "CACHE" => self.cache(start)?,
             "UNCACHE" => {
-                self.table_keyword();
+                self.expect("TABLE")?;
                 let if_exists = self.eat("IF EXISTS");
                 Statement::Catalog(CatalogOperation::UncacheTable { if_exists, table: self.dotted_name()? })
             }
@@ -26,7 +26,7 @@ impl Parser<'_> {
 
     fn cache(&mut self, start: usize) -> Parsed<Statement> {
         let is_eager = !self.eat("LAZY");
-        self.table_keyword();
+        self.expect("TABLE")?;
         let (table, options) = (self.dotted_name()?, self.after("OPTIONS", Self::properties)?.unwrap_or_default());
         let view = (self.eat("AS") || !self.is_at_end()).then(|| self.view_query().map(Box::new)).transpose()?;
         if view.is_some() && table.len() > 1 {

@@ -6,6 +6,7 @@ use super::Parser;
 use crate::PlanError;
 use crate::spec::{Expr, Literal, Options, Statement, StructField};
 use crate::syntax::{Kind, Leniency, Parsed};
+use crate::types::quoted;
 
 /// The class of Spark's "Operation not allowed".
 pub(super) const NOT_ALLOWED: &str = "_LEGACY_ERROR_TEMP_0035";
@@ -15,6 +16,13 @@ pub(super) struct Constraint {
     /// None unless it is a CHECK that is enforced.
     pub(super) condition: Option<String>,
     is_enforced: bool,
+}
+
+/// The statement that defines a column.
+#[derive(Clone, Copy)]
+pub(super) enum ColumnStatement {
+    CreateTable,
+    AlterTable,
 }
 
 impl Parser<'_> {
@@ -29,23 +37,21 @@ impl Parser<'_> {
                 return Ok(None);
             }
             let name = parser.identifier()?;
-            parser.column_definition(name).map(Some)
+            parser.column_definition(name, ColumnStatement::CreateTable).map(Some)
         };
         Ok(self.enclosed_list(element)?.into_iter().flatten().collect())
     }
 
     /// What follows a column's name.
-    pub(super) fn column_definition(&mut self, name: String) -> Parsed<StructField> {
-        self.eat_lenient(":", Leniency::ColumnDefinition);
+    pub(super) fn column_definition(&mut self, name: String, statement: ColumnStatement) -> Parsed<StructField> {
         let mut field = StructField::new(name, self.data_type()?, true);
-        self.column_options(&mut field)?;
+        self.column_options(&mut field, statement)?;
         Ok(field)
     }
 
-    pub(super) fn column_options(&mut self, field: &mut StructField) -> Parsed<()> {
-        let mut seen = Vec::new();
+    pub(super) fn column_options(&mut self, field: &mut StructField, statement: ColumnStatement) -> Parsed<()> {
         loop {
-            let keyword = self.peek(0).text.to_ascii_uppercase();
+            self.check_repeated_option(field, statement);
             if let Some(default) = self.after("DEFAULT", Self::expression_text)? {
                 field.metadata.insert(StructField::DEFAULT.to_owned(), default.into());
             } else if self.is("GENERATED ALWAYS AS (") && self.eat("GENERATED ALWAYS AS") {
@@ -59,13 +65,33 @@ impl Parser<'_> {
             } else if !self.field_option(field)? {
                 return Ok(());
             }
-            self.note_clause(&mut seen, keyword);
         }
     }
 
-    /// Notes a clause or key that Spark accepts only once.
-    pub(super) fn note_clause(&mut self, seen: &mut Vec<String>, clause: String) {
-        if seen.contains(&clause) { self.lenient(Leniency::RedundantClause) } else { seen.push(clause) }
+    /// Rejects the option that stands next if the column has it already.
+    fn check_repeated_option(&mut self, field: &StructField, statement: ColumnStatement) {
+        let option = match self.peek(0).text.to_ascii_uppercase().as_str() {
+            "NOT" if !field.nullable => "NOT NULL",
+            "COMMENT" if field.metadata.contains_key("comment") => "COMMENT",
+            "DEFAULT" if field.metadata.contains_key(StructField::DEFAULT) => "DEFAULT",
+            "GENERATED" if field.metadata.contains_key(StructField::GENERATED) || field.is_identity() => {
+                "GENERATED ALWAYS AS"
+            }
+            _ => return,
+        };
+        let (class, opening) = match statement {
+            ColumnStatement::CreateTable => ("CREATE_TABLE_COLUMN_DESCRIPTOR_DUPLICATE", "CREATE TABLE"),
+            ColumnStatement::AlterTable => ("ALTER_TABLE_COLUMN_DESCRIPTOR_DUPLICATE", "ALTER TABLE ADD"),
+        };
+        let name = &field.name;
+        let message =
+            format!("{opening} column {name} specifies descriptor \"{option}\" more than once, which is invalid.");
+        self.reject(self.at, class, "42710", &message);
+    }
+
+    pub(super) fn reject_repeated_clause(&mut self, start: usize, clause: &str) {
+        let message = format!("Found duplicate clauses: {clause}. Please, remove one of them.");
+        self.reject(start, "DUPLICATE_CLAUSES", "42614", &message);
     }
 
     /// What follows AS IDENTITY.
@@ -153,14 +179,18 @@ impl Parser<'_> {
 
     /// `('a.b' = 'c', d = 1, e 'f')`.
     pub(super) fn properties(&mut self) -> Parsed<Options> {
-        self.pairs(Self::property_value)
+        let start = self.at;
+        let properties = self.pairs(Self::property_value)?;
+        self.check_repeated_keys(start, properties.iter().map(|(key, _)| key));
+        Ok(properties)
     }
 
-    /// Like [`Self::properties`], where the grammar has any expression as a value.
+    /// Like [`Self::properties`], where the grammar has any expression as a value, and a key may be repeated.
     pub(super) fn table_options(&mut self) -> Parsed<Options> {
         self.pairs(|parser| {
             let ahead = 1 + usize::from(parser.is("-"));
             if parser.is_at(ahead, ",") || parser.is_at(ahead, ")") {
+                parser.check_option_is_constant();
                 return Ok(parser.signed_token());
             }
             if let Expr::Literal(Literal::String(text)) = parser.expression()? {
@@ -171,13 +201,29 @@ impl Parser<'_> {
         })
     }
 
-    fn pairs(&mut self, mut value: impl FnMut(&mut Self) -> Parsed<String>) -> Parsed<Options> {
+    /// Spark takes a bare word for a column, which it then cannot resolve.
+    fn check_option_is_constant(&mut self) {
+        if self.peek(0).is_name() && !self.peek(0).is_spelled(&["TRUE", "FALSE", "NULL"]) {
+            let name = quoted(&self.peek(0).text);
+            let message = format!("A column, variable, or function parameter with name {name} cannot be resolved.");
+            let class = "UNRESOLVED_COLUMN.WITHOUT_SUGGESTION";
+            self.defer(PlanError::Analysis { class, sql_state: "42703", message });
+        }
+    }
+
+    /// `start` is the first token of the list.
+    fn check_repeated_keys<'k>(&mut self, start: usize, mut keys: impl Iterator<Item = &'k String>) {
         let mut seen = HashSet::new();
+        if !self.dialect.is_stored
+            && let Some(key) = keys.find(|key| !seen.insert(*key))
+        {
+            self.reject(start, "DUPLICATE_KEY", "23505", &format!("Found duplicate keys {}.", quoted(key)));
+        }
+    }
+
+    fn pairs(&mut self, mut value: impl FnMut(&mut Self) -> Parsed<String>) -> Parsed<Options> {
         self.enclosed_list(|parser| {
             let (start, key) = (parser.at, parser.property_key()?);
-            if !seen.insert(key.clone()) {
-                parser.lenient(Leniency::RedundantClause);
-            }
             if parser.eat_any(&["=", "=="]).is_none() && parser.is_any(&[",", ")"]) {
                 let message = format!("Operation not allowed: Values must be specified for key(s): [{key}].");
                 parser.reject(start, NOT_ALLOWED, "42601", &message);
@@ -189,19 +235,18 @@ impl Parser<'_> {
 
     /// The list of UNSET.
     pub(super) fn property_keys(&mut self) -> Parsed<Vec<String>> {
-        let mut seen = HashSet::new();
-        self.lenient_list(|parser| {
+        let list_start = self.at;
+        let keys = self.lenient_list(|parser| {
             let (start, key) = (parser.at, parser.property_key()?);
-            if !seen.insert(key.clone()) {
-                parser.lenient(Leniency::RedundantClause);
-            }
             if parser.eat_any(&["=", "=="]).is_some() || !parser.is_at_end() && !parser.is_any(&[",", ")"]) {
                 parser.property_value()?;
                 let message = format!("Operation not allowed: Values should not be specified for key(s): [{key}].");
                 parser.reject(start, NOT_ALLOWED, "42601", &message);
             }
             Ok(key)
-        })
+        })?;
+        self.check_repeated_keys(list_start, keys.iter());
+        Ok(keys)
     }
 
     pub(super) fn property_key(&mut self) -> Parsed<String> {
@@ -213,15 +258,15 @@ impl Parser<'_> {
         }
     }
 
-    /// A string, a number, or a word such as `true`.
+    /// A string, a number without a sign, TRUE or FALSE.
     fn property_value(&mut self) -> Parsed<String> {
         match (self.peek(0).kind, self.peek(1).kind) {
             (Kind::String, _) => return self.text_constant(),
-            (Kind::Symbol, Kind::Number) if self.is("-") => self.lenient(Leniency::PropertyValue),
+            (Kind::Symbol, Kind::Number) if self.dialect.is_stored && self.is("-") => {}
             (Kind::Symbol | Kind::End, _) => return self.error(),
-            (Kind::Number, _) => {}
-            _ if self.is_any(&["TRUE", "FALSE"]) => {}
-            _ => self.lenient(Leniency::PropertyValue),
+            (Kind::Number, _) if !self.peek(0).text.contains(char::is_alphabetic) => {}
+            _ if self.dialect.is_stored || self.is_any(&["TRUE", "FALSE"]) => {}
+            _ => return self.error(),
         }
         Ok(self.signed_token())
     }

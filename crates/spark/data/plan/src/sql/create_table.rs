@@ -1,17 +1,23 @@
 //! CREATE and DROP of tables and indexes.
 
 use super::Parser;
-use super::columns::NOT_ALLOWED;
+use super::columns::{ColumnStatement, NOT_ALLOWED};
 use crate::spec::{CreateTable, DropKind, SaveMode, Statement, StructType, Transform, clustering};
 use crate::syntax::{Leniency, Parsed};
 
-const CREATE: [&str; 5] = [
-    "CREATE TABLE",
-    "CREATE EXTERNAL TABLE",
-    "CREATE OR REPLACE TABLE",
-    "CREATE OR REPLACE EXTERNAL TABLE",
-    "REPLACE TABLE",
-];
+const CREATE: [&str; 4] = ["CREATE TABLE", "CREATE EXTERNAL TABLE", "CREATE OR REPLACE TABLE", "REPLACE TABLE"];
+
+/// The name of a clause in Spark's messages.
+fn clause_name(first_word: &str) -> &str {
+    match first_word {
+        "USING" => "PROVIDER",
+        "PARTITIONED" => "PARTITIONED BY",
+        "CLUSTER" => "CLUSTER BY",
+        "CLUSTERED" => "CLUSTERED BY",
+        "DEFAULT" => "DEFAULT COLLATION",
+        other => other,
+    }
+}
 
 impl Parser<'_> {
     pub(super) fn table_statement(&mut self) -> Parsed<Option<Statement>> {
@@ -38,7 +44,7 @@ impl Parser<'_> {
                 self.rest();
             }
             self.refused("CREATE FLOW")
-        } else if self.eat("DROP TABLE") || self.eat_lenient("DROP TEMPORARY TABLE", Leniency::ForeignKeyword) {
+        } else if self.eat("DROP TABLE") {
             self.dropped(DropKind::Table)?
         } else if let Some(statement) = self.eat_any(&["CREATE INDEX", "DROP INDEX"]) {
             self.index(statement == "CREATE INDEX")?;
@@ -63,10 +69,8 @@ impl Parser<'_> {
     }
 
     pub(super) fn create_table(&mut self, opening: &str) -> Parsed<CreateTable> {
-        let (replaces, if_not_exists) = (opening.contains("REPLACE"), self.eat("IF NOT EXISTS"));
-        if replaces && (if_not_exists || opening.contains("EXTERNAL")) {
-            self.lenient(Leniency::RedundantClause);
-        }
+        let replaces = opening.contains("REPLACE");
+        let if_not_exists = !replaces && self.eat("IF NOT EXISTS");
         let mode = match (replaces, if_not_exists) {
             (true, _) => SaveMode::Overwrite,
             (_, true) => SaveMode::Ignore,
@@ -85,20 +89,12 @@ impl Parser<'_> {
             table.schema = Some(StructType::new(self.before_default_collation(Self::column_definitions)?));
         }
 
-        let mut seen = Vec::new();
-        loop {
-            let clause = self.peek(0).text.to_ascii_uppercase();
-            if !(self.storage_clause(&mut table)? || table.like.is_none() && self.layout_clause(&mut table)?) {
-                break;
-            }
-            if clause == "USING" && !seen.is_empty() && table.like.is_none() {
-                self.lenient(Leniency::ClauseOrder);
-            }
-            self.note_clause(&mut seen, clause);
-        }
+        let has_columns = table.schema.is_some();
+        self.table_clauses(&mut table)?;
         if table.like.is_none() && (self.eat("AS") || self.is_query_at(0)) {
-            if table.schema.is_some() {
-                self.lenient(Leniency::RedundantClause);
+            // The table of a pipeline may declare the columns of its query.
+            if table.schema.is_some() && CREATE.contains(&opening) {
+                self.reject_columns_of_query(has_columns, replaces);
             }
             table.query = Some(Box::new(self.query()?));
         }
@@ -113,6 +109,45 @@ impl Parser<'_> {
                 });
         }
         Ok(table)
+    }
+
+    /// The clauses between the columns and the query.
+    fn table_clauses(&mut self, table: &mut CreateTable) -> Parsed<()> {
+        let is_like = table.like.is_some();
+        let mut start = self.at;
+        let mut seen = Vec::new();
+        loop {
+            let first_word = self.peek(0).text.to_ascii_uppercase();
+            let is_repeated = seen.contains(&first_word);
+            let is_provider = first_word == "USING" && !is_like;
+            if is_provider && is_repeated {
+                return self.error();
+            }
+            if !(self.storage_clause(table)? || !is_like && self.layout_clause(table)?) {
+                return Ok(());
+            }
+
+            if is_provider && seen.is_empty() {
+                start = self.at;
+            } else if is_provider {
+                self.lenient(Leniency::ClauseOrder);
+            }
+            if is_repeated {
+                self.reject_repeated_clause(if is_like { 0 } else { start }, clause_name(&first_word));
+            } else {
+                seen.push(first_word);
+            }
+        }
+    }
+
+    /// Without `has_columns`, only PARTITIONED BY has declared columns.
+    fn reject_columns_of_query(&mut self, has_columns: bool, replaces: bool) {
+        let statement = if replaces { "Replace Table As Select (RTAS)" } else { "Create Table As Select (CTAS)" };
+        let message = match has_columns {
+            true => format!("Operation not allowed: Schema may not be specified in a {statement} statement."),
+            false => format!("Operation not allowed: Partition column types may not be specified in {statement}."),
+        };
+        self.reject(0, NOT_ALLOWED, "42601", &message);
     }
 
     /// Parses one of the clauses that may also follow LIKE; false if there is none.
@@ -189,7 +224,8 @@ impl Parser<'_> {
         if let [name] = &name[..]
             && !self.is_any(&["(", ",", ")"])
         {
-            let field = self.before_default_collation(|parser| parser.column_definition(name.clone()))?;
+            let statement = ColumnStatement::CreateTable;
+            let field = self.before_default_collation(|parser| parser.column_definition(name.clone(), statement))?;
             schema.get_or_insert_default().fields.push(field);
             return Ok(Transform::identity(vec![name.clone()]));
         }

@@ -13,7 +13,7 @@ fn commented(comment: String) -> DatabaseChange {
 
 impl Parser<'_> {
     pub(super) fn database_statement(&mut self) -> Parsed<Option<Statement>> {
-        Ok(Some(if self.eat("SET CATALOG") || self.eat_lenient("USE CATALOG", Leniency::ForeignKeyword) {
+        Ok(Some(if self.eat("SET CATALOG") || self.eat_lenient("USE CATALOG", Leniency::UseCatalog) {
             let catalog = if self.peek(0).is_name() { self.dotted_name()?.join(".") } else { self.text_constant()? };
             Statement::Catalog(CatalogOperation::SetCurrentCatalog { catalog })
         } else if self.eat("USE") {
@@ -40,8 +40,7 @@ impl Parser<'_> {
         let (mut clauses, mut seen) = (Vec::new(), Vec::new());
         while let Some(clause) = self.eat_any(&["COMMENT", "LOCATION", "WITH"]) {
             if seen.contains(&clause) {
-                let message = format!("Found duplicate clauses: {clause}. Please, remove one of them.");
-                self.reject(self.at - 1, "DUPLICATE_CLAUSES", "42614", &message);
+                self.reject_repeated_clause(self.at - 1, clause);
             }
             seen.push(clause);
             clauses.push(match clause {
@@ -84,12 +83,8 @@ impl Parser<'_> {
     /// What follows DROP and the kind of object.
     pub(super) fn dropped(&mut self, kind: DropKind) -> Parsed<Statement> {
         let (if_exists, name) = (self.eat("IF EXISTS"), self.dotted_name()?);
-        let is_of_database = self.is_any(&["CASCADE", "RESTRICT"]);
-        let cascade = self.eat_any(&["CASCADE", "RESTRICT"]) == Some("CASCADE");
-        let purge = self.eat("PURGE");
-        if purge && kind != DropKind::Table || is_of_database && kind != DropKind::Database {
-            self.lenient(Leniency::ForeignKeyword);
-        }
+        let cascade = kind == DropKind::Database && self.eat_any(&["CASCADE", "RESTRICT"]) == Some("CASCADE");
+        let purge = kind == DropKind::Table && self.eat("PURGE");
         Ok(Statement::Drop { kind, name, if_exists, cascade, purge })
     }
 }

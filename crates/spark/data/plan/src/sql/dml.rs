@@ -38,19 +38,9 @@ impl Parser<'_> {
         match self.expect_any(&["INSERT", "DELETE", "UPDATE", "MERGE"])? {
             "INSERT" => self.insert(Self::query),
             "DELETE" => {
-                let named = (!self.is("FROM") && self.is_at(1, "FROM")).then(|| self.name()).transpose()?;
                 self.expect("FROM")?;
                 let target = self.changed_table()?;
-                if let Some(named) = named {
-                    self.lenient(Leniency::RedundantClause);
-                    if !target.alias.iter().chain(target.name.last()).any(|name| name.eq_ignore_ascii_case(&named)) {
-                        return Err(self.syntax_error(": the name after DELETE is not that of the table"));
-                    }
-                }
                 let condition = self.after("WHERE", Self::expression)?;
-                if self.eat_lenient("ORDER BY", Leniency::RedundantClause) {
-                    self.list(Self::sort_order)?;
-                }
                 Ok(Statement::Delete { target, condition })
             }
             "UPDATE" => {
@@ -91,8 +81,8 @@ impl Parser<'_> {
             self.directory()?;
             return Ok(Statement::Query(Box::new(rows(self)?)));
         }
-        if self.eat("INTO") == overwrite {
-            self.lenient(Leniency::OmittedKeyword);
+        if !overwrite {
+            self.expect("INTO")?;
         }
         self.eat("TABLE");
         let table = self.dotted_name()?;
@@ -205,9 +195,7 @@ impl Parser<'_> {
 
     fn merge(&mut self) -> Parsed<Statement> {
         let (start, with_schema_evolution) = (self.at - 1, self.eat("WITH SCHEMA EVOLUTION"));
-        if !self.eat("INTO") {
-            self.lenient(Leniency::OmittedKeyword);
-        }
+        self.expect("INTO")?;
         let target = self.changed_table()?;
         self.expect("USING")?;
         let source = self.within_definitions(Self::primary_relation)?;

@@ -2,16 +2,16 @@
 
 use super::Parser;
 use crate::spec::{Analysis, DataType, Expr, Literal, PartitionChange, PartitionValues, Statement, StorageChange};
-use crate::syntax::{Kind, Leniency, Parsed};
+use crate::syntax::{Kind, Parsed};
 
 impl Parser<'_> {
     pub(super) fn partition_statement(&mut self) -> Parsed<Option<Statement>> {
         Ok(Some(if self.eat("TRUNCATE") {
-            self.table_keyword();
+            self.expect("TABLE")?;
             let table = self.dotted_name()?;
             Statement::Truncate { table, partition: self.partition_values()? }
         } else if self.eat_any(&["MSCK REPAIR", "REPAIR"]).is_some() {
-            self.table_keyword();
+            self.expect("TABLE")?;
             let (table, mode) = (self.dotted_name()?, self.eat_any(&["ADD", "DROP", "SYNC"]));
             mode.map(|_| self.expect("PARTITIONS")).transpose()?;
             let repair =
@@ -36,12 +36,6 @@ impl Parser<'_> {
         } else {
             return Ok(None);
         }))
-    }
-
-    pub(super) fn table_keyword(&mut self) {
-        if !self.eat("TABLE") {
-            self.lenient(Leniency::OmittedKeyword);
-        }
     }
 
     fn analysis(&mut self, has_columns: bool) -> Parsed<Analysis> {

@@ -199,8 +199,7 @@ impl Parser<'_> {
     pub(super) fn column_aliases(&mut self) -> Parsed<Vec<String>> {
         let column = |parser: &mut Self| {
             let name = parser.identifier()?;
-            if parser.peek(0).is_name() {
-                parser.lenient(Leniency::ColumnDefinition);
+            if parser.dialect.is_stored && parser.peek(0).is_name() {
                 parser.data_type()?;
             }
             Ok(name)
@@ -307,7 +306,13 @@ impl Parser<'_> {
             fraction = if self.eat("-") { -self.number::<f64>()? } else { self.number()? } / 100.0;
             self.expect("PERCENT")?;
         } else if self.peek(0).kind == Kind::Number && self.is_at(1, ")") {
-            self.lenient(Leniency::OmittedKeyword);
+            if !self.dialect.is_stored {
+                let size = &self.peek(0).text;
+                let message = format!(
+                    "{size} is not a valid byte length literal, expected syntax: DIGIT+ ('B' | 'K' | 'M' | 'G')."
+                );
+                self.reject(start, "_LEGACY_ERROR_TEMP_0016", "42601", &message);
+            }
             fraction = self.number::<f64>()? / 100.0;
         } else {
             rows = (!self.is(")")).then(|| self.expression()).transpose()?;

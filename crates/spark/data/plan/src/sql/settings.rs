@@ -2,9 +2,14 @@
 
 use super::Parser;
 use crate::spec::{Expr, Literal, Statement};
-use crate::syntax::{Kind, Leniency, Parsed};
+use crate::syntax::{Kind, Parsed};
 
 const TIME_ZONE: &str = "spark.sql.session.timeZone";
+
+/// Whether a text can be a key without backticks.
+fn is_key(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || r"_.:\".contains(c))
+}
 
 impl Parser<'_> {
     pub(super) fn setting_statement(&mut self) -> Parsed<Option<Statement>> {
@@ -30,23 +35,12 @@ impl Parser<'_> {
 
     fn reset_key(&mut self) -> Option<String> {
         let (start, key) = (self.at, self.rest());
-        if !key.is_empty() && !self.is_key(key) {
+        if !key.is_empty() && !is_key(key) {
             let message = "Expected format is 'RESET' or 'RESET key'. If you want to include special characters in key, \
                 please use quotes, e.g., RESET `key`.";
             self.reject(start - 1, "INVALID_RESET_COMMAND_FORMAT", "42000", message);
         }
         Some(key.to_owned()).filter(|key| !key.is_empty())
-    }
-
-    /// Whether a text can be a key without backticks. A malformed SET VARIABLE must not change a setting.
-    fn is_key(&mut self, key: &str) -> bool {
-        let is_keyword = |word: &str| ["VAR", "VARIABLE"].iter().any(|keyword| word.eq_ignore_ascii_case(keyword));
-        let is_valid =
-            !key.is_empty() && !key.split_once(char::is_whitespace).is_some_and(|(first, _)| is_keyword(first));
-        if is_valid && !key.chars().all(|c| c.is_ascii_alphanumeric() || "_.:".contains(c)) {
-            self.lenient(Leniency::SettingSyntax);
-        }
-        is_valid
     }
 
     /// What follows SET. Comments may be part of a value.
@@ -55,33 +49,49 @@ impl Parser<'_> {
         if self.is_at_end() || self.eat("- v") {
             return Statement::Set { key: None, value: None };
         }
-        let key = if self.is_quoted("=") {
-            self.take()
-        } else {
-            while !(self.is_at_end() || self.peek(0).kind == Kind::Symbol && self.peek(0).text.contains('=')) {
-                self.at += 1;
-            }
-            let key = self.text_since(start);
-            if !self.is_key(key) {
-                let message = "Expected format is 'SET', 'SET key', or 'SET key=value'. If you want to include special \
-                    characters in key, or include semicolon in value, please use backquotes, e.g., SET `key`=`value`.";
-                self.reject(start - 1, "INVALID_SET_SYNTAX", "42000", message);
-            }
-            key.to_owned()
-        };
+        let is_key_quoted = self.is_quoted("=");
+        let key = if is_key_quoted { self.take() } else { self.unquoted_key() };
+        let is_key_valid = is_key_quoted || is_key(&key);
         if self.is_at_end() {
+            if !is_key_valid {
+                self.reject_set(start - 1);
+            }
             return Statement::Set { key: Some(key), value: None };
         }
 
         let written = self.text[self.peek(0).start..].split_once('=').map_or("", |(_, value)| value);
-        let mut value = written.trim_end_matches(|c: char| c == ';' || c.is_whitespace()).trim_start().to_owned();
-        if self.eat("=") && self.is_quoted(";") {
-            value = self.take();
-        } else if value.contains(';') {
-            self.lenient(Leniency::SettingSyntax);
-        }
+        let written = written.trim_end_matches(|c: char| c == ';' || c.is_whitespace()).trim_start();
+        let is_value_quoted = self.eat("=") && self.is_quoted(";");
+        let value = if is_value_quoted { self.take() } else { written.to_owned() };
+        let is_value_valid = is_value_quoted || !value.contains(';');
         self.rest();
+
+        let remedy = format!("please use quotes, e.g. SET \"{key}\"=\"{value}\"");
+        if !is_key_valid && is_value_quoted {
+            let message = format!("\"{key}\" is an invalid property key, {remedy}.");
+            self.reject(start - 1, "INVALID_PROPERTY_KEY", "42602", &message);
+        } else if !is_value_valid && is_key_quoted {
+            let message = format!("\"{value}\" is an invalid property value, {remedy}");
+            self.reject(start - 1, "INVALID_PROPERTY_VALUE", "42602", &message);
+        } else if !is_key_valid || !is_value_valid {
+            self.reject_set(start - 1);
+        }
         Statement::Set { key: Some(key), value: Some(value) }
+    }
+
+    /// The text up to the first `=`.
+    fn unquoted_key(&mut self) -> String {
+        let start = self.at;
+        while !(self.is_at_end() || self.peek(0).kind == Kind::Symbol && self.peek(0).text.contains('=')) {
+            self.at += 1;
+        }
+        self.text_since(start).to_owned()
+    }
+
+    fn reject_set(&mut self, start: usize) {
+        let message = "Expected format is 'SET', 'SET key', or 'SET key=value'. If you want to include special \
+            characters in key, or include semicolon in value, please use backquotes, e.g., SET `key`=`value`.";
+        self.reject(start, "INVALID_SET_SYNTAX", "42000", message);
     }
 
     fn time_zone(&mut self) -> Parsed<Statement> {

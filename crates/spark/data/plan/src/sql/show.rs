@@ -2,7 +2,7 @@
 
 use super::Parser;
 use crate::spec::{Describe, NameParts, Show, Statement};
-use crate::syntax::{Leniency, Parsed};
+use crate::syntax::Parsed;
 
 const DATABASE: [&str; 3] = ["DATABASE", "SCHEMA", "NAMESPACE"];
 
@@ -46,9 +46,7 @@ impl Parser<'_> {
         } else if self.eat("CREATE TABLE") {
             Show::CreateTable { table: self.dotted_name()?, as_serde: self.eat("AS SERDE") }
         } else if self.eat("COLUMNS") {
-            if self.eat_any(&["FROM", "IN"]).is_none() {
-                self.lenient(Leniency::OmittedKeyword);
-            }
+            self.expect_any(&["FROM", "IN"])?;
             Show::Columns { table: self.dotted_name()?, database: self.within()? }
         } else if self.eat("COLLATIONS") {
             return self.pattern().map(|_| other("COLLATIONS"));

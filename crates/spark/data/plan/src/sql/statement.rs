@@ -2,7 +2,7 @@
 
 use super::Parser;
 use crate::spec::{Expr, Statement};
-use crate::syntax::{Leniency, Parsed};
+use crate::syntax::Parsed;
 
 impl Parser<'_> {
     pub(super) fn statement(&mut self) -> Parsed<Statement> {
@@ -50,12 +50,8 @@ impl Parser<'_> {
 
     fn explain(&mut self) -> Parsed<Option<Statement>> {
         self.after("EXPLAIN", |parser| {
-            let mut mode = parser.eat_any(&["LOGICAL", "FORMATTED", "EXTENDED", "CODEGEN", "COST"]);
-            if mode.is_none() && !parser.is_any(&["ANALYZE TABLE", "ANALYZE TABLES"]) {
-                let other_modes = ["VERBOSE", "ANALYZE", "QUERY PLAN"];
-                mode = other_modes.into_iter().find(|mode| parser.eat_lenient(mode, Leniency::ForeignKeyword));
-            }
-            let extended = matches!(mode, Some("EXTENDED" | "VERBOSE"));
+            let mode = parser.eat_any(&["LOGICAL", "FORMATTED", "EXTENDED", "CODEGEN", "COST"]);
+            let extended = mode == Some("EXTENDED");
             Ok(match parser.nested(Self::statement)? {
                 Statement::Query(query) => Statement::Explain { query, extended, cost: mode == Some("COST") },
                 _ => Statement::Other { name: "EXPLAIN of a command".to_owned() },

@@ -326,7 +326,7 @@ fn ddl_and_dml_statements_are_lowered() {
 
     let text = "create or replace table t (a int not null comment 'x', b struct<c: array<int>> default null, \
                 d boolean generated always as (a > 1 and b.c is null), e decimal(5, 2)) comment 'all' partitioned by (a, e) \
-                location '/x' tblproperties ('k.l' = 'v', m.n = -5, o true) using delta options (header 'true')";
+                location '/x' tblproperties ('k.l' = 'v', m.n = 5, o true) using delta options (header 'true')";
     let Statement::CreateTable(table) = parse(text) else { panic!() };
     let fields = table.schema.unwrap().fields;
     assert_eq!(fields.iter().map(|field| field.name.as_str()).collect::<Vec<_>>(), ["a", "b", "d", "e"]);
@@ -335,7 +335,7 @@ fn ddl_and_dml_statements_are_lowered() {
     assert_eq!(fields[2].metadata["delta.generationExpression"], "a > 1 and b.c is null");
     assert_eq!(table.partitioning, ["a", "e"]);
     let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
-    assert_eq!(table.properties, [pair("k.l", "v"), pair("m.n", "-5"), pair("o", "true")]);
+    assert_eq!(table.properties, [pair("k.l", "v"), pair("m.n", "5"), pair("o", "true")]);
     assert_eq!((table.comment.as_deref(), table.location.as_deref()), (Some("all"), Some("/x")));
 
     let refused = |text: &str| statement(text, &Parameters::default()).unwrap_err().to_string();
@@ -356,8 +356,8 @@ fn ddl_and_dml_statements_are_lowered() {
         |key: &str, value: Option<&str>| Statement::Set { key: Some(key.to_owned()), value: value.map(str::to_owned) };
     assert_eq!(parse("SET spark.sql.shuffle.partitions = 4"), set("spark.sql.shuffle.partitions", Some("4")));
     assert_eq!(parse("set a.b"), set("a.b", None));
-    assert_eq!(parse("SET my  key = 1"), set("my  key", Some("1")));
-    assert_eq!(parse("RESET my key"), Statement::Reset { key: Some("my key".to_owned()) });
+    assert_eq!(parse("SET `my  key` = 1"), set("my  key", Some("1")));
+    assert_eq!(parse("RESET `my key`"), Statement::Reset { key: Some("my key".to_owned()) });
     assert!(refused("SET VAR x = 1 +").starts_with("[INVALID_SET_SYNTAX]"));
 
     assert!(matches!(

@@ -5,7 +5,8 @@ use crate::spec::{
     CreateView, DropKind, NameParts, ReadSource, RelationNode, SchemaMode, Statement, StructType, View, ViewChange,
     ViewScope,
 };
-use crate::syntax::{Leniency, Parsed};
+use crate::syntax::Parsed;
+use crate::types::{quoted, quoted_parts};
 
 const CLAUSES: [&str; 5] = ["COMMENT", "WITH SCHEMA", "DEFAULT COLLATION", "PARTITIONED ON", "TBLPROPERTIES"];
 
@@ -15,19 +16,20 @@ impl Parser<'_> {
         if self.eat("ALTER VIEW") {
             return Ok(Some(Statement::AlterView { name: self.dotted_name()?, change: self.view_change(start)? }));
         }
-        if self.eat("DROP VIEW") || self.eat_view_leniently(&["DROP TEMPORARY VIEW", "DROP TEMP VIEW"]) {
+        if self.eat("DROP VIEW") {
             return self.dropped(DropKind::View).map(Some);
         }
 
-        let (creates, replace) = (self.eat("CREATE"), self.eat("OR REPLACE"));
-        let leniencies = self.leniencies.len();
-        self.eat_view_leniently(&["OR ALTER", "LOCAL"]);
-        let (is_global, is_temporary) = (self.eat("GLOBAL"), self.eat_any(&["TEMPORARY", "TEMP"]).is_some());
+        if !self.eat("CREATE") {
+            return Ok(None);
+        }
+        let replace = self.eat("OR REPLACE");
+        let is_global = self.eat_any(&["GLOBAL TEMPORARY", "GLOBAL TEMP"]).is_some();
+        let is_temporary = is_global || self.eat_any(&["TEMPORARY", "TEMP"]).is_some();
         // CREATE TEMPORARY TABLE .. USING is an older name of the view.
         let kinds: &[&str] = if is_temporary { &["VIEW", "TABLE"] } else { &["VIEW", "MATERIALIZED VIEW"] };
-        let Some(kind) = self.eat_any(kinds).filter(|_| creates) else {
+        let Some(kind) = self.eat_any(kinds) else {
             self.at = start;
-            self.leniencies.truncate(leniencies);
             return Ok(None);
         };
 
@@ -38,15 +40,16 @@ impl Parser<'_> {
             self.at = start;
             return Ok(None);
         }
-        let is_qualified = name.len() > 1;
-        if if_not_exists && (replace || is_temporary) || is_temporary && is_qualified || is_global && !is_temporary {
-            self.lenient(Leniency::ViewSyntax);
-        }
-        if is_temporary && (self.is("USING") || self.is("(") && self.after_parentheses(0).is("USING")) {
+        let has_format = self.is("USING") || self.is("(") && self.after_parentheses(0).is("USING");
+        if is_temporary && has_format && !if_not_exists {
+            self.check_temporary_name(start, &name);
             return self.view_using(name, is_global, replace).map(Some);
         }
         if kind == "TABLE" {
-            let message = "CREATE TEMPORARY TABLE needs USING. Use CREATE TEMPORARY VIEW for a query.";
+            let message = match has_format {
+                true => "The statement or clause: CREATE TEMPORARY TABLE IF NOT EXISTS is not valid.",
+                false => "CREATE TEMPORARY TABLE needs USING. Use CREATE TEMPORARY VIEW for a query.",
+            };
             self.reject(start, "INVALID_STATEMENT_OR_CLAUSE", "42601", message);
             self.rest();
             return Ok(Some(Statement::Other { name: "CREATE TEMPORARY TABLE".to_owned() }));
@@ -58,11 +61,30 @@ impl Parser<'_> {
             _ => ViewScope::Permanent,
         };
         let view = self.view(start, is_temporary)?;
+        if if_not_exists && replace {
+            let message = format!("CREATE VIEW {} with both IF NOT EXISTS and REPLACE is not allowed.", name.join("."));
+            self.reject(start, "CREATE_VIEW_WITH_IF_NOT_EXISTS_AND_REPLACE", "42601", &message);
+        } else if if_not_exists && is_temporary {
+            let message = "It is not allowed to define a TEMPORARY view with IF NOT EXISTS.";
+            self.reject(start, "_LEGACY_ERROR_TEMP_0053", "42601", message);
+        } else if is_temporary {
+            self.check_temporary_name(start, &name);
+        }
         Ok(Some(Statement::CreateView(Box::new(CreateView { name, view, scope, replace, if_not_exists }))))
     }
 
-    fn eat_view_leniently(&mut self, phrases: &[&str]) -> bool {
-        phrases.iter().any(|phrase| self.eat_lenient(phrase, Leniency::ViewSyntax))
+    fn check_temporary_name(&mut self, start: usize, name: &[String]) {
+        let Some((view, qualifier)) = name.split_last() else { return };
+        if ["", "session", "system.session"].contains(&qualifier.join(".").to_lowercase().as_str()) {
+            return;
+        }
+        let message = format!(
+            "Temporary VIEW {} cannot be qualified with {}. Temporary objects can only be qualified with SESSION or \
+             SYSTEM.SESSION.",
+            quoted(view),
+            quoted_parts(qualifier)
+        );
+        self.reject(start, "INVALID_TEMP_OBJ_QUALIFIER", "42602", &message);
     }
 
     fn view_using(&mut self, mut name: NameParts, is_global: bool, replace: bool) -> Parsed<Statement> {
@@ -83,15 +105,11 @@ impl Parser<'_> {
         let mut seen = Vec::new();
         while let Some(clause) = self.eat_any(&CLAUSES) {
             if seen.contains(&clause) {
-                let message = format!("Found duplicate clauses: {clause}. Please, remove one of them.");
-                self.reject(start, "DUPLICATE_CLAUSES", "42614", &message);
+                self.reject_repeated_clause(start, clause);
             }
             seen.push(clause);
             match clause {
-                "COMMENT" => {
-                    self.eat_view_leniently(&["="]);
-                    comment = Some(self.string()?);
-                }
+                "COMMENT" => comment = Some(self.string()?),
                 "WITH SCHEMA" => schema_mode = Some(self.schema_mode()?),
                 "DEFAULT COLLATION" => collation = self.collation()?,
                 "TBLPROPERTIES" => properties = self.properties()?,

@@ -88,14 +88,14 @@ impl<S> Parser<'_, S> {
     /// A field of a struct, or a column of a schema, which has the depth 0.
     fn field(&mut self, depth: usize) -> Parsed<StructField> {
         let name = if self.peek(0).kind == Kind::Number {
-            self.lenient(Leniency::ColumnDefinition);
+            self.lenient(Leniency::FieldSyntax);
             self.take()
         } else {
             self.identifier()?
         };
         self.eat(":");
         let mut field = StructField::new(name, self.type_at(depth)?, true);
-        while self.field_option(&mut field)? {}
+        while self.field_option(&mut field)? || self.eat_lenient("NULL", Leniency::FieldSyntax) {}
         Ok(field)
     }
 
@@ -104,7 +104,7 @@ impl<S> Parser<'_, S> {
         if self.eat("NOT") {
             self.expect("NULL")?;
             field.nullable = false;
-        } else if self.eat_lenient("NULL", Leniency::ColumnDefinition) {
+        } else if self.dialect.is_stored && self.eat("NULL") {
             field.nullable = true;
         } else if self.eat("COMMENT") {
             field.metadata.insert("comment".to_owned(), self.string()?.into());

@@ -37,9 +37,6 @@ pub(super) async fn create(session: &ResolverSession, create: &CreateView) -> Re
     if *scope != ViewScope::Permanent {
         let database = (*scope == ViewScope::Global).then_some(GLOBAL_DATABASE.to_owned());
         let name = Vec::from_iter(database.into_iter().chain(name.last().cloned()));
-        if *if_not_exists && views::temporary(session, &name).is_some() {
-            return Ok(());
-        }
         return set_temporary(session, &name, view, *replace).await;
     }
 
