@@ -235,35 +235,21 @@ class Rows(RDD[Any]):
 
 
 class Values(Rows):
-    """The values of a DataFrame's only column. In Spark Connect `toJSON()` is that DataFrame, so programs may also use them as one."""
+    """The values of a DataFrame's only column."""
 
     def _items(self, rows: list[Any]) -> list[Any]:
         return [value for (value,) in rows]
 
-    def filter(self, f: Any) -> RDD[Any]:
-        return super().filter(f) if callable(f) else self._of_frame("filter", f)
-
     def toDF(self, schema: Any = None, sampleRatio: float | None = None) -> Any:
-        is_name = isinstance(schema, str) and schema.isidentifier() and schema.lower() != "string"
-        return self._source.toDF(schema) if is_name else super().toDF(schema, sampleRatio)
-
-    def _of_frame(self, method: str, *arguments: Any, **keywords: Any) -> Any:
-        """Calls a method that RDDs and DataFrames both have. Lines stay lines."""
-        result = getattr(self._source, method)(*arguments, **keywords)
-        return Values(self._session, result) if getattr(result, "columns", None) == ["value"] else result
-
-    def __getitem__(self, item: Any) -> Any:
-        return self._source[item]
-
-    def __getattr__(self, name: str) -> Any:
-        if name in ("value", "_plan") or not name.startswith("_") and hasattr(type(self._source), name):
-            return functools.partial(self._of_frame, name) if name in INSTEAD else getattr(self._source, name)
-        return super().__getattr__(name)
+        return RDD.toDF(self, schema, sampleRatio)
 
 
-def to_json(frame: Any, use_unicode: bool = True) -> RDD[Any]:
+def to_json(frame: Any, use_unicode: bool = True) -> Any:
     """`df.toJSON()`"""
-    lines = Values(frame.sparkSession, frame.selectExpr("to_json(struct(*)) AS value"))
+    texts = frame.selectExpr("to_json(struct(*)) AS value")
+    if frame.sparkSession.conf.get("spark.sql.pyspark.toJSON.returnDataFrame", "false").lower() == "true":
+        return texts
+    lines = Values(frame.sparkSession, texts)
     return lines if use_unicode else lines.map(str.encode)
 
 

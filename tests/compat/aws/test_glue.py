@@ -236,7 +236,7 @@ def as_on_emr(spark: Any, glue: Glue, folder: Path) -> None:
     settings = {"hive.metastore.client.factory.class": "com.amazonaws.glue.catalog.metastore.AWSGlueDataCatalogHiveClientFactory",
                 "hive.metastore.uris": "thrift://127.0.0.1:1", "aws.glue.endpoint": glue.url, "aws.region": REGION}
     configured(spark, {f"spark.hadoop.{key}": value for key, value in settings.items()})
-    spark.sql(f"SET spark.sql.warehouse.dir={folder}")
+    spark.conf.set("spark.andiron.builder.warehouse.dir", str(folder))
 
 
 def test_the_sessions_catalog_has_delta_and_iceberg_tables(spark: Any, glue: Glue, tmp_path: Path) -> None:

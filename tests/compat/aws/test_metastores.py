@@ -43,7 +43,7 @@ WITHOUT_TABLES = [
 @pytest.fixture
 def spark(andiron: Any, tmp_path: Path) -> Iterator[Any]:
     with session(andiron.remote, tmp_path) as spark:
-        spark.sql(f"SET spark.sql.warehouse.dir={tmp_path}/tables")
+        spark.conf.set("spark.andiron.builder.warehouse.dir", f"{tmp_path}/tables")
         yield spark
 
 

@@ -300,9 +300,19 @@ def test_update_and_merge_take_the_keyword_default(table):
     assert table.sql("SELECT * FROM $t") == [(1, 4), (None, 4)]
 
 
-def test_a_generated_column_may_be_random(table):
-    create = "CREATE TABLE $t (k INT, g DOUBLE GENERATED ALWAYS AS (k + rand())) USING delta"
-    assert table.sql(create, "INSERT INTO $t (k) VALUES (1)", "SELECT count(g) FROM $t") == [(1,)]
+def test_a_random_generated_column_is_rejected_and_the_current_time_is_not(table):
+    create = "CREATE TABLE $t (k INT, g STRING GENERATED ALWAYS AS (string({}))) USING delta"
+    for expression in ("k + rand(1)", "uuid()", "monotonically_increasing_id()"):
+        table.refuses(create.format(expression), "DELTA_NON_DETERMINISTIC_EXPRESSION_IN_GENERATED_COLUMN")
+    table.refuses(create.format("element_at(array(k), 1L)"), "UNEXPECTED_INPUT_TYPE")
+    assert table.sql(create.format("now()"), "INSERT INTO $t (k) VALUES (1)", "SELECT count(g) FROM $t") == [(1,)]
+
+
+def test_a_stored_generated_column_is_computed_although_a_new_table_could_not_have_it(table):
+    generated = "delta.generationExpression"
+    columns = [column("k", "long"), column("r", "double", {generated: "rand()"}), column("e", "integer", {generated: "element_at(array(7, 8), k)"})]
+    table.define(legacy(1, 4), columns)
+    assert table.sql("INSERT INTO $t (k) VALUES (2)", "SELECT r < 1, e FROM $t") == [(True, 8)]
 
 
 def test_char_and_varchar_as_types_of_the_log_keep_their_lengths(table):

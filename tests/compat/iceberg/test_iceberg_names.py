@@ -193,7 +193,7 @@ SCRIPTS = {"namespaces": NAMESPACES, "descriptions": DESCRIPTIONS, "writes": WRI
 @pytest.fixture
 def spark(andiron, tmp_path):
     with session(andiron.remote, tmp_path) as spark:
-        spark.sql(f"SET spark.sql.warehouse.dir={tmp_path}_spark")
+        spark.conf.set("spark.andiron.builder.warehouse.dir", f"{tmp_path}_spark")
         yield spark
 
 

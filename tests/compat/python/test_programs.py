@@ -310,12 +310,20 @@ window = Window.partitionBy("n").orderBy("n").rowsBetween(Window.unboundedPreced
 print(*df.where("n = 0").select(df["items"][df.n], F.row_number().over(window)).first())
 lines: RDD[str] = df.toJSON()
 print(lines.collect(), lines.first(), df.toJSON(False).take(1), spark.read.json(lines).columns)
+spark.conf.set("spark.sql.pyspark.toJSON.returnDataFrame", True)
+print(df.toJSON().columns)
+try:
+    lines.write
+except NotImplementedError as error:
+    print("RDD.write is not available" in str(error))
 ''', '''
 []
 [2, false, false, true]
 float float float
 7 1
 ['{"n":1,"items":[5,6]}', '{"n":0,"items":[7],"day":"2024-01-02"}'] {"n":1,"items":[5,6]} [b'{"n":1,"items":[5,6]}'] ['day', 'items', 'n']
+['value']
+True
 '''),
     "early_binding": ('''
 from pyspark.errors import AnalysisException

@@ -68,9 +68,9 @@ spark.sql("CREATE TABLE shop.new AS SELECT 'own' AS place")
 assert tables(spark, "shop") == ["delta_b", "new", "outside", "parquet_b", "w"]
 assert (names(HERE / "my own/shop.db"), names(default / "shop.db")) == (["new"], ["delta_b", "parquet_b"])
 
-# With SET, a session has one warehouse.
+# This session has only the default warehouse.
 alone = spark.newSession()
-alone.sql(f"SET {KEY}={default}")
+alone.conf.set("spark.andiron.builder.warehouse.dir", str(default))
 assert tables(alone, "shop") == ["delta_b", "outside", "parquet_b", "w"]
 for provider in "delta", "parquet":
     assert alone.table(f"shop.{provider}_b").collect() == [(2, 2)]

@@ -92,10 +92,11 @@ def test_substitution_is_bounded_and_shows_nothing_of_the_server(andiron: Any) -
     session.stop()
 
 
-def test_a_name_that_means_nothing_else_finds_a_common_table_expression_in_any_case(andiron: Any) -> None:
+def test_the_name_of_a_common_table_expression_may_be_case_sensitive(andiron: Any) -> None:
     session = SparkSession.builder.remote(andiron.remote).create()
     session.conf.set("spark.sql.caseSensitive", "true")
-    assert session.sql("WITH Totals AS (SELECT 9 n) SELECT totals.n FROM totals").collect()[0][0] == 9
+    with pytest.raises(PySparkException, match="TABLE_OR_VIEW_NOT_FOUND"):
+        session.sql("WITH Totals AS (SELECT 9 n) SELECT totals.n FROM totals").collect()
     session.stop()
 
 

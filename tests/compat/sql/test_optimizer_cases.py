@@ -49,17 +49,9 @@ def test_a_constant_of_a_stream_is_not_in_a_list_without_nulls(spark, tmp_path, 
     assert len(streamed(spark, tmp_path, lambda keys: keys.where(f"3 NOT IN (SELECT * FROM VALUES {others})"))) == count
 
 
-@pytest.mark.parametrize("condition, expected", [
-    ("(k > 1 AND false) NOT IN (SELECT * FROM VALUES (true), (NULL))", set()),
-    ("k NOT IN (SELECT nullif(r.k, 3) FROM keys r WHERE r.k > l.k)", {3, None}),
-    ("NOT k IN (SELECT nullif(r.k * r.k, 9) FROM keys r WHERE r.k = l.k)", {2, None}),
-])
-def test_not_in_of_a_stream_sees_the_nulls_of_its_own_subquery(spark, tmp_path, condition, expected):
-    def query(keys):
-        keys.createOrReplaceTempView("keys")
-        return spark.sql(f"SELECT k FROM keys l WHERE {condition}")
-
-    assert {k for k, in streamed(spark, tmp_path, query)} == expected
+def test_a_constant_expression_of_a_stream_is_not_in_a_list_with_a_null(spark, tmp_path):
+    condition = "(k > 1 AND false) NOT IN (SELECT * FROM VALUES (true), (NULL))"
+    assert streamed(spark, tmp_path, lambda keys: keys.where(condition)) == []
 
 
 def test_a_filter_stays_above_the_first_rows_of_a_static_table(spark, tmp_path):

@@ -85,11 +85,6 @@ def test_a_stream_draws_the_random_values_of_a_definition_once(streamed):
         streamed(RANDOM.format("events") + "SELECT * FROM r a JOIN r b ON a.u = b.u")
 
 
-def test_a_stream_may_be_the_subquery_of_in_beside_or(streamed):
-    rows = streamed("SELECT * FROM events WHERE id = 0 OR id + 1 IN (SELECT id * 2 FROM events WHERE id > 0)")
-    assert sorted(row.id for row in rows.collect()) == [0, 1, 3, 7]
-
-
 def test_sessions_are_merged_for_one_grouping_set_only(spark):
     query = """SELECT count(*) FROM (SELECT id % 2 AS k, timestamp_seconds(id * 40) AS t FROM range(4))
         GROUP BY GROUPING SETS ((session_window(t, '1 minute')), ({}))"""

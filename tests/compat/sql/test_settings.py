@@ -88,24 +88,10 @@ def test_the_builder_and_the_server_take_them_too_and_warn_of_the_others(andiron
         session.stop()
 
 
-def test_only_sql_gives_a_session_its_own_warehouse(session, tmp_path):
-    key = f"{SQL}warehouse.dir"
-    with pytest.raises(PySparkException, match="CANNOT_MODIFY_STATIC_CONFIG"):
-        session.conf.set(key, str(tmp_path))
-    of_the_server = session.conf.get(key)
-    session.sql("CREATE TABLE located AS SELECT 'server' AS place")
-    session.sql("CACHE TABLE located")
-
-    assert session.sql(f"SET {key}={tmp_path}").first().value == session.conf.get(key) == str(tmp_path)
-    assert not session.catalog.tableExists("located")
-    with pytest.raises(PySparkException, match="TABLE_OR_VIEW_NOT_FOUND"):
-        session.table("located").first()
-    session.sql("CREATE TABLE located AS SELECT 'session' AS place")
-    session.sql("CACHE TABLE located")
-    assert session.table("located").first().place == "session" and (tmp_path / "located").is_dir()
-
-    session.sql(f"RESET {key}")
-    assert (session.table("located").first().place, session.conf.get(key)) == ("server", of_the_server)
+def test_the_warehouse_is_static(session):
+    for statement in f"SET {SQL}warehouse.dir=other", f"RESET {SQL}warehouse.dir":
+        with pytest.raises(PySparkException, match="CANNOT_MODIFY_STATIC_CONFIG"):
+            session.sql(statement)
 
 
 def test_a_setting_that_brings_back_a_fault_of_the_parser_has_no_effect(session):

@@ -10,7 +10,7 @@ use andiron_operators::codec::{Blob, Decoder, Encoder};
 use andiron_plan::spec::{DataType as SparkType, Expr, StructField, StructType, walk};
 use andiron_plan::types::{schema_from_json, to_json};
 use andiron_planner::Resolved;
-use andiron_tables::relations::projected;
+use andiron_tables::relations::{is_volatile, projected};
 use andiron_values::datetime::Zone;
 use andiron_values::lengths::{Lengths, note};
 use andiron_values::print::Printer;
@@ -206,6 +206,25 @@ fn check_order(schema: &StructType, computed: &[usize]) -> Result<(), SparkError
         {
             let message = format!("The generated column {name} cannot use the generated column {used}.");
             return Err(SparkError::analysis("DELTA_INVALID_GENERATED_COLUMN_REFERENCES", "42621", message));
+        }
+    }
+    Ok(())
+}
+
+/// Rejects a new generated column whose value does not follow from its row, since no writer could check it.
+pub async fn check_generated(
+    session: &dyn ConnectorSession,
+    schema: &StructType,
+    arrow: &SchemaRef,
+) -> Result<(), SparkError> {
+    for field in &schema.fields {
+        let Some(sql) = generated(field) else { continue };
+        let expression = andiron_plan::sql::expression(sql)?;
+        let values = resolve(session, schema, arrow, vec![expression]).await?;
+        if is_volatile(&values)? {
+            let class = "DELTA_NON_DETERMINISTIC_EXPRESSION_IN_GENERATED_COLUMN";
+            let message = format!("Found {sql}. A generated column cannot use a non deterministic expression.");
+            return Err(SparkError::analysis(class, "42621", message).with("expr", sql));
         }
     }
     Ok(())
@@ -444,7 +463,7 @@ async fn compile(
         return Ok((Vec::new(), Arc::clone(schema)));
     }
 
-    let rows = resolve(session, columns, schema, expressions).await?;
+    let rows = resolve(&*session.for_stored_text(), columns, schema, expressions).await?;
     let LogicalPlan::Projection(projection) = &rows.plan else {
         return Err(SparkError::unsupported("a constraint or generated column over more than one row"));
     };

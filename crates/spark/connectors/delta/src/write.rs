@@ -24,7 +24,7 @@ use super::partition_values::partition_key;
 use super::plan::WritePlan;
 use super::properties::Properties;
 use super::reads::{Predicate, ReadFiles};
-use super::rules::Rules;
+use super::rules::{Rules, check_generated};
 use super::scan::Scan;
 use super::schema::same_name;
 use super::target::Target;
@@ -90,6 +90,8 @@ pub(super) async fn prepare_at<'a>(
     let mut rules = Rules::new(session, &plan.schema, &arrow, &plan.after, &provided, conditions.collect()).await?;
     if write.table.declared.is_none() {
         rules.generate_identities(&provided, &plan.used_values)?;
+    } else {
+        Box::pin(check_generated(session, &plan.schema, &arrow)).await?;
     }
     let target = Arc::new(plan.target(transaction.files(), rules, &write.options)?);
 

@@ -159,13 +159,15 @@ constants! {
     KAFKA_ALIASES: Option<String> = "spark.andiron.kafka.aliases";
     // A server gives its sessions this warehouse for the catalog `iceberg`.
     ICEBERG_WAREHOUSE: Option<String> = "spark.andiron.iceberg.warehouse";
-    // `andiron run` passes on the static `spark.sql.warehouse.dir` of a program's builder. Unlike one that SET names,
-    // this warehouse does not hide the server's.
+    // `andiron run` passes on the static `spark.sql.warehouse.dir` of a program's builder. Unlike one that the SET of a
+    // pipeline names, this warehouse does not hide the server's.
     BUILDER_WAREHOUSE_DIR: Option<String> = "spark.andiron.builder.warehouse.dir";
     // `andiron run` passes on the program's `defaultParallelism`. Without it, no rows are divided into slices.
     DEFAULT_PARALLELISM: Option<i64> = "spark.andiron.defaultParallelism";
     // `andiron run --fresh` started the server at this time since the epoch.
     FRESH_SINCE_MS: Option<i64> = "spark.andiron.freshSinceMs";
+    // A stored view, function or rule of a Delta table is being resolved. It may have a few forms that Spark rejects.
+    STORED_TEXT: bool = "spark.andiron.storedText";
     // The query of a view gets its DEFAULT COLLATION by this setting.
     VIEW_COLLATION: Option<String> = "spark.andiron.view.collation";
     // Any value confines a session to queries over the tables of topics, so that it reaches no file and no other system.

@@ -16,6 +16,8 @@ pub trait WrittenCall {
     fn name(&self) -> &str;
     fn types(&self) -> &[&DataType];
     fn is_ansi(&self) -> bool;
+    /// Whether the call is part of a stored view, function or rule of a table.
+    fn is_stored(&self) -> bool;
 
     /// Returns the value of an argument that is a string literal.
     fn text(&self, index: usize) -> Option<&str>;

@@ -345,8 +345,8 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
             session_command::set(session, key, value)?;
             catalog_command::settings(session, Some(key)).map(rows)
         }
-        Statement::Reset { key: Some(key) } => session_command::reset(session, key).map(done),
-        Statement::Use { name } => databases::use_database(session, name).await.map(done),
+        Statement::Reset { key: Some(key) } => session.conf().reset(key).map(done),
+        Statement::Use { name } => databases::set_current(session, name).await.map(done),
         Statement::Explain { query, extended, cost } => {
             let mode = match (extended, cost) {
                 (true, _) => ExplainMode::Extended,

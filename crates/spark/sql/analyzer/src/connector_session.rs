@@ -119,6 +119,10 @@ impl ConnectorSession for ResolverSession {
         Box::new(self.with_statement(self.statement().begin()))
     }
 
+    fn for_stored_text(&self) -> Box<dyn ConnectorSession> {
+        Box::new(self.for_stored_text())
+    }
+
     fn context(&self) -> &SessionContext {
         self.runner().context()
     }

@@ -330,7 +330,7 @@ impl<'a> Resolver<'a> {
         self.size.set(before.saturating_add(self.summaries.of(plan)?.operators))
     }
 
-    /// Whether a plan or one of its subqueries reads a stream.
+    /// Whether a plan reads a stream. The answer is cached for each operator.
     fn reads_stream(&self, plan: &LogicalPlan) -> Result<bool, SparkError> {
         Ok(self.summaries.of(plan)?.reads_stream)
     }

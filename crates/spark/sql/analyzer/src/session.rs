@@ -91,6 +91,13 @@ impl ResolverSession {
         self.with_names(self.names.with_settings(settings))
     }
 
+    /// The same session for the text of a stored definition.
+    pub(crate) fn for_stored_text(&self) -> Self {
+        let conf = self.names.conf().clone();
+        conf.insert(andiron_values::settings::STORED_TEXT.key, "true");
+        self.with_names(self.names.with_conf(conf))
+    }
+
     fn with_names(&self, names: CatalogSession) -> Self {
         Self { names: Arc::new(names), ..self.clone() }
     }

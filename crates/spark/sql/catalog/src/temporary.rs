@@ -90,8 +90,6 @@ pub struct Catalog {
     pub(crate) views: Views,
     pub(crate) remembered: Arc<RwLock<HashMap<String, Resolved>>>,
     database: RwLock<Option<String>>,
-    /// The database of the last USE, if that did not exist.
-    missing_database: RwLock<Option<String>>,
     /// By their names in lower case.
     pub functions: Temporary<Function>,
     pub variables: Temporary<Variable>,
@@ -109,7 +107,6 @@ impl Clone for Catalog {
             views: RwLock::new(self.views.read().clone()),
             remembered: Arc::new(RwLock::new(self.remembered.read().clone())),
             database: RwLock::new(self.database.read().clone()),
-            missing_database: RwLock::new(self.missing_database.read().clone()),
             functions: self.functions.clone(),
             variables: self.variables.clone(),
             planned: RwLock::new(self.planned.read().clone()),
@@ -166,18 +163,6 @@ impl Catalog {
     /// `name` is in lower case. The database need not exist.
     pub fn set_database(&self, name: String) {
         *self.database.write() = Some(name);
-        *self.missing_database.write() = None;
-    }
-
-    /// Makes a database the current one as soon as this session creates it.
-    pub(crate) fn set_database_when_created(&self, name: String) {
-        *self.missing_database.write() = Some(name);
-    }
-
-    pub(crate) fn on_database_created(&self, name: String) {
-        if self.missing_database.read().as_ref() == Some(&name) {
-            self.set_database(name);
-        }
     }
 
     /// Creates a temporary view. An existing view of that name is an error unless `replace` is set.

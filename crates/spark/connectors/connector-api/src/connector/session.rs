@@ -24,6 +24,9 @@ pub trait ConnectorSession: Send + Sync + 'static {
     /// The session for a transaction that does not depend on what the statement reads, nor the statement on what it reads.
     fn with_own_reads(&self) -> Box<dyn ConnectorSession>;
 
+    /// The session for the expressions that a table has stored, which may have calls that a new statement may not.
+    fn for_stored_text(&self) -> Box<dyn ConnectorSession>;
+
     fn context(&self) -> &SessionContext;
 
     /// The number of partitions of a plan that run in parallel.

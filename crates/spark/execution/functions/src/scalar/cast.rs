@@ -327,8 +327,8 @@ impl Cast<'_> {
         let values = text(self.input)?;
         let value = |row: usize| trimmed(values.value(row));
 
-        // The parsers of times skip all of Unicode's white space. Where Spark fails for it, that is kept.
-        let time = |row: usize| Some(value(row)).filter(|text| text.is_ascii() || self.mode == Mode::Ansi);
+        // The parsers of times skip all of Unicode's white space, and Spark only that of ASCII.
+        let time = |row: usize| Some(value(row)).filter(|text| text.is_ascii());
         let date = |row: usize| {
             time(row).or_else(|| value(row).split_inclusive([' ', 'T']).next().filter(|day| day.is_ascii()))
         };

@@ -66,8 +66,7 @@ fn check_get(call: &dyn WrittenCall) -> Checked {
 fn check_element_at(call: &dyn WrittenCall) -> Checked {
     match call.types() {
         [DataType::List(_), DataType::Int8 | DataType::Int16 | DataType::Int32] => Ok(()),
-        // Spark rejects this too; programs written for Andiron may rely on it.
-        [DataType::List(_), DataType::Int64] if call.name() == "element_at" => Ok(()),
+        [DataType::List(_), DataType::Int64] if call.name() == "element_at" && call.is_stored() => Ok(()),
         [DataType::List(_), _] => Err(call.wrong_type(1, "INT")),
         [map @ DataType::Map(..), key] if !call.has_exact_common_type(&pair_of(map).0, key) => {
             Err(call.incompatible_types("MAP_FUNCTION_DIFF_TYPES"))

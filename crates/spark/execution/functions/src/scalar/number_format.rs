@@ -176,19 +176,6 @@ impl NumberFormat {
         let unscaled = digits.parse::<i128>().ok()?.checked_mul(power_of_ten(missing)?)?;
         Some(if negative { -unscaled } else { unscaled })
     }
-
-    /// Accepts beyond Spark: white space outside the sign, `+` for MI, a final `.` or `$`, and short numbers for `9,000`.
-    fn parse_leniently(&self, text: &str) -> Option<i128> {
-        let is_full = self.groups.first().is_some_and(|first| first.is_full);
-        let groups = self.groups.iter().map(|group| Group { is_full, ..*group }).collect();
-        let sign = self.sign.map(|(kind, in_front)| (if kind == 'M' { 'S' } else { kind }, in_front));
-        let text = if self.dollar {
-            text.split_once('$').map(|(before, after)| [before, after].concat())?
-        } else {
-            text.to_owned()
-        };
-        Self { groups, sign, has_point: true, dollar: false, ..*self }.parse_number(text.trim())
-    }
 }
 
 /// `to_char` of a decimal.
@@ -214,7 +201,6 @@ pub fn to_number(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         match parser.parse_number(value) {
             Some(number) => Ok(Some(number)),
             None if call.name.starts_with("try_") => Ok(None),
-            None if let Some(number) = parser.parse_leniently(value) => Ok(Some(number)),
             None => Err(SparkError::new(
                 Exception::IllegalArgument,
                 "INVALID_FORMAT.MISMATCH_INPUT",

@@ -112,8 +112,7 @@ fn is_illegal(c: char) -> bool {
 }
 
 /// Extracts a part of a URL. Returns `None` if the URL is invalid, and `Some(None)` if it lacks the part.
-/// Unless `is_strict`, a scheme may have any character after its first, and brackets may stand anywhere.
-fn url_part<'a>(url: &'a str, part: &str, is_strict: bool) -> Option<Option<&'a str>> {
+fn url_part<'a>(url: &'a str, part: &str) -> Option<Option<&'a str>> {
     // Most URLs have no escape, bracket or rare character. Without an early exit, this loop is vectorized.
     let is_plain = url
         .bytes()
@@ -128,7 +127,7 @@ fn url_part<'a>(url: &'a str, part: &str, is_strict: bool) -> Option<Option<&'a 
     }
     let is_scheme = |name: &str| {
         name.starts_with(|c: char| c.is_ascii_alphabetic())
-            && (!is_strict || name.bytes().all(|b| b.is_ascii_alphanumeric() || b"+-.".contains(&b)))
+            && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"+-.".contains(&b))
     };
     let (scheme, rest) = match rest.split_once(':').filter(|(scheme, _)| !scheme.contains(['/', '?'])) {
         Some((scheme, rest)) if !is_scheme(scheme) || rest.is_empty() => {
@@ -151,7 +150,7 @@ fn url_part<'a>(url: &'a str, part: &str, is_strict: bool) -> Option<Option<&'a 
     let is_opaque = scheme.is_some() && !rest.starts_with('/');
     let without_brackets = [split(file, b'?').0, if is_host { user.unwrap_or_default() } else { authority }];
     let has_stray_bracket = !is_plain && !is_opaque && without_brackets.iter().any(|part| part.contains(['[', ']']));
-    if (has_stray_bracket && is_strict) || (rest == "//" && fragment.is_none()) {
+    if has_stray_bracket || (rest == "//" && fragment.is_none()) {
         return None;
     }
 
@@ -177,7 +176,7 @@ fn parse_url(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     each_text(args, |row, out| {
         let url = urls.value(row);
         let part = parts.value(row);
-        let found = match (url_part(url, part, call.mode() != Mode::Ansi), &keys) {
+        let found = match (url_part(url, part), &keys) {
             (_, Some(_)) if part != "QUERY" => None,
             (None, _) if call.mode() == Mode::Ansi => {
                 let message = format!("The url is invalid: {url}. Use `try_parse_url` to return NULL instead.");

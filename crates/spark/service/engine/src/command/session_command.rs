@@ -9,7 +9,7 @@ use andiron_plan::sql::{self, name_parts};
 use andiron_values::SparkError;
 use andiron_values::conf::SparkVersion;
 use andiron_values::error::quote_name;
-use andiron_values::settings::{BUILDER_WAREHOUSE_DIR, CURRENT_NAMESPACE, WAREHOUSE_DIR};
+use andiron_values::settings::{BUILDER_WAREHOUSE_DIR, CURRENT_NAMESPACE};
 
 use super::{CommandOutcome, boxed_statement, done, function_command, indirect, table_command, variable_command};
 
@@ -47,42 +47,18 @@ pub(super) fn set(session: &ResolverSession, key: &str, value: &str) -> Result<(
         let error = SparkError::analysis("UNSUPPORTED_FEATURE.SET_VARIABLE_USING_SET", "0A000", message);
         return Err(error.with("variableName", name));
     }
-    if key == WAREHOUSE_DIR.key {
-        set_warehouse(session, Some(value));
-        return Ok(());
-    }
     if let Some(name) = key.strip_prefix("hivevar:") {
         session.set_setting(name, value)?;
     }
     session.set_setting(key, value)
 }
 
-/// `RESET key`.
-pub(super) fn reset(session: &ResolverSession, key: &str) -> Result<(), SparkError> {
-    if [WAREHOUSE_DIR.key, BUILDER_WAREHOUSE_DIR.key].contains(&key) {
-        set_warehouse(session, session.conf().value(BUILDER_WAREHOUSE_DIR).as_deref());
-        return Ok(());
-    }
-    session.conf().reset(key)
-}
-
-/// Gives the session its own warehouse, or else the server's. Unlike in Spark, SQL can change this static setting.
-fn set_warehouse(session: &ResolverSession, directory: Option<&str>) {
-    // The cache finds tables by their names, which now mean others.
-    if session.conf().get(WAREHOUSE_DIR.key).as_deref() != directory {
-        session.catalog().cache.clear();
-    }
-    match directory {
-        Some(directory) => session.conf().insert(WAREHOUSE_DIR.key, directory),
-        None => session.conf().unset(WAREHOUSE_DIR.key),
-    }
-}
-
 /// RESET without a key.
 pub(super) fn reset_all(session: &ResolverSession) -> CommandOutcome {
-    for key in session.conf().all().into_keys().filter(|key| key != CURRENT_NAMESPACE.key) {
+    let kept = [CURRENT_NAMESPACE.key, BUILDER_WAREHOUSE_DIR.key];
+    for key in session.conf().all().into_keys().filter(|key| !kept.contains(&key.as_str())) {
         // That fails only for a static setting, which stays.
-        let _ = reset(session, &key);
+        let _ = session.conf().reset(&key);
     }
     CommandOutcome::Done
 }

@@ -5,7 +5,7 @@
 
 use andiron_functions::scalar::{random, udf};
 use andiron_planner::layout;
-use andiron_planner::resolved::{Resolved, streaming_scan};
+use andiron_planner::resolved::Resolved;
 use andiron_planner::streaming::{
     Deduplicate, PythonState, SessionAggregate, aggregate_of, event_time_delay, extension, is_stream,
 };
@@ -24,7 +24,6 @@ const CHECK_CORRECTNESS: &str = settings::CHECK_STATEFUL_CORRECTNESS.key;
 pub(super) fn check(rows: &Resolved, output_mode: &str, conf: &Conf) -> Result<OutputMode, SparkError> {
     let mode = parse(output_mode)?;
     check_calls(&rows.plan)?;
-    check_subqueries(&rows.plan)?;
 
     let nodes = streaming_nodes(&rows.plan);
     if nodes.iter().filter(|node| group_state(node).is_some()).count() > 1 {
@@ -184,33 +183,6 @@ fn check_calls(plan: &LogicalPlan) -> Result<(), SparkError> {
 
     plan.apply_into_subqueries(|node| node.apply_exprs(|expr| expr.apply(check_call)))?;
     Ok(())
-}
-
-/// A stream in a subquery stands for its rows in the current micro-batch. Nothing in such a query may combine the rows
-/// of several batches.
-fn check_subqueries(plan: &LogicalPlan) -> Result<(), SparkError> {
-    let reads_stream = |plan: &LogicalPlan| has_node(plan, |node| streaming_scan(node).is_some());
-    let spans_batches = |node: &LogicalPlan| match node {
-        LogicalPlan::Join(join) => reads_stream(&join.left) && reads_stream(&join.right),
-        LogicalPlan::Distinct(_) | LogicalPlan::Limit(_) | LogicalPlan::Window(_) => reads_stream(node),
-        _ if extension::<Deduplicate>(node).is_some() || extension::<PythonState>(node).is_some() => true,
-        _ => (is_grouping(node) || is_sort(node)) && reads_stream(node),
-    };
-
-    let is_streaming_subquery = |node: &LogicalPlan| matches!(node, LogicalPlan::Subquery(_)) && reads_stream(node);
-    if has_node(plan, is_streaming_subquery) && has_node(plan, spans_batches) {
-        let message = "Invalid subquery: Streaming query is not allowed in subquery expressions of a query that \
-            aggregates, deduplicates, sorts, limits or joins streams.";
-        return Err(SparkError::analysis("INVALID_SUBQUERY_EXPRESSION.STREAMING_QUERY", "42823", message));
-    }
-    Ok(())
-}
-
-/// Whether a plan or one of its subqueries has a node of some kind.
-fn has_node(plan: &LogicalPlan, is_kind: impl Fn(&LogicalPlan) -> bool) -> bool {
-    let visit =
-        |node: &LogicalPlan| Ok(if is_kind(node) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue });
-    matches!(plan.apply_into_subqueries(visit), Ok(TreeNodeRecursion::Stop))
 }
 
 /// Complete mode needs an aggregation. In append mode a group is emitted when the watermark has passed it, so each

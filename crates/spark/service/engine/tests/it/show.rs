@@ -288,3 +288,41 @@ async fn views_of_earlier_versions_are_read_and_altered() {
         .await;
     assert_eq!(warehouse.sql("SHOW TABLE EXTENDED LIKE '*'").await.matches("Type: VIEW").count(), 5);
 }
+
+#[tokio::test]
+#[expect(clippy::disallowed_methods, reason = "the test writes entries that no statement can make")]
+async fn only_stored_views_and_functions_may_have_what_spark_rejects() {
+    let setup = ["CREATE FUNCTION pick(i BIGINT) RETURN element_at(array(7, 8), int(i))"];
+    let warehouse = Warehouse::new(4, &setup).await;
+    let entries = warehouse.folder.path().join("_andiron_tables");
+    warehouse.run(&["SET spark.sql.caseSensitive = true"]).await;
+
+    for (query, rows, error) in [
+        ("SELECT element_at(array(7, 8), 2L) n", "8", "[DATATYPE_MISMATCH.UNEXPECTED_INPUT_TYPE]"),
+        ("SELECT from_json(binary('{\"a\": 1}'), 'a INT').a n", "1", "[DATATYPE_MISMATCH.UNEXPECTED_INPUT_TYPE]"),
+        ("WITH Totals AS (SELECT 9 n) SELECT totals.n FROM totals", "9", "[TABLE_OR_VIEW_NOT_FOUND]"),
+    ] {
+        let statement = format!("CREATE OR REPLACE VIEW v AS {query}");
+        let settings = serde_json::json!({"spark.sql.caseSensitive": "true"});
+        let entry = serde_json::json!({"database": "default", "statement": statement, "settings": settings});
+        std::fs::write(entries.join("default.v.view"), entry.to_string()).unwrap();
+        warehouse.check(&[("SELECT * FROM v", rows), (query, error), (&statement, error)]).await;
+    }
+
+    let function = entries.join("default.pick.function");
+    let entry = std::fs::read_to_string(&function).unwrap();
+    std::fs::write(&function, entry.replace("int(i)", "i")).unwrap();
+    warehouse.check(&[("SELECT default.pick(2)", "8")]).await;
+}
+
+#[tokio::test]
+async fn use_of_a_missing_database_fails() {
+    let warehouse = Warehouse::new(4, &[]).await;
+    warehouse
+        .check(&[
+            ("USE shop", "[SCHEMA_NOT_FOUND]"),
+            ("CREATE DATABASE shop", ""),
+            ("SELECT current_database()", "default"),
+        ])
+        .await;
+}

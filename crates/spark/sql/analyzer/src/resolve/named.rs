@@ -15,6 +15,7 @@ use andiron_plan::spec::{self, SchemaMode, StructType};
 use andiron_plan::types::simple_string;
 use andiron_planner::Resolved;
 use andiron_planner::column_ids::ColumnIds;
+use andiron_values::conf::Settings;
 use andiron_values::error::quote_name;
 use andiron_values::settings::{CONFINED, VIEW_COLLATION};
 use andiron_values::{Exception, Options, SparkError, settings, types};
@@ -61,6 +62,17 @@ impl ViewContext {
         Ok(Self { path, database, temporary_views, is_new, is_function: true })
     }
 
+    /// The session in which the definition is resolved, with the `settings` of its creation.
+    pub(super) fn session(&self, caller: &ResolverSession, settings: &Settings) -> ResolverSession {
+        let session = caller.with_settings(settings);
+        session.conf().unset(VIEW_COLLATION.key);
+        let is_permanent = self.temporary_views.is_none();
+        if is_permanent && !self.is_new {
+            session.conf().insert(settings::STORED_TEXT.key, "true");
+        }
+        session
+    }
+
     pub(super) fn owner(&self) -> lookup::Owner<'_> {
         let Self { path, database, temporary_views, is_new, is_function } = self;
         let name = path.last().map_or("", |name| name.trim_end_matches("()"));
@@ -103,12 +115,14 @@ impl Resolver<'_> {
         if self.is_live(name, names) {
             return Box::pin(self.live_dataset(name, options, is_streaming, names, depth)).await;
         }
-        if name.len() > 1 || !names.definitions.contains_key(&self.folded_name(last)) {
+        let is_definition = name.len() == 1 && names.definitions.contains_key(&self.folded_name(last));
+        if !is_definition {
             Box::pin(restriction::check_table(self.session, name)).await?;
         }
         if let Some(mut view) = self.temporary(name, names, depth).await? {
             check_no_time_travel(name, options)?;
-            if is_streaming && !view.is_streaming() {
+            // As in Spark, STREAM has no effect on a common table expression.
+            if is_streaming && !is_definition && !view.is_streaming() {
                 let message = format!(
                     "{last} is not a temp view of streaming logical plan, please use batch API such as `DataFrameReader.table` to read it."
                 );
@@ -180,9 +194,10 @@ impl Resolver<'_> {
             return self.in_first_columns(name, options, rows);
         }
 
-        // Unlike in Spark, a name that means nothing else finds a common table expression in any case.
+        // In a stored view or function, a name that means nothing else finds a common table expression in any case.
         if let [written] = name
             && let Some(defined) = names.definitions.keys().filter(|it| it.eq_ignore_ascii_case(written)).min()
+            && self.session.conf().value(settings::STORED_TEXT)
             && tables::find(self.session, &qualified).await?.is_none()
         {
             let read =
@@ -354,16 +369,15 @@ impl Resolver<'_> {
             is_new,
             is_function: false,
         };
+        let stored = view.settings.clone().filter(|_| !self.session.conf().value(settings::CURRENT_SETTINGS_FOR_VIEWS));
+        let settings = stored.unwrap_or_else(|| self.session.conf().settings());
+        let session = context.session(self.session, &settings);
         let inner = Names {
             view: Some(context),
             is_stored: names.is_stored,
             sources: names.sources.clone(),
             ..Names::default()
         };
-        let stored = view.settings.clone().filter(|_| !self.session.conf().value(settings::CURRENT_SETTINGS_FOR_VIEWS));
-        let settings = stored.unwrap_or_else(|| self.session.conf().settings());
-        let session = self.session.with_settings(&settings);
-        session.conf().unset(VIEW_COLLATION.key);
         view.view.collation.iter().for_each(|collation| session.conf().insert(VIEW_COLLATION.key, collation));
         let rows = resolve_owned(session, self.ids.clone(), view.view.query.clone(), inner, depth);
         nested(rows, names).await

@@ -6,7 +6,6 @@ use andiron_catalog::routines::Function;
 use andiron_connector_api::connector::Pending;
 use andiron_plan::spec::{self, DataType as SparkType};
 use andiron_planner::Resolved;
-use andiron_values::settings::VIEW_COLLATION;
 
 use andiron_values::{SparkError, types};
 use futures::FutureExt as _;
@@ -68,11 +67,12 @@ impl Resolver<'_> {
     ) -> BoxFuture<'static, Result<Body, SparkError>> {
         let context = ViewContext::of_function(&function, is_new, names);
         let is_stored = names.is_stored;
-        let session = self.session.with_settings(&function.settings);
+        let caller = self.session.clone();
         let ids = self.ids.clone();
-        session.conf().unset(VIEW_COLLATION.key);
         let resolve = async move {
-            let names = Names { view: Some(context?), is_stored, ..Names::default() };
+            let context = context?;
+            let session = context.session(&caller, &function.settings);
+            let names = Names { view: Some(context), is_stored, ..Names::default() };
             Resolver { ids, ..Resolver::new(&session)? }.own_body(function, &names, depth).await
         };
         super::named::nested(resolve.boxed(), names)

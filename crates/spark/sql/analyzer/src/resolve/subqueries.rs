@@ -68,6 +68,10 @@ impl Resolver<'_> {
             let relation = relation_of(query, names)?;
             self.check_nested_with(relation, names)?;
             let rows = inner.relation(relation, &names.in_subquery(), depth + 1).await?;
+            if self.reads_stream(&rows.plan)? {
+                let message = "Invalid subquery: Streaming query is not allowed in subquery expressions.";
+                return Err(SparkError::analysis("INVALID_SUBQUERY_EXPRESSION.STREAMING_QUERY", "42823", message));
+            }
             let (aggregates, outer_columns) =
                 (aggregates.lock().clone(), inner.outer.noted.lock().iter().map(|(name, _)| name.clone()).collect());
             self.known.lock().push(ResolvedSubquery { query: query.clone(), rows, aggregates, outer_columns });

@@ -107,6 +107,9 @@ async fn ansi_mode_raises_errors_instead_of_returning_null() {
         ("select cast(300 as tinyint)", "CAST_OVERFLOW"),
         ("select 1 / id from (values (0)) as t(id)", "DIVIDE_BY_ZERO"),
         ("select 2147483647 + id from (values (1)) as t(id)", "ARITHMETIC_OVERFLOW"),
+        ("select cast('\u{a0}2024-01-02' as date)", "CAST_INVALID_INPUT"),
+        ("select to_number('5', '9,000')", "INVALID_FORMAT.MISMATCH_INPUT"),
+        ("select parse_url('http://host/a[1]', 'HOST')", "INVALID_URL"),
     ] {
         assert_eq!(refused(&session, text).await.class(), Some(class), "{text}");
     }

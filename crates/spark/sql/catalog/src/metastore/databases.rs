@@ -118,26 +118,7 @@ fn is_valid(name: &str) -> bool {
     !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
-/// USE. With a database that the warehouse lacks, it takes effect only when the session creates that. So a program that was
-/// written for another catalog runs in the current database.
-pub async fn use_database(session: &CatalogSession, name: &[String]) -> Result<(), SparkError> {
-    match set_current(session, name).await {
-        Err(error)
-            if error.class() == Some("SCHEMA_NOT_FOUND")
-                && !external::is_named(session)
-                && plugins::namespace(session, Some(name))?.is_none() =>
-        {
-            plugins::set_catalog(session, CATALOG)?;
-            let database = normalized_name(session, name);
-            tracing::warn!(database, "USE of a database that does not exist; the current database stays");
-            session.catalog().set_database_when_created(database);
-            Ok(())
-        }
-        other => other,
-    }
-}
-
-/// `setCurrentDatabase`. The name of a catalog alone selects that.
+/// USE and `setCurrentDatabase`. The name of a catalog alone selects that.
 pub async fn set_current(session: &CatalogSession, name: &[String]) -> Result<(), SparkError> {
     if let [catalog] = name
         && (catalogs::is_of_session(session, catalog) || as_catalog(session, name).await?.is_some())
@@ -206,7 +187,6 @@ pub async fn create(
     }
 
     catalog::create_directory(&folder(&session.warehouse()?, &database)).await?;
-    session.catalog().on_database_created(database);
     Ok(())
 }
 

@@ -291,9 +291,10 @@ impl Altered<'_> {
 
         let rows =
             self.session.table(Arc::new(EmptyTable::new(types::arrow_schema(&schema::stored(&self.schema))?)), &[])?;
+        let session = self.session.for_stored_text();
         for (kind, name, text) in constraints.chain(generated).collect::<Vec<_>>() {
             let value = sql::expression(text)?;
-            if self.session.resolved_over(rows.clone(), |rows| projected(rows, vec![value])).await.is_err() {
+            if session.resolved_over(rows.clone(), |rows| projected(rows, vec![value])).await.is_err() {
                 let message = format!("Cannot alter column {changed} because it is referenced by {name} -> {text}");
                 return Err(SparkError::analysis(&format!("DELTA_{kind}_DEPENDENT_COLUMN_CHANGE"), "42K09", message));
             }

@@ -177,6 +177,12 @@ impl Scope<'_> {
         read.duplicate_variant_keys = self.session.conf().allows_duplicate_variant_keys();
         let reader = JsonReader::new(&schema, read)?;
 
+        let is_stored_binary = is_bytes(&value.data_type) && self.session.conf().value(settings::STORED_TEXT);
+        if !(value.is_text() || value.data_type.is_null() || is_stored_binary) {
+            let type_name = sql_name(&value.data_type);
+            return Err(SparkError::unexpected_input_type("from_json", "first", "\"STRING\"", "value", &type_name));
+        }
+
         // The reader accepts bytes, so a cast from binary to string can be skipped.
         let uncast = match &value.expr {
             Expr::ScalarFunction(cast) if matches!(SparkFunction::kernel_of(cast), Some(ScalarKernel::Cast(..))) => {
@@ -185,11 +191,6 @@ impl Scope<'_> {
             _ => None,
         };
         let value = uncast.unwrap_or(value);
-        // Spark rejects BINARY; programs written for Andiron may rely on it.
-        if !(value.is_text() || is_bytes(&value.data_type) || value.data_type.is_null()) {
-            let type_name = sql_name(&value.data_type);
-            return Err(SparkError::unexpected_input_type("from_json", "first", "\"STRING\"", "value", &type_name));
-        }
 
         let returns = reader.arrow_type()?;
         let expr = SparkFunction::call(

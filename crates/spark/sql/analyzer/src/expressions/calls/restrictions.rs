@@ -2,7 +2,7 @@
 
 use andiron_functions::scalar::restrictions::{Checked, WrittenCall};
 use andiron_plan::spec;
-use andiron_values::SparkError;
+use andiron_values::{SparkError, settings};
 use arrow::datatypes::DataType;
 
 use super::super::built_ins::properties;
@@ -37,6 +37,10 @@ impl WrittenCall for Call<'_> {
 
     fn is_ansi(&self) -> bool {
         self.scope.rules.ansi
+    }
+
+    fn is_stored(&self) -> bool {
+        self.scope.session.conf().value(settings::STORED_TEXT)
     }
 
     fn text(&self, index: usize) -> Option<&str> {

@@ -1,8 +1,5 @@
 //! Turns the subqueries of expressions into joins. Only scalar subqueries without outer references remain, which
 //! DataFusion evaluates once.
-//!
-//! A subquery that reads a stream is left to DataFusion's rules, which handle the simple forms in each micro-batch: a
-//! join of two streams would keep state.
 
 use std::sync::Arc;
 
@@ -56,11 +53,6 @@ fn needs_rewrite(expr: &Expr) -> bool {
     expr.exists(|part| Ok(is_rewritten(part))).unwrap_or(true)
 }
 
-/// Whether a subquery of an expression is a stream.
-fn has_stream(expr: &Expr) -> Result<bool, SparkError> {
-    Ok(expr.exists(|part| Ok(subquery_of(part).is_some_and(|rows| is_stream(&rows.subquery))))?)
-}
-
 /// Joins the subqueries of the expressions to the plan, and replaces them with their columns.
 pub fn computed<'e>(
     ids: &ColumnIds,
@@ -73,10 +65,7 @@ pub fn computed<'e>(
     }
     let mut query = OuterQuery::new(ids, plan)?;
     for expr in exprs {
-        *expr = match has_stream(expr)? {
-            true => with_scalars_only(ids, std::mem::take(expr), query.input.schema())?,
-            false => query.value(std::mem::take(expr))?,
-        };
+        *expr = query.value(std::mem::take(expr))?;
     }
     query.finish()
 }
@@ -85,11 +74,6 @@ pub fn computed<'e>(
 pub fn filter(ids: &ColumnIds, plan: LogicalPlan, condition: Expr) -> Result<LogicalPlan, SparkError> {
     if !needs_rewrite(&condition) {
         return filtered(plan, [condition]);
-    }
-    if has_stream(&condition)? {
-        let conjuncts = split_conjunction_owned(condition).into_iter().map(|part| with_in_at_top(ids, part, &plan));
-        let conjuncts = conjuncts.collect::<Result<Vec<_>, _>>()?;
-        return filtered(plan, conjuncts);
     }
 
     // The conjuncts that join and filter the tables go below the subqueries, and so into each domain. Those that refer
@@ -125,31 +109,6 @@ fn is_key_test(test: &InSubquery, input: &LogicalPlan) -> bool {
     let context = SimplifyContext::builder().with_schema(Arc::clone(input.schema())).build();
     let is_constant = simplified((*test.expr).clone(), &context).is_ok_and(|value| !value.any_column_refs());
     !test.negated || !is_constant && test.subquery.outer_ref_columns.is_empty()
-}
-
-/// Expresses IN by EXISTS, unless it is the whole conjunct and DataFusion's join is right. That cannot plan it beside OR.
-fn with_in_at_top(ids: &ColumnIds, conjunct: Expr, input: &LogicalPlan) -> Result<Expr, SparkError> {
-    let whole = match &conjunct {
-        Expr::InSubquery(test) => Some(test.clone()),
-        Expr::Not(inner) if let Expr::InSubquery(test) = &**inner => {
-            Some(InSubquery { negated: !test.negated, ..test.clone() })
-        }
-        _ => None,
-    };
-    if let Some(test) = whole {
-        if is_key_test(&test, input) {
-            return Ok(Expr::InSubquery(test));
-        }
-        let is_member = membership(ids, &[*test.expr], &test.subquery.subquery, false, input.schema())?;
-        return Ok(match found_and_unknown(&is_member) {
-            Some((found, unknown)) => neither(found, unknown),
-            None => not_if(true, is_member),
-        });
-    }
-    rewritten(conjunct, |part| match part {
-        Expr::InSubquery(test) => membership(ids, &[*test.expr], &test.subquery.subquery, test.negated, input.schema()),
-        other => Ok(other),
-    })
 }
 
 /// Whether a conjunct may be evaluated before `earlier` ones. One that can fail passes only subqueries, as in Spark, and
@@ -198,7 +157,7 @@ fn unordered_join(
 ) -> Result<LogicalPlan, SparkError> {
     let keeps_state = || is_stream(&left) && is_stream(&right);
     let condition = match condition {
-        Some(condition) if needs_rewrite(&condition) && !has_stream(&condition)? && !keeps_state() => condition,
+        Some(condition) if needs_rewrite(&condition) && !keeps_state() => condition,
         other => return joined(left, right, kind, other),
     };
     if kind == JoinType::Inner {
@@ -251,11 +210,10 @@ pub fn membership(
 
     let unknown = match (values, outputs.as_slice()) {
         // This form needs no comparison of all pairs. `has_null` is null without rows, and true is greater than false.
-        ([value], [output]) if !is_stream(rows) => {
+        ([value], [output]) => {
             let has_null = scalar(ids, rows.clone(), bool_or(output.clone().is_null()))?;
             has_null.gt_eq(value.clone().is_not_null()).is_true()
         }
-        _ if is_stream(rows) => exists(rows, [equal.is_null()])?,
         _ => equal_but_for_nulls(ids, rows, pairs)?,
     };
     Ok(not_if(negated, found.or(unknown.and(NULL))))
@@ -320,19 +278,6 @@ fn scalar(ids: &ColumnIds, rows: LogicalPlan, call: Expr) -> Result<Expr, SparkE
 /// EXISTS as a scalar subquery.
 fn has_rows(ids: &ColumnIds, rows: LogicalPlan) -> Result<Expr, SparkError> {
     Ok(scalar(ids, rows, count(lit(1i64)))?.gt(lit(0i64)).is_true())
-}
-
-/// Expresses IN and EXISTS by scalar subqueries, the only kind that DataFusion accepts outside of a filter.
-fn with_scalars_only(ids: &ColumnIds, expr: Expr, schema: &DFSchema) -> Result<Expr, SparkError> {
-    rewritten(expr, |part| match part {
-        Expr::InSubquery(InSubquery { expr, subquery, negated }) => {
-            with_scalars_only(ids, membership(ids, &[*expr], &subquery.subquery, negated, schema)?, schema)
-        }
-        Expr::Exists(Exists { subquery, negated }) => {
-            Ok(not_if(negated, has_rows(ids, Arc::unwrap_or_clone(subquery.subquery))?))
-        }
-        other => Ok(other),
-    })
 }
 
 /// The plan below the operators that do not change whether there is a row.
