@@ -1,7 +1,7 @@
 # The two commands: `make demo` runs the main job, `make test` passes the tests. Both do all the set-up, need neither
 # root nor a running server, and keep what they fetch under ~/.cache/andiron.
 
-.PHONY: demo test setup verify fix
+.PHONY: demo test verify fix
 
 demo:
 	@echo "Builds Andiron, then sends 336,776 flights through Kafka and a PySpark program into a Delta table."
@@ -10,9 +10,6 @@ demo:
 
 test:
 	@cargo xtask test
-
-# Nothing is left to set up; the name stays for scripts that call it.
-setup:
 
 verify:
 	@cargo xtask verify

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 CACHE = pathlib.Path(os.environ.get("ANDIRON_CACHE", pathlib.Path.home() / ".cache/andiron")) / "peers"
+UV = "uv==0.14.1"
 # A conda client from PyPI, for machines without micromamba.
 RATTLER = "py-rattler==0.28.0"
 RATTLER_INSTALL = """
@@ -66,6 +67,8 @@ def fetched(name: str, commands: Callable[[pathlib.Path], Iterable[Command]], ca
         folder.mkdir()
         # Maven runs on the Java of the path. The one that we fetch for Spark lacks the machine's certificates.
         environment = {key: value for key, value in os.environ.items() if key != "JAVA_HOME"}
+        # A download gains nothing from Java's optimising compiler, which would double its CPU time.
+        environment.setdefault("MAVEN_OPTS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC")
         for command in commands(folder):
             needs(name, str(command[0]))
             # Two runs of Maven or micromamba would share their downloads. A command that outlives this process keeps the locks.
@@ -77,8 +80,18 @@ def fetched(name: str, commands: Callable[[pathlib.Path], Iterable[Command]], ca
     return folder
 
 
+def uv(*arguments: Any) -> Command:
+    """A command of uv, which installs Python packages. It shares the files of a package between environments."""
+
+    def commands(folder: pathlib.Path) -> list[Command]:
+        return [[sys.executable, "-m", "venv", folder], [folder / "bin/pip", "install", "--quiet", UV]]
+
+    folder = fetched(UV.replace("==", "-"), commands)
+    return [folder / "bin/uv", "--quiet", "--system-certs", "--cache-dir", folder / "cache", *arguments]
+
+
 def pip_install(requirement: str, folder: pathlib.Path) -> Command:
-    return [sys.executable, "-m", "pip", "install", "--quiet", "--target", folder, requirement]
+    return uv("pip", "install", "--python", sys.executable, "--target", folder, requirement)
 
 
 def pip_package(name: str, version: str) -> pathlib.Path:
@@ -89,10 +102,13 @@ def pip_package(name: str, version: str) -> pathlib.Path:
 def python_environment(name: str) -> pathlib.Path:
     """The interpreter of a virtual environment with the packages of tests/requirements/`name`.txt; their programs are beside it."""
     requirements = pathlib.Path(__file__).resolve().parents[1] / f"requirements/{name}.txt"
-    digest = hashlib.sha256(requirements.read_bytes()).hexdigest()[:12]
+    versions = requirements.with_name("versions.txt")
+    digest = hashlib.sha256(requirements.read_bytes() + versions.read_bytes()).hexdigest()[:12]
 
     def commands(folder: pathlib.Path) -> list[Command]:
-        return [[sys.executable, "-m", "venv", folder], [folder / "bin/pip", "install", "--quiet", "--requirement", requirements]]
+        # Some tests call pip, which `--seed` installs.
+        return [uv("venv", "--seed", "--no-project", "--python", sys.executable, folder),
+                uv("pip", "install", "--python", folder / "bin/python", "--requirements", requirements)]
 
     return fetched(f"{name}-{digest}-{sys.implementation.cache_tag}", commands) / "bin/python"
 

@@ -2,7 +2,6 @@
 //! environment that has the peers' clients. docs/development/benchmarks.md describes them.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
@@ -42,7 +41,6 @@ enum Benchmark {
     /// 5 GB in tiered storage on MinIO: a replay beside MinIO's own rate, one hour by SQL, the time to add a replica
     Tier,
     /// The cost of a request at two sizes of the cluster, beside Apache Kafka; the broker's memory under a crowd of clients
-    #[value(alias = "crowd")]
     Scale,
     /// The time of a scrape of /metrics with 10,000 partitions
     Scrape,
@@ -155,20 +153,19 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
     if let Some(old) = &bench.against {
         return against(bench, what, old);
     }
-    let binary = crate::python::andiron(true)?;
+    let binary = crate::cargo::andiron(true)?;
     if matches!(bench.what, Benchmark::Ml) {
         return ["spark-3.5", "pipeline"].into_iter().try_for_each(|requirements| {
-            let mut command = Command::new(crate::python::environment(requirements)?);
+            let mut command = crate::python::command(requirements)?;
             command.arg(crate::tidy::root()?.join("benches/ml.py")).arg(&binary).args(&bench.options);
-            crate::python::run(command.env("ANDIRON_CACHE", crate::python::cache()?))
+            crate::process::run(&mut command)
         });
     }
     // Only Spark 4 has real-time mode, and Delta's sink fails there.
     let needs_spark_4 = matches!(bench.what, Benchmark::Pipeline) && !bench.options.iter().any(|part| part == "delta");
     let requirements = if needs_spark_4 { "pipeline" } else { "spark-3.5" };
-    let python = crate::python::environment(requirements)?;
     let scripts = crate::tidy::root()?.join("benches");
-    let mut command = Command::new(python);
+    let mut command = crate::python::command(requirements)?;
     match bench.what {
         suite if suite.is_suite() => command.arg(scripts.join("tpc_queries.py")).arg(what).arg(binary),
         _ => command.arg(scripts.join(format!("{what}.py"))).arg(binary),
@@ -177,7 +174,7 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
         command.env("ANDIRON_TPC_PYTHON", crate::python::environment("tpc")?);
     }
     if matches!(bench.what, Benchmark::Latency | Benchmark::Cluster | Benchmark::Report) {
-        command.env("ANDIRON_LATENCY", crate::python::latency()?);
+        command.env("ANDIRON_LATENCY", crate::cargo::latency()?);
     }
     if matches!(bench.what, Benchmark::Report) {
         command.env("ANDIRON_PIPELINE_PYTHON", crate::python::environment("pipeline")?);
@@ -185,7 +182,7 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
     if matches!(bench.what, Benchmark::Stateful) {
         command.env("ANDIRON_FLINK_PYTHON", crate::python::environment("flink")?);
     }
-    crate::python::run(command.args(&bench.options).env("ANDIRON_CACHE", crate::python::cache()?))
+    crate::process::run(command.args(&bench.options))
 }
 
 /// Runs this build and an older one in turns. With options, a suite leaves out the time to plan its queries.
@@ -194,14 +191,14 @@ fn against(bench: &Bench, what: &str, old: &Path) -> anyhow::Result<()> {
         bail!("--against measures flights, broker, pipeline, tpch, tpcds, clickbench and sweep, not {what}");
     }
     let old = old.canonicalize().with_context(|| format!("--against {}", old.display()))?;
-    let binary = crate::python::andiron(true)?;
+    let binary = crate::cargo::andiron(true)?;
     let run_script = |name: &str| {
-        let mut command = Command::new(crate::python::environment("spark-3.5")?);
+        let mut command = crate::python::command("spark-3.5")?;
         command.arg(crate::tidy::root()?.join("benches").join(name)).arg(what).arg(&binary).arg(&old);
         if bench.what.has_queries() {
             command.env("ANDIRON_TPC_PYTHON", crate::python::environment("tpc")?);
         }
-        crate::python::run(command.args(&bench.options).env("ANDIRON_CACHE", crate::python::cache()?))
+        crate::process::run(command.args(&bench.options))
     };
 
     if bench.what.has_queries() {

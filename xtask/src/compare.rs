@@ -1,11 +1,9 @@
 //! Runs generated cases on Apache Spark and on Andiron: docs/development/generators.md and golden.md.
 
-use std::process::Command;
-
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
 
-use crate::{python, verify};
+use crate::{cargo, process, python};
 
 /// One generator.
 #[derive(Args)]
@@ -98,58 +96,60 @@ pub fn run(compare: &Compare) -> anyhow::Result<()> {
 
 /// A generator of `tests/generators`, whose cases are PySpark calls.
 fn with_pyspark(environment: &str, name: &str, options: &[String]) -> anyhow::Result<()> {
-    let mut harness = Command::new(python::environment(environment)?);
-    harness.arg("-B").arg(crate::tidy::root()?.join("tests/generators/harness.py")).arg(name);
-    harness.arg("--andiron").arg(python::andiron(false)?).args(options);
-    python::run(harness.env("ANDIRON_CACHE", python::cache()?))
+    let mut harness = python::command(environment)?;
+    harness.arg(crate::tidy::root()?.join("tests/generators/harness.py")).arg(name);
+    harness.arg("--andiron").arg(cargo::andiron(false)?).args(options);
+    process::run(&mut harness)
 }
 
 /// A generator that starts both sides itself.
 fn with_script(module: &str, options: &[String]) -> anyhow::Result<()> {
-    python::compat_script(module, &python::andiron(false)?, options)
+    python::compat_script(module, &cargo::andiron(false)?, options)
 }
 
 /// The generator that needs Delta 4.
 fn with_delta_writers(options: &[String]) -> anyhow::Result<()> {
-    let mut script = Command::new(python::environment("delta-4")?);
-    script.arg("-B").arg(crate::tidy::root()?.join("tests/generators/delta_turns.py"));
-    script.arg("--andiron").arg(python::andiron(false)?).args(options);
-    python::run(script.env("ANDIRON_CACHE", python::cache()?))
+    let mut script = python::command("delta-4")?;
+    script.arg(crate::tidy::root()?.join("tests/generators/delta_turns.py"));
+    script.arg("--andiron").arg(cargo::andiron(false)?).args(options);
+    process::run(&mut script)
 }
 
 /// The generator that DuckDB judges.
 fn with_duckdb(options: &[String]) -> anyhow::Result<()> {
-    let mut script = Command::new(python::environment("spark-3.5")?);
-    script.arg("-B").arg(crate::tidy::root()?.join("tests/generators/whole_queries.py"));
-    script.arg(python::andiron(false)?).args(options);
-    python::run(script.env("ANDIRON_CACHE", python::cache()?))
+    let mut script = python::command("spark-3.5")?;
+    script.arg(crate::tidy::root()?.join("tests/generators/whole_queries.py"));
+    script.arg(cargo::andiron(false)?).args(options);
+    process::run(&mut script)
 }
 
 /// A generator of `tests/golden`, which writes files of the golden corpus. They stay in the cache with Spark's answers.
 fn with_sql(name: &str, options: &[String]) -> anyhow::Result<()> {
     let folder = python::cache()?.join("answers").join(name);
     let script = crate::tidy::root()?.join(format!("tests/golden/random_{name}.py"));
-    python::run(Command::new(python::environment("spark-3.5")?).arg("-B").arg(script).arg(&folder).args(options))?;
+    process::run(python::command("spark-3.5")?.arg(script).arg(&folder).args(options))?;
 
     let files = std::fs::read_dir(&folder)?.map(|entry| Ok(entry?.path().display().to_string()));
     let mut files = files.collect::<std::io::Result<Vec<_>>>()?;
     files.sort();
     crate::golden::record(&files)?;
 
-    let mut test =
-        verify::linting(&[&["test"], &verify::TESTED[..], &["golden::answers", "--", "--nocapture"]].concat())?;
-    python::run(test.env("GOLDEN", files.join(",")))
+    let mut test = cargo::development(
+        &[&["test", "--tests"], &cargo::TESTED[..], &["golden::answers", "--", "--nocapture"]].concat(),
+    )?;
+    process::run(test.env("GOLDEN", files.join(",")))
 }
 
 /// Records the answers of Spark's parser to random statements, and compares ours with them.
 fn with_parser(options: &[String]) -> anyhow::Result<()> {
     let file = python::cache()?.join("statements.txt");
-    let mut recorder = Command::new(python::environment("spark-4.3-server")?);
-    recorder.arg("-B").arg(crate::tidy::root()?.join("tests/golden/random_statements.py")).arg(&file);
+    let mut recorder = python::command("spark-4.3-server")?;
+    recorder.arg(crate::tidy::root()?.join("tests/golden/random_statements.py")).arg(&file);
     recorder.arg("--python-3.5").arg(python::environment("spark-3.5")?).args(options);
-    python::run(recorder.env("ANDIRON_CACHE", python::cache()?))?;
+    process::run(&mut recorder)?;
 
-    let mut test =
-        verify::linting(&[&["test"], &verify::TESTED[..], &["random_statements::", "--", "--nocapture"]].concat())?;
-    python::run(test.env("STATEMENTS", file))
+    let mut test = cargo::development(
+        &[&["test", "--tests"], &cargo::TESTED[..], &["random_statements::", "--", "--nocapture"]].concat(),
+    )?;
+    process::run(test.env("STATEMENTS", file))
 }

@@ -9,20 +9,21 @@ use std::process::Command;
 
 use anyhow::ensure;
 
-use crate::phases::{self, Phases, side_by_side};
-use crate::python;
+use crate::phases::{self, Phases};
+use crate::process::{self, side_by_side};
+use crate::{cargo, python, rotation};
 
 #[derive(clap::Args, Default)]
 pub struct Compat {
-    /// Only the cases that match, as pytest's -k
+    /// Only the cases that match, as pytest's -k; these do not rotate
     only: Option<String>,
     /// Test the release build
     #[arg(long)]
     release: bool,
-    /// Also the long cases and the comparisons with Apache Kafka and Apache Spark, every file with both releases of PySpark, and
+    /// Every case without rotation, also the long ones and the comparisons with Apache Kafka and Apache Spark, every file with both releases of PySpark, and
     /// the tests of `andiron run` with PySpark 4.0 and with the newest Python
-    #[arg(long, alias = "wide")]
-    pub full: bool,
+    #[arg(long)]
+    full: bool,
 }
 
 /// One run of pytest.
@@ -53,17 +54,17 @@ const BRIDGE_TESTS: [&str; 9] = [
 ];
 
 /// Makes the Python environments, and fetches the programs that the tests use without `--full`.
-pub fn fetch() -> anyhow::Result<()> {
-    let [first, second] = &SESSIONS;
-    let programs =
-        || python::run(interpreter(&python::environment(first.environment)?)?.args(["script.py", "prefetch"]));
-    side_by_side(&[&programs, &|| python::environment(second.environment).map(drop)])
+pub fn fetch(phases: &Phases) -> anyhow::Result<()> {
+    let environments = || SESSIONS.iter().try_for_each(|session| python::environment(session.environment).map(drop));
+    phases.run("set up Python", environments)?;
+    let mut prefetch = interpreter(&python::environment(SESSIONS[0].environment)?)?;
+    phases.run("download the peers", || process::run(prefetch.args(["script.py", "prefetch"])))
 }
 
 /// Builds the binary and runs the tests.
 pub fn run(options: &Compat, phases: &Phases) -> anyhow::Result<()> {
     let (binary, client_tests) =
-        phases.run("compile the binary", || Ok((python::andiron(options.release)?, python::client_tests()?)))?;
+        phases.run("compile the binary", || Ok((cargo::andiron(options.release)?, cargo::client_tests()?)))?;
     let run_as = |name: &str, mut pytest: Command, is_live| {
         pytest.env("ANDIRON", &binary).env("ANDIRON_CLIENT_TESTS", &client_tests);
         phases.run(name, || finish(name, pytest, is_live, phases))
@@ -100,9 +101,9 @@ fn folder() -> anyhow::Result<PathBuf> {
 
 /// A Python with the variables that the tests read.
 fn interpreter(interpreter: &Path) -> anyhow::Result<Command> {
-    let mut command = Command::new(interpreter);
-    command.current_dir(folder()?).env("PYSPARK_PYTHON", interpreter).env("PYTHONDONTWRITEBYTECODE", "1");
-    command.env("ANDIRON_CACHE", python::cache()?).env("ANDIRON_TPC_PYTHON", python::environment("tpc")?);
+    let mut command = python::command_of(interpreter)?;
+    command.current_dir(folder()?).env("PYSPARK_PYTHON", interpreter);
+    command.env("ANDIRON_TPC_PYTHON", python::environment("tpc")?);
     Ok(command)
 }
 
@@ -125,14 +126,20 @@ fn pytest(session: &Session, options: &Compat, phases: &Phases) -> anyhow::Resul
     pytest.args(["-n", session.workers, "-m", &format!("({}) and not wide", session.marks)]);
     // A client that hangs in native code fails its test, with a traceback.
     pytest.args(["-o", "faulthandler_timeout=900", "-o", "faulthandler_exit_on_timeout=true"]);
-    pytest.args(selected(session.environment, test_files(&folder()?)?, &|name| phases.budget(name)));
+    let files = selected(session.environment, test_files(&folder()?)?, &|name| phases.budget(name));
+    if options.only.is_none() {
+        pytest.arg(format!("--rotation={}", rotation::number()?));
+        let rotating = files.iter().filter(|file| phases.rotates(&format!("{} {file}", session.environment)));
+        pytest.args(rotating.map(|file| format!("--rotate={file}")));
+    }
+    pytest.args(files);
     Ok(pytest)
 }
 
 /// The paths of the test files, from `folder`.
 fn test_files(folder: &Path) -> anyhow::Result<Vec<String>> {
     let listed = ["ls-files", "--cached", "--others", "--exclude-standard", "*/test_*.py"];
-    let listed = python::output(Command::new("git").args(listed).current_dir(folder))?;
+    let listed = process::output(Command::new("git").args(listed).current_dir(folder))?;
     Ok(listed.lines().filter(|file| folder.join(file).exists()).map(str::to_owned).collect())
 }
 
@@ -154,11 +161,11 @@ fn finish(environment: &str, mut pytest: Command, is_live: bool, phases: &Phases
     let heading = format!("== compatibility tests of {environment}");
     let status = if is_live {
         println!("{heading}");
-        pytest.status()?
+        process::wait(process::start(&mut pytest)?)?
     } else {
-        let done = pytest.output()?;
-        println!("\n{heading}\n{}{}", String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
-        done.status
+        let (status, printed) = process::capture(pytest)?;
+        println!("\n{heading}\n{printed}");
+        status
     };
 
     // There are no reports if pytest has crashed.
@@ -170,8 +177,13 @@ fn finish(environment: &str, mut pytest: Command, is_live: bool, phases: &Phases
     if !skipped.is_empty() {
         phases.skip(format!("tests of {environment}, by reason:\n{}", skipped.trim_end()));
     }
-    for (file, seconds) in phases::parse(&times)? {
-        phases.check(&format!("{environment} {file}"), seconds.into());
+    for (part, seconds) in phases::parse(&times)? {
+        let name = format!("{environment} {part}");
+        if part == "collection" {
+            phases.record(&name, seconds.into());
+        } else {
+            phases.check(&name, seconds.into());
+        }
     }
     // 5: no case was selected, which `only` may well do.
     ensure!(matches!(status.code(), Some(0 | 5)), "compatibility tests of {environment} failed");
@@ -199,6 +211,7 @@ mod tests {
         let files = test_files(&folder().unwrap()).unwrap();
         assert!(BRIDGE_TESTS.iter().all(|file| files.iter().any(|known| known == file)));
         for (name, _) in phases::parse(include_str!("../../tests/budgets.txt")).unwrap() {
+            let name = name.trim_end_matches(phases::ROTATES).trim_end();
             if let Some((environment, file)) = name.split_once(' ').filter(|(_, file)| file.contains("test_")) {
                 assert!(SESSIONS.iter().any(|session| session.environment == environment), "{name}");
                 assert!(files.iter().any(|known| known == file), "{name}");

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::python::{output, run};
+use crate::process::{is_installed, run};
 
 /// Formats, lints and type-checks `web/`, and writes the bundle.
 pub fn build() -> anyhow::Result<()> {
@@ -12,7 +12,7 @@ pub fn build() -> anyhow::Result<()> {
 /// Checks the sources, and that the bundle is built from them. Returns what it has skipped: only CI fails for lack of Node.
 pub fn check() -> anyhow::Result<Option<String>> {
     let is_ci = std::env::var("CI").is_ok_and(|value| value == "true");
-    if !is_ci && output(Command::new("npm").arg("--version")).is_err() {
+    if !is_ci && !is_installed("npm") {
         return Ok(Some("the checks of the console's page: no npm".to_owned()));
     }
     npm_script("check").map(|()| None)

@@ -10,7 +10,7 @@ use std::process::Command;
 use anyhow::{Context as _, ensure};
 use clap::Args;
 
-use crate::{python, tidy, verify};
+use crate::{python, tidy};
 
 /// The oldest supported glibc, that of RHEL 8.
 const GLIBC: &str = "2.28";
@@ -31,7 +31,8 @@ pub struct Dist {
 
 pub fn run(dist: &Dist) -> anyhow::Result<()> {
     let root = tidy::root()?;
-    let changes = python::output(Command::new("git").args(["status", "--porcelain", "-uno"]).current_dir(&root))?;
+    let changes =
+        crate::process::output(Command::new("git").args(["status", "--porcelain", "-uno"]).current_dir(&root))?;
     ensure!(changes.is_empty(), "a release is made of one commit, but these changes are not committed:\n{changes}");
     fs::create_dir_all(&dist.out).with_context(|| format!("creating {}", dist.out.display()))?;
     ensure!(fs::read_dir(&dist.out)?.next().is_none(), "{} is not empty", dist.out.display());
@@ -44,14 +45,14 @@ pub fn run(dist: &Dist) -> anyhow::Result<()> {
     let notices = dist.out.join("LICENSES-THIRD-PARTY");
     fs::write(&notices, notices::collect(&root)?)?;
 
-    let mut pack = Command::new(&interpreter);
-    pack.arg("-B").arg(root.join("xtask/dist/pack.py")).args([&binary, &notices, &dist.out]).arg(target());
+    let mut pack = python::command_of(&interpreter)?;
+    pack.arg(root.join("xtask/dist/pack.py")).args([&binary, &notices, &dist.out]).arg(target());
     if cfg!(target_os = "macos") {
         pack.arg(format!("--macos={MACOS}"));
     } else if dist.binary.is_none() {
         pack.arg(format!("--glibc={GLIBC}"));
     }
-    let packed = python::run(&mut pack);
+    let packed = crate::process::run(&mut pack);
     fs::remove_file(notices)?;
     packed
 }
@@ -65,14 +66,14 @@ fn target() -> String {
 fn build(interpreter: &Path) -> anyhow::Result<PathBuf> {
     let mut cargo;
     if cfg!(target_os = "macos") {
-        cargo = verify::command(&["build"])?;
+        cargo = crate::cargo::command(&["build"])?;
         cargo.env("MACOSX_DEPLOYMENT_TARGET", MACOS);
     } else {
         cargo = zig(interpreter, "zigbuild")?;
         cargo.args(["--target", &with_old_glibc(&target())]);
     }
     cargo.args(["--profile", "dist"]).args(SELECTION);
-    python::built("the binary of the release", cargo, "andiron")
+    crate::cargo::built("the binary of the release", cargo, "andiron")
 }
 
 /// A target as [`zig`] takes it.
@@ -83,7 +84,7 @@ pub fn with_old_glibc(target: &str) -> String {
 /// A command of cargo, with Zig from the environment of `interpreter` as the C compiler and linker.
 pub fn zig(interpreter: &Path, command: &str) -> anyhow::Result<Command> {
     let programs = interpreter.parent().context("the interpreter has no folder")?;
-    let mut cargo = verify::like_cargo(programs.join("cargo-zigbuild"), &[command])?;
+    let mut cargo = crate::cargo::like_cargo(programs.join("cargo-zigbuild"), &[command])?;
     cargo.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH")?));
     Ok(cargo)
 }

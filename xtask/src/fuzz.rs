@@ -44,7 +44,7 @@ pub struct Fuzz {
     #[arg(long, default_value_t = 60)]
     seconds: u32,
     /// Inject a fault into each target and require that it is found
-    #[arg(long, alias = "planted")]
+    #[arg(long)]
     self_test: bool,
     /// Run one input again, that of a finding
     #[arg(long, requires = "target")]
@@ -60,7 +60,7 @@ pub fn run(what: &Fuzz) -> anyhow::Result<()> {
     }
     let programs = build(what.self_test)?;
     if let Some(input) = &what.input {
-        return crate::python::run(settled(&programs.join(chosen[0].0)).arg(input));
+        return crate::process::run(settled(&programs.join(chosen[0].0)).arg(input));
     }
     let mut wrong = Vec::new();
     for (target, largest) in chosen {
@@ -87,9 +87,9 @@ fn build(self_test: bool) -> anyhow::Result<PathBuf> {
     if !cargo_fuzz.exists() {
         let install = ["install", "cargo-fuzz", "--version", CARGO_FUZZ, "--locked", "--root"];
         println!("setup: cargo-fuzz {CARGO_FUZZ} -> {}", tools.display());
-        crate::python::run(crate::verify::command(&install)?.arg(&tools))?;
+        crate::process::run(crate::cargo::command(&install)?.arg(&tools))?;
     }
-    let version = crate::python::output(nightly("rustc")?.arg("-vV"))
+    let version = crate::process::output(nightly("rustc")?.arg("-vV"))
         .with_context(|| format!("rustup toolchain install {TOOLCHAIN} --profile minimal"))?;
     let host = version.lines().find_map(|line| line.strip_prefix("host: ")).context("rustc names no host")?;
     println!("== fuzz: {}", version.lines().next().unwrap_or_default());
@@ -99,7 +99,7 @@ fn build(self_test: bool) -> anyhow::Result<PathBuf> {
     if self_test {
         build.args(["--features", "planted"]);
     }
-    crate::python::run(&mut build)?;
+    crate::process::run(&mut build)?;
     Ok(folder.join(host).join("release"))
 }
 

@@ -1,7 +1,5 @@
 //! Runs Apache Kafka's own integration tests against the binary: docs/development/kafka-tests.md.
 
-use std::process::Command;
-
 use crate::python;
 
 #[derive(clap::Args)]
@@ -12,7 +10,7 @@ pub struct Kafka {
 }
 
 pub fn run(what: &Kafka) -> anyhow::Result<()> {
-    let mut suite = Command::new(python::interpreter()?);
-    suite.arg("-B").arg(crate::tidy::root()?.join("tests/kafka_suite")).arg("--andiron").arg(python::andiron(false)?);
-    python::run(suite.args(&what.options).env("ANDIRON_CACHE", python::cache()?))
+    let mut suite = python::command_of(python::interpreter()?)?;
+    suite.arg(crate::tidy::root()?.join("tests/kafka_suite")).arg("--andiron").arg(crate::cargo::andiron(false)?);
+    crate::process::run(suite.args(&what.options))
 }

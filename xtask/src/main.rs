@@ -2,6 +2,7 @@
 
 mod bench;
 mod book;
+mod cargo;
 mod compare;
 mod compat;
 mod console;
@@ -13,9 +14,11 @@ mod kafka;
 mod mutants;
 mod phases;
 mod platforms;
+mod process;
 mod programs;
 mod pyspark;
 mod python;
+mod rotation;
 mod simulate;
 mod soak;
 mod sql;
@@ -35,21 +38,13 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Does nothing: a build needs no set-up any more
-    #[command(hide = true)]
-    Setup,
     /// Check format, clippy with warnings refused, tidy and tests; writes nothing into the tree
-    Verify {
-        /// Leave the engine out: the broker half alone, without DataFusion
-        #[arg(long)]
-        broker: bool,
-    },
-    /// Format, and apply what clippy can mend
+    Verify(verify::Verify),
+    /// Format, and apply the fixes that clippy knows
     Fix,
     /// Check dependencies between crates, file sizes, wording and licences
     Tidy,
     /// Run the compatibility tests (Kafka clients, PySpark, Apache Kafka's own tools) against the real binary
-    #[command(alias = "judges")]
     Compat(compat::Compat),
     /// Build the console's page from web/ into crates/console/static; needs Node
     Console {
@@ -97,14 +92,12 @@ enum Command {
     /// Run a cluster with clients and jobs under faults, and check its history; needs root
     Soak(soak::Soak),
     /// Apply mutations to a copy of the tree; the crash tests or the simulation must detect each
-    #[command(alias = "mistakes")]
     Mutants(mutants::Mutants),
 }
 
 fn main() -> anyhow::Result<()> {
     match Cli::parse().command {
-        Command::Setup => Ok(()),
-        Command::Verify { broker } => phases::report("verify", false, |phases| verify::verify(broker, phases)),
+        Command::Verify(what) => phases::report("verify", false, |phases| verify::verify(&what, phases)),
         Command::Fix => verify::fix(),
         Command::Tidy => tidy::run(),
         Command::Compat(what) => phases::report("compat", false, |phases| compat::run(&what, phases)),
@@ -133,25 +126,14 @@ fn main() -> anyhow::Result<()> {
 
 /// `make test`. What needs the network runs while cargo compiles.
 fn test(phases: &phases::Phases) -> anyhow::Result<()> {
+    println!("== ROTATION={} chooses the samples of this run", rotation::number()?);
     let console = || {
         phases
             .run("the console's page", console::check)
             .map(|skipped| skipped.into_iter().for_each(|what| phases.skip(what)))
     };
-    phases::side_by_side(&[&|| verify::verify(false, phases), &console, &|| phases.run("fetch", compat::fetch)])?;
+    process::side_by_side(&[&|| verify::verify(&verify::Verify::default(), phases), &console, &|| {
+        compat::fetch(phases)
+    }])?;
     compat::run(&compat::Compat::default(), phases)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn former_names_are_accepted() {
-        let parse = |line: &str| Cli::try_parse_from(line.split(' ')).map(|cli| cli.command);
-        assert!(matches!(parse("xtask judges --wide"), Ok(Command::Compat(compat::Compat { full: true, .. }))));
-        assert!(matches!(parse("xtask mistakes"), Ok(Command::Mutants(_))));
-        assert!(matches!(parse("xtask bench crowd"), Ok(Command::Bench(_))));
-        assert!(matches!(parse("xtask fuzz --planted"), Ok(Command::Fuzz(_))));
-    }
 }

@@ -360,7 +360,7 @@ fn make(mutant: &Mutant, tree: &Path, folder: &Path) -> anyhow::Result<Option<St
 /// Runs a check in the copy. The cluster simulation tries further seeds for `minutes`.
 fn test(tree: &Path, folder: &Path, check: Check, minutes: u32) -> anyhow::Result<Output> {
     let mut cargo = match check {
-        Check::Tests(name) => crate::verify::command(&[
+        Check::Tests(name) => crate::cargo::command(&[
             "test",
             "--quiet",
             "--package",
@@ -372,7 +372,7 @@ fn test(tree: &Path, folder: &Path, check: Check, minutes: u32) -> anyhow::Resul
             name,
         ])?,
         Check::State(name) => {
-            let mut cargo = crate::verify::command(&[
+            let mut cargo = crate::cargo::command(&[
                 "test",
                 "--quiet",
                 "--package",
@@ -385,9 +385,9 @@ fn test(tree: &Path, folder: &Path, check: Check, minutes: u32) -> anyhow::Resul
             cargo.args(["--", "--nocapture", &format!("state::crashes::{name}")]);
             cargo
         }
-        Check::Jobs => crate::verify::command(&["test", "--quiet", "--package", "andiron-jobs"])?,
+        Check::Jobs => crate::cargo::command(&["test", "--quiet", "--package", "andiron-jobs"])?,
         Check::Acls(_) => {
-            crate::verify::command(&["build", "--quiet", "--package", "andiron", "--no-default-features"])?
+            crate::cargo::command(&["build", "--quiet", "--package", "andiron", "--no-default-features"])?
         }
         Check::Seed(seed) => {
             let mut cargo = crate::simulate::command()?;
@@ -408,10 +408,10 @@ fn test(tree: &Path, folder: &Path, check: Check, minutes: u32) -> anyhow::Resul
 }
 
 fn compare_acls(tree: &Path, binary: &Path, suite: &str) -> anyhow::Result<Output> {
-    let mut pytest = Command::new(crate::python::environment("spark-3.5")?);
+    let mut pytest = crate::python::command("spark-3.5")?;
     pytest.args(["-m", "pytest", "-q", "--tb=line", "-p", "no:cacheprovider"]);
     pytest.arg(format!("tests/compat/security/test_acls.py::test_andiron_authorizes_as_apache_kafka[{suite}]"));
-    pytest.current_dir(tree).env("ANDIRON", binary).env("ANDIRON_CACHE", crate::python::cache()?);
+    pytest.current_dir(tree).env("ANDIRON", binary);
     pytest.output().context("starting pytest")
 }
 
@@ -421,7 +421,7 @@ fn words(output: &Output) -> String {
 
 /// Copies what git knows of, and what is new, into a folder; unchanged files keep their times, so that little is built again.
 fn copy_tree(root: &Path, to: &Path) -> anyhow::Result<()> {
-    let listed = crate::python::output(Command::new("git").current_dir(root).args([
+    let listed = crate::process::output(Command::new("git").current_dir(root).args([
         "ls-files",
         "-z",
         "--cached",

@@ -1,17 +1,23 @@
-//! Times the phases of a run of tests, and compares them with `tests/budgets.txt`.
+//! Times the phases of a run of tests, and compares their CPU time with `tests/budgets.txt`.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::Context as _;
+
+use crate::process;
 
 const BUDGETS: &str = "tests/budgets.txt";
-/// The budget, in seconds, of what has no line of its own.
-const BUDGET_DEFAULT: u32 = 15;
+/// The budget, in CPU seconds, of what has no line of its own.
+const BUDGET_DEFAULT: u32 = 10;
+/// Ends the line of a file or program that rotates.
+pub const ROTATES: &str = " 1/3";
 
 /// What a run of tests has done so far.
 pub struct Phases {
     budgets: Vec<(String, u32)>,
+    /// The files and programs of which one run has a third.
+    rotating: Vec<String>,
     log: Mutex<Log>,
 }
 
@@ -22,45 +28,71 @@ struct Log {
     excesses: Vec<String>,
 }
 
-/// Runs `work` as the phase `name`. The last lines, also after a failure, give the times, what was skipped, and what took longer than its
-/// budget. That is no failure: the machine may be slow or loaded. Without `has_budgets` only the times are given.
+/// Runs `work` as the phase `name`. The last lines, also after a failure, give the times, what was skipped, and what exceeded its
+/// budget. That is no failure: the machine may be slow. Without `has_budgets` only the times are given.
 pub fn report(name: &str, has_budgets: bool, work: impl FnOnce(&Phases) -> anyhow::Result<()>) -> anyhow::Result<()> {
     let text = std::fs::read_to_string(crate::tidy::root()?.join(BUDGETS)).context(BUDGETS)?;
     let phases = Phases::new(&text)?;
     let result = phases.run(name, || work(&phases));
 
     let log = phases.log();
-    println!("== seconds and budget of each phase; some run side by side\n{}", log.times.join("\n"));
+    println!("== seconds of each phase; some run side by side\n clock    CPU budget\n{}", log.times.join("\n"));
     for what in &log.skipped {
         println!("== skipped: {what}");
     }
     if has_budgets && !log.excesses.is_empty() {
-        println!("== OVER BUDGET (on two idle cores this needs mending; see {BUDGETS})\n{}", log.excesses.join("\n"));
+        println!("== OVER BUDGET (CPU seconds and their budget; see {BUDGETS})\n{}", log.excesses.join("\n"));
     }
     result
 }
 
 impl Phases {
-    fn new(budgets: &str) -> anyhow::Result<Self> {
-        Ok(Self { budgets: parse(budgets).context(BUDGETS)?, log: Mutex::default() })
+    fn new(text: &str) -> anyhow::Result<Self> {
+        let mut budgets = parse(text).context(BUDGETS)?;
+        let mut rotating = Vec::new();
+        for (name, _) in &mut budgets {
+            if let Some(file) = name.strip_suffix(ROTATES) {
+                *name = file.trim_end().to_owned();
+                rotating.push(name.clone());
+            }
+        }
+        Ok(Self { budgets, rotating, log: Mutex::default() })
     }
 
     fn log(&self) -> MutexGuard<'_, Log> {
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The seconds that `name` may take, if it has a line of its own.
+    /// The CPU seconds that `name` may take, if it has a line of its own.
     pub fn budget(&self, name: &str) -> Option<u32> {
         self.budgets.iter().find(|(listed, _)| listed == name).map(|(_, seconds)| *seconds)
     }
 
+    /// Whether one run has only a third of the cases of `name`.
+    pub fn rotates(&self, name: &str) -> bool {
+        self.rotating.iter().any(|listed| listed == name)
+    }
+
     /// Runs a phase and records its time.
     pub fn run<T>(&self, name: &str, work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
-        let start = Instant::now();
-        let result = work();
-        let line = self.check(name, start.elapsed().as_secs_f64());
+        let (result, line) = self.measure(name, work);
         self.log().times.push(line);
         result
+    }
+
+    /// Runs a part of a phase. Returns its result, and a line with its time on the clock, its CPU time and its budget.
+    pub fn measure<T>(&self, name: &str, work: impl FnOnce() -> T) -> (T, String) {
+        let start = Instant::now();
+        let cpu_before = process::cpu_time();
+        let result = work();
+        let cpu = process::cpu_time() - cpu_before;
+        (result, format!("{:6.0} {}", start.elapsed().as_secs_f64(), self.check(name, cpu.as_secs_f64())))
+    }
+
+    /// Records a part of a phase for which only the CPU time is known.
+    pub fn record(&self, name: &str, cpu_seconds: f64) {
+        let line = format!("{:>6} {}", "-", self.check(name, cpu_seconds));
+        self.log().times.push(line);
     }
 
     /// Records whether `name` has exceeded its budget, and returns a line with both figures.
@@ -89,21 +121,17 @@ pub fn parse(text: &str) -> anyhow::Result<Vec<(String, u32)>> {
     lines.map(|line| entry(line).with_context(|| format!("expected seconds and a name: {line}"))).collect()
 }
 
-/// Runs the jobs at the same time, each to its end. The error names all that failed.
-pub fn side_by_side(jobs: &[&(dyn Fn() -> anyhow::Result<()> + Sync)]) -> anyhow::Result<()> {
-    let errors: Vec<String> = std::thread::scope(|scope| {
-        let threads: Vec<_> = jobs.iter().map(|job| scope.spawn(job)).collect();
-        let results =
-            threads.into_iter().map(|thread| thread.join().unwrap_or_else(|_| Err(anyhow!("a job panicked"))));
-        results.filter_map(Result::err).map(|error| format!("{error:#}")).collect()
-    });
-    anyhow::ensure!(errors.is_empty(), errors.join("\n"));
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_rotates_if_its_line_says_so() {
+        let phases = Phases::new("20  long.py  1/3\n 5  short.py\n").unwrap();
+        assert_eq!(phases.budget("long.py"), Some(20));
+        assert!(phases.rotates("long.py"));
+        assert!(!phases.rotates("short.py"));
+    }
 
     #[test]
     fn only_times_above_the_budget_are_excesses() {
@@ -115,11 +143,5 @@ mod tests {
         phases.check("unlisted", 16.0);
         assert_eq!(phases.log().excesses, ["    31     30  compile the tests", "    16      -  unlisted"]);
         assert!(Phases::new("compile 30").is_err());
-    }
-
-    #[test]
-    fn every_job_that_fails_is_named() {
-        let error = side_by_side(&[&|| Err(anyhow!("first")), &|| Ok(()), &|| Err(anyhow!("third"))]).unwrap_err();
-        assert_eq!(error.to_string(), "first\nthird");
     }
 }

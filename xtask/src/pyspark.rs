@@ -1,7 +1,5 @@
 //! Runs PySpark's own tests against the binary: docs/development/pyspark.md.
 
-use std::process::Command;
-
 use crate::python;
 
 #[derive(clap::Args)]
@@ -17,7 +15,7 @@ pub struct Pyspark {
 pub fn run(what: &Pyspark) -> anyhow::Result<()> {
     // Only the package with Spark's jars has the tests.
     let environment = if what.spark == "3.5" { "spark-3.5" } else { "spark-4.3-suite" };
-    let mut suite = Command::new(python::environment(environment)?);
-    suite.arg("-B").arg(crate::tidy::root()?.join("tests/pyspark_suite/suite.py"));
-    python::run(suite.arg("--andiron").arg(python::andiron(false)?).args(&what.options))
+    let mut suite = python::command(environment)?;
+    suite.arg(crate::tidy::root()?.join("tests/pyspark_suite/suite.py"));
+    crate::process::run(suite.arg("--andiron").arg(crate::cargo::andiron(false)?).args(&what.options))
 }

@@ -1,22 +1,34 @@
-//! Python environments: each is a file of requirements, made once and kept outside the tree.
+//! Python for the project's commands. `tests/peers/fetch.py` makes the environments, and keeps them outside the tree.
 
-use std::collections::hash_map::DefaultHasher;
+use std::ffi::OsStr;
 use std::fs;
-use std::hash::{Hash as _, Hasher as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, ensure};
+
+use crate::process::{is_installed, output, run};
 
 /// The release of Python that the environments have.
 const RELEASE: &str = include_str!("../../.python-version").trim_ascii();
 /// The last release that PySpark 3.5 supports.
 const RELEASE_OF_SPARK_3_5: &str = "3.11";
 
+/// Python in the environment `name`.
+pub fn command(name: &str) -> anyhow::Result<Command> {
+    command_of(environment(name)?)
+}
+
+/// An interpreter with the variables that the project's scripts need.
+pub fn command_of(interpreter: impl AsRef<OsStr>) -> anyhow::Result<Command> {
+    let mut command = Command::new(interpreter);
+    command.env("ANDIRON_CACHE", cache()?);
+    // An environment has no bytecode until its modules are imported. Without it, each start of PySpark would compile pandas.
+    command.env_remove("PYTHONDONTWRITEBYTECODE");
+    Ok(command)
+}
+
 /// The interpreter of the environment whose requirements are `tests/requirements/NAME.txt`, made if it is not there.
-///
-/// Environments live under `$ANDIRON_CACHE/python` (else `~/.cache/andiron/python`), one for each text of requirements
-/// and each Python, so that a change of either makes a new one.
 pub fn environment(name: &str) -> anyhow::Result<PathBuf> {
     let python = if name == "spark-3.5" { fetched_interpreter(RELEASE_OF_SPARK_3_5)? } else { interpreter()? };
     environment_of(name, &python)
@@ -24,65 +36,37 @@ pub fn environment(name: &str) -> anyhow::Result<PathBuf> {
 
 /// Like [`environment`], with this interpreter.
 pub fn environment_of(name: &str, python: &str) -> anyhow::Result<PathBuf> {
-    let version = version(python)?;
-    let requirements = crate::tidy::root()?.join(format!("tests/requirements/{name}.txt"));
-    let text = fs::read_to_string(&requirements).with_context(|| format!("reading {}", requirements.display()))?;
-    let versions = fs::read_to_string(requirements.with_file_name("versions.txt")).context("reading versions.txt")?;
-    let mut hash = DefaultHasher::new();
-    (text, versions, &version).hash(&mut hash);
-    let environments = cache()?.join("python");
-    fs::create_dir_all(&environments).with_context(|| format!("creating {}", environments.display()))?;
-    // Another command may be making the same environment.
-    let lock = fs::File::create(environments.join(format!("{name}.lock")))?;
-    lock.lock()?;
-    let folder = environments.join(format!("{name}-{:016x}", hash.finish()));
-    let interpreter = folder.join("bin/python");
-    let complete = folder.join("complete");
-    if !complete.exists() {
-        println!("setup: Python environment {name} ({}) -> {}", version.trim(), folder.display());
-        // Whatever an interrupted set-up left behind.
-        let _ = fs::remove_dir_all(&folder);
-        run(Command::new(python).args(["-m", "venv"]).arg(&folder))?;
-        let pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "-r"];
-        run(Command::new(&interpreter).args(pip).arg(&requirements))?;
-        // Half of the source is the packages' own tests. A file that does not compile fails only if it is imported.
-        Command::new(&interpreter)
-            .args(["-m", "compileall", "-qq", "-x", "site-packages/.*/tests/"])
-            .arg(folder.join("lib"))
-            .output()?;
-        fs::write(&complete, "")?;
-    }
-    Ok(interpreter)
+    let path = fetch(command_of(python)?, &format!("python_environment('{name}')"));
+    Ok(path.with_context(|| format!("making the Python environment {name}"))?.into())
 }
 
 /// The Python that environments are made with: `$PYTHON`, else the release of `.python-version` from the path or from conda-forge.
 pub fn interpreter() -> anyhow::Result<String> {
     if let Ok(python) = std::env::var("PYTHON") {
-        return version(&python).map(|_| python);
+        ensure!(is_installed(&python), "PYTHON names {python}, which cannot be started");
+        return Ok(python);
     }
     let python = format!("python{RELEASE}");
-    version(&python).map(|_| python).or_else(|_| fetched_interpreter(RELEASE))
+    if is_installed(&python) { Ok(python) } else { fetched_interpreter(RELEASE) }
 }
 
 /// A release of Python from conda-forge, fetched as the tests fetch their peers.
 fn fetched_interpreter(release: &str) -> anyhow::Result<String> {
-    let fetch = format!("import fetch; print(fetch.conda_package('python', '{release}') / 'bin/python')");
     let named = std::env::var("PYTHON");
-    let mut python = Command::new(named.as_deref().unwrap_or("python3"));
+    let mut python = command_of(named.as_deref().unwrap_or("python3"))?;
     if named.is_err() {
         // In the tree, pyenv's `python3` is the release of `.python-version`, which may be the one that is missing.
         python.current_dir("/");
     }
-    python.args(["-B", "-c", &fetch]).env("PYTHONPATH", crate::tidy::root()?.join("tests/peers"));
-    python.env("ANDIRON_CACHE", std::path::absolute(cache()?)?);
-    let path = output(&mut python).with_context(|| format!("fetching Python {release}"))?;
-    Ok(path.trim().to_owned())
+    let path = fetch(python, &format!("conda_package('python', '{release}') / 'bin/python'"));
+    path.with_context(|| format!("fetching Python {release} (set PYTHON to name an interpreter)"))
 }
 
-/// The text of an interpreter's `--version`.
-fn version(python: &str) -> anyhow::Result<String> {
-    output(Command::new(python).arg("--version"))
-        .with_context(|| format!("{python} is needed (set PYTHON to name another interpreter)"))
+/// Calls a function of `tests/peers/fetch.py`, and returns the path that it gives.
+fn fetch(mut python: Command, call: &str) -> anyhow::Result<String> {
+    python.args(["-c", &format!("import fetch; print(fetch.{call})")]);
+    python.env("PYTHONPATH", crate::tidy::root()?.join("tests/peers"));
+    Ok(output(&mut python)?.trim().to_owned())
 }
 
 /// The newest release of Python on the path or in pyenv, if it is newer than [`interpreter`].
@@ -91,26 +75,26 @@ pub fn newer_interpreter() -> anyhow::Result<Option<String>> {
         std::env::var_os("PYENV_ROOT").map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(".pyenv")));
     let installed = pyenv.and_then(|root| fs::read_dir(root.join("versions")).ok()).into_iter().flatten().flatten();
     let installed = installed.map(|release| release.path().join("bin/python3").display().to_string());
-    let own = minor_release(&version(&interpreter()?)?).context("the version of Python is unknown")?;
+    let own = minor_release(&interpreter()?).context("the version of Python is unknown")?;
     let found = (own + 1..own + 20)
         .map(|minor| format!("python3.{minor}"))
         .chain(installed)
-        .filter_map(|python| Some((minor_release(&version(&python).ok()?).filter(|minor| *minor > own)?, python)));
+        .filter_map(|python| Some((minor_release(&python).filter(|minor| *minor > own)?, python)));
     Ok(found.max().map(|(_, python)| python))
 }
 
-/// 13 for `Python 3.13.0`.
-fn minor_release(version: &str) -> Option<u32> {
-    version.strip_prefix("Python 3.")?.split('.').next()?.parse().ok()
+/// 13 for an interpreter of Python 3.13.0. None if it cannot be started.
+fn minor_release(python: &str) -> Option<u32> {
+    let version = Command::new(python).arg("--version").output().ok()?.stdout;
+    String::from_utf8_lossy(&version).strip_prefix("Python 3.")?.split('.').next()?.parse().ok()
 }
 
 /// Lints the Python files and checks the types of the sources, as pyproject.toml says.
 pub fn lint() -> anyhow::Result<()> {
-    let python = environment("lint")?;
     let root = crate::tidy::root()?;
     for arguments in [&["ruff", "check", "--no-cache", "."][..], &["mypy", "--no-incremental"]] {
         println!("== {}", arguments.join(" "));
-        run(Command::new(&python).arg("-m").args(arguments).current_dir(&root))?;
+        run(command("lint")?.arg("-m").args(arguments).current_dir(&root))?;
     }
     Ok(())
 }
@@ -118,75 +102,14 @@ pub fn lint() -> anyhow::Result<()> {
 /// The folder for what set-up fetches and makes outside the tree.
 pub fn cache() -> anyhow::Result<PathBuf> {
     match std::env::var_os("ANDIRON_CACHE") {
-        Some(folder) => Ok(folder.into()),
+        Some(folder) => Ok(std::path::absolute(folder)?),
         None => Ok(std::env::home_dir().context("no home directory; set ANDIRON_CACHE")?.join(".cache/andiron")),
     }
 }
 
-/// Builds the `andiron` binary and returns where it is.
-pub fn andiron(release: bool) -> anyhow::Result<PathBuf> {
-    built("the andiron binary", build_of_andiron(release)?, "andiron")
-}
-
-/// The command that builds the binary alone: optimised, or as the tests use it.
-pub fn build_of_andiron(release: bool) -> anyhow::Result<Command> {
-    match release {
-        true => crate::verify::command(&["build", "--release", "-p", "andiron"]),
-        false => crate::verify::linting(&["build", "-p", "andiron", "--features", "tested"]),
-    }
-}
-
-/// Builds the integration tests of our client and returns the program that runs them.
-pub fn client_tests() -> anyhow::Result<PathBuf> {
-    let build =
-        ["test", "--no-run", "-p", "andiron", "-p", "andiron-client", "--features", "andiron/tested", "--test", "it"];
-    built("the tests of our client", crate::verify::linting(&build)?, "it")
-}
-
-/// Builds the program that measures latencies and returns where it is.
-pub fn latency() -> anyhow::Result<PathBuf> {
-    // With `andiron` the dependencies have the features with which they are built already.
-    let build = crate::verify::command(&[
-        "build",
-        "--release",
-        "-p",
-        "andiron",
-        "-p",
-        "andiron-client",
-        "--example",
-        "latency",
-    ])?;
-    built("the program that measures latencies", build, "latency")
-}
-
-/// Builds, and returns where the program `target` is.
-pub fn built(what: &str, build: Command, target: &str) -> anyhow::Result<PathBuf> {
-    let program = crate::programs::build(what, build)?.into_iter().find(|program| program.target == target);
-    Ok(program.with_context(|| format!("cargo built no {target}"))?.path)
-}
-
-/// Runs a command whose failure ends the whole.
-pub fn run(command: &mut Command) -> anyhow::Result<()> {
-    let status = command.status().with_context(|| format!("starting {}", command.get_program().display()))?;
-    if !status.success() {
-        bail!("{} failed: {status}", command.get_program().display());
-    }
-    Ok(())
-}
-
-/// What a command prints, if it succeeds.
-pub fn output(command: &mut Command) -> anyhow::Result<String> {
-    let done = command.output().with_context(|| format!("starting {}", command.get_program().display()))?;
-    if !done.status.success() {
-        bail!("{} failed: {}", command.get_program().display(), String::from_utf8_lossy(&done.stderr));
-    }
-    Ok(String::from_utf8_lossy(&done.stdout).into_owned())
-}
-
 /// Runs a module of the compatibility tests as a script, with this binary.
 pub fn compat_script(module: &str, binary: &Path, options: &[String]) -> anyhow::Result<()> {
-    let mut script = Command::new(environment("spark-3.5")?);
-    script.arg("-B").arg(crate::tidy::root()?.join("tests/compat/script.py")).arg(module);
-    script.arg("--andiron").arg(binary).args(options);
-    run(script.env("ANDIRON_CACHE", cache()?))
+    let mut script = command("spark-3.5")?;
+    script.arg(crate::tidy::root()?.join("tests/compat/script.py")).arg(module);
+    run(script.arg("--andiron").arg(binary).args(options))
 }

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 
 /// The command that builds and starts the simulator; its options can be appended.
 pub fn command() -> anyhow::Result<Command> {
-    crate::verify::command(&["run", "--profile", "simulation", "--package", "andiron-simulator", "--"])
+    crate::cargo::command(&["run", "--profile", "simulation", "--package", "andiron-simulator", "--"])
 }
 
 /// Runs the simulator and exits with its status.

@@ -17,6 +17,6 @@ pub struct Soak {
 }
 
 pub fn run(soak: Soak) -> anyhow::Result<()> {
-    let binary = soak.andiron.map_or_else(|| python::andiron(true), Ok)?;
+    let binary = soak.andiron.map_or_else(|| crate::cargo::andiron(true), Ok)?;
     python::compat_script("soak_run", &binary, &soak.options)
 }

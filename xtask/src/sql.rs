@@ -1,7 +1,5 @@
 //! Runs Spark's own SQL tests against the binary: docs/development/sql.md.
 
-use std::process::Command;
-
 use crate::python;
 
 #[derive(clap::Args)]
@@ -15,13 +13,13 @@ pub struct Sql {
 }
 
 pub fn run(what: &Sql) -> anyhow::Result<()> {
-    let binary = python::andiron(false)?;
+    let binary = crate::cargo::andiron(false)?;
     for (release, environment) in [("3.5", "spark-3.5"), ("4.0", "spark-4")] {
         if what.spark.as_deref().is_none_or(|wanted| wanted == release) {
             println!("== SQL tests of Spark {release}");
-            let mut suite = Command::new(python::environment(environment)?);
-            suite.arg("-B").arg(crate::tidy::root()?.join("tests/sql_suite")).arg("--andiron").arg(&binary);
-            python::run(suite.args(&what.options).env("ANDIRON_CACHE", python::cache()?))?;
+            let mut suite = python::command(environment)?;
+            suite.arg(crate::tidy::root()?.join("tests/sql_suite")).arg("--andiron").arg(&binary);
+            crate::process::run(suite.args(&what.options))?;
         }
     }
     Ok(())

@@ -5,7 +5,7 @@
 mod connectors;
 mod cycles;
 mod dependencies;
-mod files;
+pub mod files;
 mod licences;
 mod paths;
 #[cfg(test)]

@@ -55,8 +55,8 @@ pub fn run(weight: &Weight) -> anyhow::Result<()> {
     fs::write(&wrapper, WRAPPER)?;
     fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755))?;
 
-    crate::python::run(&mut crate::verify::command(&["fetch", "--locked"])?)?;
-    let cargo = crate::python::build_of_andiron(weight.release)?;
+    crate::process::run(&mut crate::cargo::command(&["fetch", "--locked"])?)?;
+    let cargo = crate::cargo::build_of_andiron(weight.release)?;
     let mut timed = Command::new(&wrapper);
     timed.arg("env").arg(format!("WEIGHT_LOG={}", log.display())).arg(cargo.get_program()).args(cargo.get_args());
     for (name, value) in cargo.get_envs() {
@@ -67,7 +67,7 @@ pub fn run(weight: &Weight) -> anyhow::Result<()> {
     }
     timed.env("WEIGHT_LOG", &total_log).env("RUSTC_WRAPPER", &wrapper).env("CARGO_TARGET_DIR", target);
     let began = Instant::now();
-    crate::python::run(timed.current_dir(crate::tidy::root()?))?;
+    crate::process::run(timed.current_dir(crate::tidy::root()?))?;
     let elapsed = began.elapsed().as_secs_f64();
 
     let units = read(&log)?;

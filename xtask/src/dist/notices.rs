@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use crate::{python, tidy, verify};
+use crate::tidy;
 
 /// How the names of such files begin.
 const NAMES: [&str; 6] = ["COPYING", "COPYRIGHT", "LICENCE", "LICENSE", "NOTICE", "UNLICENSE"];
 
 /// Lists the crates, and then has each text once, after the crates that carry it.
 pub fn collect(root: &Path) -> anyhow::Result<String> {
-    let mut tree = verify::command(&["tree", "--edges", "normal", "--prefix", "none"])?;
-    let tree = python::output(tree.args(super::SELECTION))?;
+    let mut tree = crate::cargo::command(&["tree", "--edges", "normal", "--prefix", "none"])?;
+    let tree = crate::process::output(tree.args(super::SELECTION))?;
     let used: BTreeSet<&str> = tree.lines().filter_map(|line| line.split(" (").next()).collect();
 
     let mut result =

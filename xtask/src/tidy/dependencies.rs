@@ -1,4 +1,5 @@
-//! Which crate may use which: in the Spark half by their folders, elsewhere by a table. ARCHITECTURE.md describes them.
+//! Which crate may use which: by their top-level folders, then in the Spark half by its layers and elsewhere by a table.
+//! ARCHITECTURE.md describes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +12,10 @@ pub struct Member {
     pub folder: String,
     pub uses: Vec<String>,
 }
+
+/// The folders of `crates`. A crate may use those of its own folder and of the folders before it.
+const FOLDERS: [&str; 10] =
+    ["base", "wire", "replicated", "schema", "kafka", "spark", "jobs", "console", "server", "cli"];
 
 /// The folders of `crates/spark`. A crate may use those of its own folder and of the folders before it.
 const LAYERS: [&str; 6] = ["data", "execution", "streams", "connectors", "sql", "service"];
@@ -26,7 +31,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("backoff", &[]),
     ("secret", &[]),
     ("java", &[]),
-    ("protocol", &["java"]),
+    ("text", &[]),
+    ("protocol", &["java", "text"]),
     ("storage", &["protocol"]),
     ("tier", &["storage"]),
     ("replication", &["protocol", "backoff"]),
@@ -110,6 +116,12 @@ impl Member {
         if self.name == "andiron" { "cli" } else { self.name.strip_prefix("andiron-").unwrap_or(&self.name) }
     }
 
+    /// The index of its top-level folder in [`FOLDERS`].
+    fn level(&self) -> Option<usize> {
+        let folder = self.folder.strip_prefix("crates/")?.split('/').next()?;
+        FOLDERS.iter().position(|listed| *listed == folder)
+    }
+
     /// The index of its folder in [`LAYERS`].
     fn layer(&self) -> Option<usize> {
         let (folder, _) = self.folder.strip_prefix("crates/spark/")?.split_once('/')?;
@@ -133,6 +145,10 @@ pub fn check(members: &[Member]) -> Vec<String> {
     let mut refusals = Vec::new();
     for member in members {
         let name = member.short_name();
+        if member.folder.starts_with("crates/") && member.level().is_none() {
+            refusals
+                .push(format!("{} is in no known top-level folder (xtask/src/tidy/dependencies.rs)", member.folder));
+        }
         let direct = if member.layer().is_some() { Some(FOR_SPARK_HALF) } else { table.get(name).copied() };
         let Some(direct) = direct else {
             refusals.push(format!(
@@ -157,6 +173,11 @@ pub fn check(members: &[Member]) -> Vec<String> {
 fn refusal(member: &Member, used: &Member, allowed: &BTreeSet<&str>) -> Option<String> {
     let name = member.short_name();
     let other = used.short_name();
+    if let (Some(own), Some(level)) = (member.level(), used.level())
+        && level > own
+    {
+        return Some(format!("{name} in {} uses {other} in the higher folder {}", FOLDERS[own], FOLDERS[level]));
+    }
     match (member.layer(), used.layer()) {
         (Some(own), Some(layer)) if layer > own => {
             Some(format!("{name} in {} uses {other} in the higher layer {}", LAYERS[own], LAYERS[layer]))

@@ -6,7 +6,7 @@ use super::files::{self, Source};
 use super::licences::{self, Package};
 
 const WORKSPACE: &str = "wire/protocol kafka/storage replicated/replication kafka/coordinator kafka/client kafka/broker server \
-    simulator spark/data/plan spark/execution/planner spark/connectors/connector-api spark/connectors/delta \
+    spark/data/plan spark/execution/planner spark/connectors/connector-api spark/connectors/delta \
     spark/sql/analyzer spark/service/engine";
 
 /// The refusals if one crate has these dependencies.
@@ -18,7 +18,7 @@ fn uses(name: &str, used: &[&str]) -> Vec<String> {
     };
     let mut members = Vec::from_iter(WORKSPACE.split(' ').map(member));
     if members.iter().all(|member| member.name != name) {
-        members.push(Member { name: name.into(), ..member("spark/other") });
+        members.push(Member { name: name.into(), folder: "other".into(), uses: Vec::new() });
     }
     let user = members.iter_mut().find(|member| member.name == name).unwrap();
     user.uses = used.iter().map(|name| (*name).to_owned()).collect();
@@ -33,6 +33,16 @@ fn a_dependency_on_a_higher_layer_is_refused() {
     );
     assert_eq!(uses("andiron-engine", &["andiron-broker"]).len(), 1);
     assert_eq!(uses("andiron-simulator", &["andiron-engine"]).len(), 1);
+}
+
+#[test]
+fn no_top_level_folder_uses_one_above_it() {
+    assert_eq!(
+        uses("andiron-replication", &["andiron-storage"]),
+        ["replication in replicated uses storage in the higher folder kafka"]
+    );
+    let stray = Member { name: "andiron-backoff".into(), folder: "crates/utils/backoff".into(), uses: Vec::new() };
+    assert!(dependencies::check(&[stray])[0].contains("no known top-level folder"));
 }
 
 #[test]
