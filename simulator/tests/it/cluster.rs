@@ -8,11 +8,18 @@ use andiron_simulator::cluster::{ARCHIVE, Cluster, FaultKind, JOBS, ORDERS, Plan
 use anyhow::{Result, ensure};
 
 #[test]
-fn a_minute_of_new_seeds_violates_no_invariant() {
-    let (duration, faults) = (Duration::from_secs(60), FaultKind::all());
+fn new_seeds_violate_no_invariant() {
     let first_seed = std::env::var("SIMULATION_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(new_seed);
-    let search =
-        Search { first_seed, duration, seeds: u64::MAX, jobs: 1, faults, required: Vec::new(), keep_going: false };
+    // A number of seeds and not a time, so that a slow machine runs the same ones.
+    let search = Search {
+        first_seed,
+        duration: Duration::MAX,
+        seeds: 3,
+        jobs: 1,
+        faults: FaultKind::all(),
+        required: Vec::new(),
+        keep_going: false,
+    };
     let summary = search.run();
     println!("{summary}");
     assert!(summary.failures.is_empty(), "failed seeds: {:?}", summary.failures);

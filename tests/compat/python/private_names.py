@@ -69,6 +69,6 @@ PYSPARK = {
 OWN = """
     _active _active_spark_context _attach _cached _checkpoint_dir _clauses _compute _condition _conf _evolves _fetch _fields _filters _fqn _gateway
     _gateway_client _getframe _hadoop _id _in_tasks _is_analyzed _is_cached _is_noted _items _keep_folder _least_partitions _listener_bus _load
-    _location _lock _of _of_frame _of_tasks _origin _own_schema _pickled _random_call _relations _released_checkpoints _released_models _replace
+    _location _lock _of _of_tasks _origin _own_schema _pickled _random_call _relations _released_checkpoints _released_models _replace
     _reports _root _root_directory _rows _size _source _spark _split _sql_name _table _target _when _with _with_ids
 """

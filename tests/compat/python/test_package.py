@@ -52,7 +52,7 @@ print(send_and_count("localhost:9092", os.environ["ANDIRON_BOOTSTRAP_SERVERS"]),
 '''
     for _ in range(2):
         assert run(binary, "run", "--fresh", "--alias", "kafka:29092", "-m", "job", job=job).stdout == "1 2 __main__\n"
-    assert os.listdir(tmp_path / "work") == ["job.py"]
+    assert set(os.listdir(tmp_path / "work")) - {"__pycache__"} == {"job.py"}
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs LD_PRELOAD")

@@ -8,7 +8,7 @@ mod rubbish;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::panic::AssertUnwindSafe;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use andiron_plan::spec::{Command, Statement, StructField};
@@ -171,25 +171,43 @@ impl Report {
     }
 }
 
+// The corpus is three tests, so that each run of `make test` has one of them.
 #[test]
-fn answers_are_sparks() {
-    check_corpus(None);
+fn answers_are_sparks_in_the_first_third() {
+    check_files(&third_of_corpus(0), None);
+}
+
+#[test]
+fn answers_are_sparks_in_the_second_third() {
+    check_files(&third_of_corpus(1), None);
+}
+
+#[test]
+fn answers_are_sparks_in_the_last_third() {
+    check_files(&third_of_corpus(2), None);
 }
 
 /// `RUBBISH=SEED` runs all cases.
 #[test]
 fn rubbish_below_nulls_changes_no_answer() {
     let all = std::env::var("RUBBISH").ok().map(|seed| Sample { seed: seed.parse().unwrap(), one_in: 1 });
-    check_corpus(all.or(Some(Sample { seed: 0, one_in: 16 })));
+    check_files(&chosen_files(), all.or(Some(Sample { seed: 0, one_in: 16 })));
 }
 
-fn check_corpus(rubbish: Option<Sample>) {
-    let files = match std::env::var("GOLDEN") {
+/// The files that `GOLDEN` names, else all.
+fn chosen_files() -> Vec<PathBuf> {
+    match std::env::var("GOLDEN") {
         Ok(names) => names.split(',').map(|name| corpus::folder().join(name).with_extension("txt")).collect(),
         Err(_) => corpus::files(),
-    };
+    }
+}
 
-    let check = |files: Vec<&std::path::PathBuf>| {
+fn third_of_corpus(third: usize) -> Vec<PathBuf> {
+    chosen_files().into_iter().skip(third).step_by(3).collect()
+}
+
+fn check_files(files: &[PathBuf], rubbish: Option<Sample>) {
+    let check = |files: Vec<&PathBuf>| {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let mut report = Report { rubbish, ..Report::default() };
         for path in files {
