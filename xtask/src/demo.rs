@@ -39,6 +39,7 @@ pub fn run(demo: &Demo) -> anyhow::Result<()> {
 
 /// Builds the binary, and prints how far the build is. Cargo shows that only on a terminal.
 fn build(release: bool) -> anyhow::Result<PathBuf> {
+    println!("downloading the crates");
     let total = count_crates()?;
     println!("compiling {total} crates; the large ones come last");
 
@@ -64,7 +65,7 @@ fn build(release: bool) -> anyhow::Result<PathBuf> {
 
 /// Downloads the crates of the binary, and returns their number.
 fn count_crates() -> anyhow::Result<usize> {
-    let mut tree = cargo::command(&["tree", "--edges", "normal,build", "--prefix", "none"])?;
+    let mut tree = cargo::command(&["tree", "--quiet", "--edges", "normal,build", "--prefix", "none"])?;
     let tree = process::output(tree.args(cargo::ANDIRON))?;
     let crates: BTreeSet<&str> = tree.lines().map(|line| line.trim_end_matches(" (*)")).collect();
     Ok(crates.len())
