@@ -235,11 +235,13 @@ def test_the_columns_of_debezium_keep_their_types(jobs, andiron):
     assert jobs.rows("SELECT id, n, added FROM captured ORDER BY id") == [{"id": 1, "n": None, "added": None}, {"id": 2, "n": "5", "added": 6}]
 
 
-def test_stored_views_and_functions_read_a_table_named_stream(jobs, andiron):
+def test_stored_views_and_functions_read_a_table_named_stream(jobs, andiron, spark):
+    if spark.version >= "4.1":
+        pytest.skip("only a client before Spark 4.1 can store this form")
     produce(andiron.bootstrap, "one", [{"id": 1}])
     for statement in ["CREATE DATABASE old", "CREATE TABLE stream USING parquet AS SELECT 7 AS n", "CREATE VIEW old.v AS SELECT s.n FROM stream s",
                       "CREATE FUNCTION old.f() RETURNS INT RETURN SELECT max(s.n) FROM stream s"]:
-        jobs.ok("sql", statement)
+        spark.sql(statement)
     # A pipeline reads as a client of Spark 4.1 does.
     run_once(jobs, "old", "CREATE STREAMING TABLE old.t AS SELECT n, old.f() AS m FROM STREAM kafka.one CROSS JOIN old.v")
     assert rows(jobs, "old.t") == [{"n": 7, "m": 7}]

@@ -70,9 +70,33 @@ pub fn statement(text: &str, parameters: &Parameters) -> Result<Statement, PlanE
 /// Like [`statement`], with a session's settings.
 pub fn statement_in(text: &str, parameters: &Parameters, dialect: Dialect) -> Result<Statement, PlanError> {
     let tokens = identifiers::replaced(syntax::tokens(text, dialect)?, text, parameters)?;
-    match identifiers::computed(text, &tokens, parameters, dialect)? {
-        Some(statement) => Ok(Statement::Routine(statement)),
-        None => parse_tokens(text, tokens, parameters, dialect, Parser::statement),
+    if let Some(statement) = identifiers::computed(text, &tokens, parameters, dialect)? {
+        return Ok(Statement::Routine(statement));
+    }
+    let has_stream = dialect.stream_is_keyword && tokens.iter().any(|token| token.is("STREAM"));
+    let statement = parse_tokens(text, tokens, parameters, dialect, Parser::statement)?;
+
+    // In stored text, `FROM stream t` is the table `stream`. A definition must not change its meaning by being stored.
+    if has_stream && stores_its_text(&statement) {
+        let as_stored = statement_in(text, parameters, dialect.for_stored_text());
+        if !as_stored.is_ok_and(|as_stored| as_stored == statement) {
+            let message = "The feature is not supported: STREAM without parentheses in a permanent view or a function. \
+                Write STREAM(t) for a stream, or `stream` AS t for a table of that name.";
+            let class = "UNSUPPORTED_FEATURE";
+            return Err(PlanError::Analysis { class, sql_state: "0A000", message: message.to_owned() });
+        }
+    }
+    Ok(statement)
+}
+
+fn stores_its_text(statement: &Statement) -> bool {
+    use crate::spec::{RoutineStatement, ViewChange, ViewScope};
+
+    match statement {
+        Statement::CreateView(create) => create.scope == ViewScope::Permanent,
+        Statement::AlterView { change: ViewChange::Query(_), .. } => true,
+        Statement::Routine(RoutineStatement::CreateFunction { .. }) => true,
+        _ => false,
     }
 }
 

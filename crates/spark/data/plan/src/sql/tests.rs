@@ -482,3 +482,17 @@ fn dotted_names_are_split() {
         assert_eq!(name_parts(text).ok(), expected, "{text}");
     }
 }
+
+#[test]
+fn a_definition_that_would_change_its_meaning_when_stored_is_rejected() {
+    let dialect = Dialect { stream_is_keyword: true, ..Dialect::default() };
+    let parsed = |text: &str| statement_in(text, &Parameters::default(), dialect);
+    for opening in ["CREATE VIEW v AS", "ALTER VIEW v AS", "CREATE FUNCTION f() RETURNS TABLE RETURN"] {
+        let error = parsed(&format!("{opening} SELECT * FROM stream t")).unwrap_err();
+        assert!(error.to_string().contains("STREAM without parentheses"), "{error}");
+        for source in ["STREAM(t)", "stream AS t", "stream"] {
+            assert!(parsed(&format!("{opening} SELECT stream FROM {source}")).is_ok(), "{opening} {source}");
+        }
+    }
+    assert!(parsed("CREATE TEMPORARY VIEW v AS SELECT * FROM stream t").is_ok());
+}
