@@ -76,7 +76,8 @@ fn may_show_plans(event: &tracing::Metadata<'_>) -> bool {
 
 /// Delta's kernel also logs the errors that it returns, among them that a table does not exist yet.
 fn is_returned_error(event: &tracing::Metadata<'_>) -> bool {
-    *event.level() == tracing::Level::ERROR && event.target() == "buoyant_kernel::snapshot::builder"
+    let targets = ["buoyant_kernel::snapshot::builder", "buoyant_kernel::log_segment"];
+    *event.level() == tracing::Level::ERROR && targets.contains(&event.target())
 }
 
 /// Crates whose level also applies to the crates that are their parts, unless those are named themselves.

@@ -145,6 +145,8 @@ def test_text_is_mirrored_from_the_broker_of_another_server(andiron, start, spar
     topic.send([b"x", b"y", ("k", b"old"), ("k", b"new")])
     catch_up(topic, tmp_path / "table", "--upsert", "--remote", andiron.remote)
     assert rows(spark, tmp_path / "table", "key", "value") == [("k", "new"), (None, "x"), (None, "y")]
+    # That a table does not exist yet is no error.
+    assert "No table version found" not in andiron.said()
 
 
 def test_the_commands_log_in_at_a_second_listener(start, tmp_path):

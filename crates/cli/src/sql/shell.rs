@@ -36,6 +36,10 @@ pub(super) fn run(execute: impl Fn(&str) -> anyhow::Result<ExitCode>) -> anyhow:
         let text = match editor.readline("sql> ") {
             Err(ReadlineError::Interrupted) => continue,
             Err(ReadlineError::Eof) => return Ok(()),
+            Err(ReadlineError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
+                // The rest of the line is still unread, and must not run as a statement of its own.
+                anyhow::bail!("the input is not valid UTF-8; set the terminal's encoding to UTF-8")
+            }
             text => text?,
         };
         if is_exit(&text) {

@@ -17,7 +17,8 @@ pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> Result<T, JavaExcept
 
 /// `Utils.loadProps`.
 pub fn load_properties(file: &str) -> Result<Vec<(String, String)>, JavaException> {
-    crate::input::properties::parse(&bytes(file)?)
+    let text = andiron_text::decode(&bytes(file)?).map_err(|error| JavaException::io(format!("{file}: {error}")))?;
+    crate::input::properties::parse_text(&text)
 }
 
 /// The properties of an optional file.

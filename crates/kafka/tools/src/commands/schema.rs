@@ -138,7 +138,7 @@ impl SchemaTool {
         let mut properties = BTreeMap::from([("retries.wait.ms".to_owned(), "100".to_owned())]);
         if let Some(file) = &self.command_config {
             let text = schema_file::read_text(file.as_ref())?;
-            properties.extend(crate::parse_properties(text.as_bytes()).map_err(|error| anyhow!("{file}: {error}"))?);
+            properties.extend(crate::input::properties::parse_text(&text).map_err(|error| anyhow!("{file}: {error}"))?);
         }
         for property in &self.command_property {
             let (name, value) = property.split_once('=').context("--command-property takes NAME=VALUE")?;

@@ -6,9 +6,12 @@ use crate::failure::JavaException;
 
 /// Returns the entries in order. For a repeated name the last entry counts.
 pub fn parse(bytes: &[u8]) -> Result<Vec<(String, String)>, JavaException> {
-    let text = andiron_text::decode(bytes).map_err(JavaException::io)?;
-    let parsed =
-        properties::parse(&text).map_err(|_| JavaException::illegal_argument("Malformed \\uxxxx encoding."))?;
+    parse_text(&andiron_text::decode(bytes).map_err(JavaException::io)?)
+}
+
+/// Like [`parse`], for a file that is decoded already.
+pub(crate) fn parse_text(text: &str) -> Result<Vec<(String, String)>, JavaException> {
+    let parsed = properties::parse(text).map_err(|_| JavaException::illegal_argument("Malformed \\uxxxx encoding."))?;
     let mut entries: Vec<(String, String)> = Vec::with_capacity(parsed.len());
     for (name, value) in parsed {
         entries.retain(|(known, _)| *known != name);
