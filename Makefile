@@ -5,7 +5,7 @@
 
 demo:
 	@echo "Builds Andiron, then sends 336,776 flights through Kafka and a PySpark program into a Delta table."
-	@echo "The first build compiles about 500 crates, in 16 to 20 minutes on two cores. The run itself takes a minute."
+	@echo "The first build compiles about 500 crates, in 10 to 15 minutes on two cores. The run itself takes a minute."
 	@cargo xtask demo
 
 test:

@@ -37,7 +37,7 @@ pub fn like_cargo(program: impl AsRef<OsStr>, arguments: &[&str]) -> anyhow::Res
 /// `cargo clippy` would check all dependencies and all our crates in a pass of their own.
 pub fn development(arguments: &[&str]) -> anyhow::Result<Command> {
     let mut command = command(arguments)?;
-    command.env("RUSTC_WORKSPACE_WRAPPER", crate::tidy::root()?.join("xtask/lint-tests.sh"));
+    command.env("RUSTC_WORKSPACE_WRAPPER", crate::tidy::root()?.join("xtask/rustc-wrapper.sh"));
     // Incremental compilation makes a first build slower, and pays only while the sources are being edited.
     if std::env::var_os("CARGO_INCREMENTAL").is_none() {
         command.env("CARGO_INCREMENTAL", "0");
