@@ -42,6 +42,11 @@ def workers_of(node, prefix=()):
     return {worker["address"]: worker for worker in json.loads(status(node, "--json", prefix=prefix))["spark"].get("workers", [])}
 
 
+def ready_workers_of(node):
+    """A worker is listed as soon as its broker has registered, but gets tasks only once it has answered."""
+    return [address for address, worker in workers_of(node).items() if worker["state"] == "up"]
+
+
 @contextlib.contextmanager
 def session(remote):
     spark = SparkSession.builder.remote(remote).create()
@@ -123,7 +128,7 @@ def test_the_brokers_of_one_process_are_workers_that_share_local_paths(start, tm
     ports = free_ports(6)
     node = start(options=["--brokers", str(brokers), "--workers"],
                  overrides=[f"listeners=PLAINTEXT://127.0.0.1:{ports[0]},CONTROLLER://127.0.0.1:{ports[1]}", f"{THRESHOLD}=0"])
-    wait_for("the workers", lambda: len(workers_of(node)) == brokers)
+    wait_for("the workers", lambda: len(ready_workers_of(node)) == brokers)
     with session(node.remote) as spark:
         shuffle(spark)
         spark.range(100).write.parquet(str(tmp_path / "rows"))
@@ -151,7 +156,7 @@ def test_a_running_driver_follows_the_brokers_that_are_workers(new_cluster):
         first.properties[LISTENER] = addresses[0]
         second.properties.update({LISTENER: f"localhost:{ports[1]}", "andiron.worker.advertised.listener": addresses[1]})
         cluster.start()
-        wait_for("both workers", lambda: list(workers_of(driver)) == addresses)
+        wait_for("both workers", lambda: ready_workers_of(driver) == addresses)
         shuffle(spark)
         assert all(worker["startedTasks"] for worker in workers_of(driver).values())
         brokers = cluster.admin().list_topics(timeout=60).brokers.values()
