@@ -100,7 +100,7 @@ def send_orders(producer: Producer, first: int, seconds: float) -> int:
 def usual(arguments: argparse.Namespace, folder: pathlib.Path) -> None:
     warehouse = f"s3a://{Minio.BUCKET}/usual"
     settings = [f"--conf=spark.sql.warehouse.dir={warehouse}", "--conf=pipelines.trigger.interval=10 seconds"]
-    with JobCluster(arguments.andiron, folder) as cluster:
+    with JobCluster(arguments.andiron, folder, has_strict_store=False) as cluster:
         cluster.start()
         for n in range(USUAL_JOBS):
             cluster.create(f"orders_{n}", 3, replication_factor=3)

@@ -131,7 +131,7 @@ def add_replica(cluster: Cluster, topic: str) -> float:
 @contextlib.contextmanager
 def servers(binary: str) -> Iterator[tuple[Cluster, Minio]]:
     with tempfile.TemporaryDirectory(prefix="andiron-bench-") as folder, contextlib.ExitStack() as started:
-        minio = Minio(pathlib.Path(folder, "minio"))
+        minio = Minio(pathlib.Path(folder, "minio"), is_strict=False)
         started.callback(minio.start().stop)
         intervals = {"remote.log.manager.task.interval.ms": 1000, "log.retention.check.interval.ms": 1000}
         cluster = Cluster(binary, pathlib.Path(folder), settings={**tiers.on_minio(minio, "tier"), **intervals})

@@ -5,22 +5,22 @@ Fetched once, MinIO from conda-forge and Azurite from npm, and kept beside the o
 import base64
 import collections
 import email.utils
-import hashlib
 import hmac
 import http.client
-import http.server
 import os
 import pathlib
 import subprocess
 import sys
 import threading
-import time
 import urllib.parse
 from xml.etree import ElementTree
 
+import minio_front
+import s3_signatures
 from fetch import conda_package, fetched, needs
 from peers import Server
 from readiness import NotReady, wait_until_ready
+from s3_http import Response
 from server import free_port
 
 MINIO_VERSION = "2025.01.20.14.49.07"
@@ -47,23 +47,51 @@ def minio_program():
 
 
 class Minio(Server):
-    """One MinIO with one bucket, without its console, update check and telemetry."""
+    """One MinIO with one bucket, without its console, update check and telemetry.
+
+    `endpoint` and `port` lead through minio_front.py, which is as strict as Amazon S3. A benchmark leaves it out with `is_strict=False`.
+    The methods below go to `direct_port`.
+    """
 
     BUCKET, REGION, ACCESS_KEY, SECRET_KEY = "lake", "us-east-1", "andiron-tests", "s3-secret-of-the-tests"
+    front = None
 
-    def __init__(self, folder):
+    def __init__(self, folder, is_strict=True):
         self.folder, self.port = pathlib.Path(folder), free_port()
+        self.direct_port = free_port() if is_strict else self.port
         self.endpoint = f"http://127.0.0.1:{self.port}"
 
     def start(self):
         (self.folder / "data").mkdir(parents=True, exist_ok=True)
         self.process = subprocess.Popen(
-            [minio_program(), "server", "--quiet", "--address", f"127.0.0.1:{self.port}", self.folder / "data"],
+            [minio_program(), "server", "--quiet", "--address", f"127.0.0.1:{self.direct_port}", self.folder / "data"],
             stdout=open(self.folder / "minio.log", "a"), stderr=subprocess.STDOUT,
             env={"PATH": os.environ["PATH"], "HOME": str(self.folder), "MINIO_ROOT_USER": self.ACCESS_KEY, "MINIO_ROOT_PASSWORD": self.SECRET_KEY,
                  "MINIO_BROWSER": "off", "MINIO_UPDATE": "off", "MINIO_CALLHOME_ENABLE": "off", "MINIO_CI_CD": "on"})
         wait_until_ready(self.process, self.create_bucket)
+        if self.port != self.direct_port:
+            self.start_front()
         return self
+
+    def start_front(self):
+        """It has its own process, since a client in the test's process may hold Python's global lock while it waits for an answer."""
+        arguments = [str(self.port), str(self.direct_port), self.ACCESS_KEY, self.SECRET_KEY]
+        self.front = subprocess.Popen([sys.executable, minio_front.__file__, *arguments], stdin=subprocess.PIPE)
+        wait_until_ready(self.front, lambda: exchange(self.port, "HEAD", f"/{self.BUCKET}", {}))
+
+    def stop_front(self):
+        if self.front:
+            self.front.kill()
+            self.front.communicate()
+            self.front = None
+
+    def stop(self):
+        self.stop_front()
+        super().stop()
+
+    def kill(self):
+        self.stop_front()
+        super().kill()
 
     def create_bucket(self):
         """MinIO answers 503 while it initialises, and 409 if an earlier request has created the bucket."""
@@ -72,24 +100,11 @@ class Minio(Server):
             raise NotReady(f"CreateBucket has the status {status}: {content!r}")
 
     def signed(self, method, target, body=b""):
-        return exchange(self.port, method, target, self.signature(method, target, body), body)
+        return exchange(self.direct_port, method, target, self.signature(method, target, body), body)
 
     def signature(self, method, target, body=b""):
         """The headers of AWS Signature Version 4."""
-        now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-        digest = hashlib.sha256(body).hexdigest()
-        headers = {"host": f"127.0.0.1:{self.port}", "x-amz-content-sha256": digest, "x-amz-date": now}
-        path, _, query = target.partition("?")
-        query = urllib.parse.urlencode(sorted(urllib.parse.parse_qsl(query, keep_blank_values=True)), quote_via=urllib.parse.quote)
-        names = ";".join(headers)
-        canonical = "\n".join([method, path, query, *(f"{name}:{value}" for name, value in headers.items()), "", names, digest])
-
-        scope = f"{now[:8]}/{self.REGION}/s3/aws4_request"
-        signature = f"AWS4{self.SECRET_KEY}".encode()
-        for part in [*scope.split("/"), f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(canonical.encode()).hexdigest()}"]:
-            signature = hmac.digest(signature, part.encode(), "sha256")
-        headers["authorization"] = f"AWS4-HMAC-SHA256 Credential={self.ACCESS_KEY}/{scope}, SignedHeaders={names}, Signature={signature.hex()}"
-        return headers
+        return s3_signatures.sign(method, target, {"host": f"127.0.0.1:{self.direct_port}"}, body, self.ACCESS_KEY, self.SECRET_KEY, self.REGION)
 
     def request(self, method, key, body=b"", query=None):
         """The body of the response to a request for an object, which must succeed."""
@@ -153,34 +168,19 @@ class Azurite(Server):
         return {"fs.azure.endpoint": self.endpoint, f"fs.azure.account.key.{host}": self.KEY}
 
 
-class Proxy(http.server.ThreadingHTTPServer):
-    """Forwards to a MinIO and records every request.
+class Proxy(minio_front.Front):
+    """A strict front of a MinIO inside a `with` block, which records every request that it accepts.
 
     Every `fail_every`th request fails, in turn in each way of `FAULTS`. With `drop_conditions` it acts as a store that ignores If-None-Match.
     """
 
     # (whether the request is forwarded first, the status of the response or None to close the connection)
     FAULTS = [(False, 503), (True, 500), (False, None), (True, None)]
-    request_queue_size = 128
 
     def __init__(self, minio, fail_every=0, drop_conditions=False):
-        super().__init__(("127.0.0.1", 0), ProxyHandler)
+        super().__init__(minio.direct_port, {minio.ACCESS_KEY: minio.SECRET_KEY}, ProxyHandler)
         self.minio, self.fail_every, self.drop_conditions = minio, fail_every, drop_conditions
-        self.endpoint = f"http://127.0.0.1:{self.server_port}"
         self.requests, self.faults, self.lock = [], collections.Counter(), threading.Lock()
-
-    def __enter__(self):
-        threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
-        return self
-
-    def __exit__(self, *_):
-        self.shutdown()
-        self.server_close()
-
-    def handle_error(self, request, client_address):
-        """A client that was killed is no error."""
-        if not isinstance(sys.exc_info()[1], ConnectionError):
-            super().handle_error(request, client_address)
 
     def record(self, method, target):
         """Records a request, and returns its fault if it is to fail."""
@@ -193,41 +193,21 @@ class Proxy(http.server.ThreadingHTTPServer):
             return fault
 
 
-class ProxyHandler(http.server.BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-    disable_nagle_algorithm = True
-
-    def serve(self):
-        length = int(self.headers.get("content-length", 0))
-        body = self.rfile.read(length)
-        if len(body) < length:
-            self.close_connection = True
-            return
-
+class ProxyHandler(minio_front.ForwardedRequest):
+    def handle_accepted(self):
         fault = self.server.record(self.command, self.path)
         if not fault:
-            self.respond(*self.forward(body))
+            self.relay(self.forward(self.forwarded_headers()))
             return
 
-        forwarded, status = fault
-        if forwarded:
-            self.forward(body)
-        if status:
-            self.respond(status, [("content-length", "0")], b"")
-        else:
-            self.close_connection = True
+        is_forwarded, status = fault
+        if is_forwarded:
+            self.forward(self.forwarded_headers()).read()
+        self.respond(Response(status) if status else None)
 
-    do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
-
-    def forward(self, body):
+    def forwarded_headers(self):
         if self.server.drop_conditions and "if-none-match" in self.headers:
             # The client's signature covers the header.
-            return self.server.minio.signed(self.command, self.path, body)
-        return exchange(self.server.minio.port, self.command, self.path, dict(self.headers), body)
-
-    def respond(self, status, headers, body):
-        self.send_response_only(status)
-        for name, value in headers:
-            self.send_header(*(("content-length", len(body)) if name.lower() == "transfer-encoding" else (name, value)))
-        self.end_headers()
-        self.wfile.write(body)
+            signature = self.server.minio.signature(self.command, self.path, self.raw_body())
+            return [*signature.items(), ("content-length", self.headers["content-length"])]
+        return self.headers.items()

@@ -79,7 +79,7 @@ def andiron(binary, account, home):
 def bucket(account, home):
     (home / "token").write_text("bearer")
     account.accepted.clear()
-    with Bucket() as bucket:
+    with Bucket(accepts_any_key=True) as bucket:
         bucket.answer = account.guard(bucket.serve)
         yield bucket
 
@@ -238,7 +238,7 @@ def test_a_script_has_the_profile_that_its_cluster_would_give_it(binary, account
 
 
 def test_a_job_has_its_own_identity_and_is_not_rewound_in_the_store_of_its_node(binary, account, bucket, start, tmp_path):
-    with Bucket() as of_node:
+    with Bucket(accepts_any_key=True) as of_node:
         settings = {"endpoint": of_node.endpoint, "access.key": "bob", "secret.key": account.known["bob"].secret}
         jobs = Jobs(binary, start(overrides=[f"spark.hadoop.fs.s3a.{name}={value}" for name, value in settings.items()]).remote, tmp_path)
         jobs.submit("copy", "job.py", f"""
@@ -254,7 +254,7 @@ def test_a_job_has_its_own_identity_and_is_not_rewound_in_the_store_of_its_node(
 
 
 def test_a_frame_stays_in_the_store_from_which_it_was_read(binary, bucket, tmp_path):
-    with Bucket() as other:
+    with Bucket(accepts_any_key=True) as other:
         (tmp_path / "job.py").write_text(f"""from pyspark.sql import SparkSession
 spark = SparkSession.builder.getOrCreate()
 spark.range(3).write.save("s3a://lake/t", "delta")

@@ -26,7 +26,7 @@ def to_minio(minio, request):
     """MinIO knows only its own key, so the request is signed again."""
     kept = {name: value for name, value in request.headers.items() if name.lower().startswith(("if-", "range", "content-md5"))}
     signature = minio.signature(request.command, request.path, request.body())
-    status, headers, body = exchange(minio.port, request.command, request.path, {**kept, **signature}, request.body())
+    status, headers, body = exchange(minio.direct_port, request.command, request.path, {**kept, **signature}, request.body())
     return Response(status, body, {name: value for name, value in headers if name != "Transfer-Encoding"})
 
 
@@ -52,8 +52,8 @@ def test_each_order_arrives_once_while_keys_expire(binary, minio, tmp_path, monk
         account.set_variables(monkeypatch, tmp_path)
         msk = stack.enter_context(Msk(binary, tmp_path, account).running())
         msk.session_seconds = seconds / 2
-        store = stack.enter_context(Bucket())
-        store.answer = account.guard(lambda request: to_minio(minio, request))
+        store = stack.enter_context(Bucket(accepts_any_key=True))
+        store.answer = account.guard(lambda request: store.rejection(request) or to_minio(minio, request))
         moto = stack.enter_context(Moto(tmp_path))
         glue = stack.enter_context(Glue(moto))
         glue.answer = lambda request: glue.serve(request) if account.signer_of("glue", *request) else glue_error("AccessDeniedException")

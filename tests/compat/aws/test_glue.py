@@ -378,7 +378,7 @@ def test_comments_are_shortened_only_in_the_entry(spark: Any, glue: Glue, databa
 
 
 def test_only_hadoops_file_io_reads_hadoops_settings(spark: Any, glue: Glue, database: str) -> None:
-    with Bucket() as bucket:
+    with Bucket(accepts_any_key=True) as bucket:
         configured(spark, glue.settings("s3://lake/tables", **{"s3.endpoint": bucket.endpoint}))
         spark.conf.set("fs.s3a.aws.credentials.provider", "com.example.Partner")
         spark.sql(f"CREATE TABLE glue.{database}.t AS SELECT 1 id")
@@ -418,7 +418,7 @@ def test_a_new_table_has_the_location_and_the_catalog_that_its_writer_names(spar
 
 
 def test_the_paths_of_new_files_are_their_keys(spark: Any, glue: Glue, database: str) -> None:
-    with Bucket() as bucket:
+    with Bucket(accepts_any_key=True) as bucket:
         configured(spark, glue.settings("s3://lake//tables/", **{"s3.endpoint": bucket.endpoint}))
         spark.sql(f"CREATE TABLE glue.{database}.t AS SELECT 1 id")
         paths = [glue.table(database, "t")["Parameters"]["metadata_location"], spark.table(f"glue.{database}.t.files").head().file_path]

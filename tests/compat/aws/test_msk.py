@@ -194,7 +194,7 @@ def test_workers_have_the_profile_of_their_driver_and_the_role_of_their_containe
     monkeypatch.setenv("AWS_PROFILE", "ann")
     monkeypatch.setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", f"{msk.account.endpoint}/container")
     monkeypatch.setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN", "driver")
-    with WorkerCluster(binary, tmp_path, count=2) as cluster, Bucket() as bucket:
+    with WorkerCluster(binary, tmp_path, count=2) as cluster, Bucket(accepts_any_key=True) as bucket:
         for worker in cluster.workers:
             worker.environment.update(AWS_PROFILE="", AWS_CONTAINER_AUTHORIZATION_TOKEN="worker")
         spark = cluster.start().session()

@@ -67,8 +67,13 @@ class Store(Bucket):
     """Records the header Authorization of each request. For Azure it is an empty container."""
 
     def __init__(self):
-        super().__init__()
+        super().__init__(accepts_any_key=True)
         self.authorizations = []
+
+    def rejection(self, request):
+        """The clients of the other two stores send a token, or nothing."""
+        is_for_s3 = request.headers.get("Authorization", "").startswith("AWS4-")
+        return super().rejection(request) if is_for_s3 else None
 
     def serve(self, request):
         self.authorizations.append(request.headers.get("Authorization"))

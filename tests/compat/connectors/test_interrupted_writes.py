@@ -20,6 +20,7 @@ from bucket import Bucket, error
 from engine_process import kill_engine
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
+from s3_rules import deleted_keys
 from server import Andiron
 
 pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("no_cloud"), pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
@@ -287,7 +288,7 @@ def test_the_marker_returns_if_a_task_fails_while_another_deletes_it(spark, buck
         if request.command == "GET" and request.key == "malformed/a.json":
             is_deleted.wait(30)
         response = bucket.serve(request)
-        if any(key.endswith("_SUCCESS") for key in request.deleted_keys()):
+        if any(key.endswith("_SUCCESS") for key in deleted_keys(request)):
             is_deleted.set()
             # Until a cancelled task closes the connection.
             select.select([request.connection], [], [], 1)

@@ -35,6 +35,7 @@ def ids(spark, table="ice.db.t"):
 @pytest.fixture
 def bucket(ice):
     with Bucket() as bucket:
+        bucket.region = "eu-west-3"
         # The session's own keys and token must not be used.
         for key, value in {"access.key": "other", "bucket.lake.access.key": "other", "secret.key": "other", "session.token": "other"}.items():
             ice.conf.set(f"spark.hadoop.fs.s3a.{key}", value)

@@ -114,7 +114,7 @@ def test_files_are_deleted_only_after_a_commit_that_surely_failed(server, spark,
 
 
 def test_the_credentials_that_come_with_a_table_are_used(spark, proxy):
-    with Bucket() as bucket:
+    with Bucket(accepts_any_key=True) as bucket:
         for key, value in {**{f"hadoop.{key}": value for key, value in bucket.hadoop_keys().items()}, "warehouse": "s3://lake/w"}.items():
             spark.conf.set(f"spark.sql.catalog.ice.{key}", value)
         spark.sql("CREATE TABLE ice.db.t USING iceberg AS SELECT 1 AS id")
@@ -133,7 +133,7 @@ def test_the_credentials_that_come_with_a_table_are_used(spark, proxy):
 
 @pytest.mark.parametrize("endpoint", [{}, {"client.refresh-credentials-endpoint": "v1/keys"}])
 def test_each_request_gets_unexpired_credentials_for_its_path_and_no_condition(spark, proxy, endpoint):
-    with Bucket() as bucket:
+    with Bucket(accepts_any_key=True) as bucket:
         for key, value in {**{f"hadoop.{key}": value for key, value in bucket.hadoop_keys().items()}, "warehouse": "s3://lake/w"}.items():
             spark.conf.set(f"spark.sql.catalog.ice.{key}", value)
         spark.sql("CREATE TABLE ice.db.t USING iceberg TBLPROPERTIES (write.data.path = 's3://lake/rows') AS SELECT 1 AS id")

@@ -95,10 +95,10 @@ class JobCluster(Cluster):
     Jobs get MinIO's keys from a config provider. The nodes' own keys are invalid, and their endpoint is that MinIO.
     """
 
-    def __init__(self, binary, folder, settings=None):
+    def __init__(self, binary, folder, settings=None, has_strict_store=True):
         providers = {"config.providers": "file", "config.providers.file.class": "org.apache.kafka.common.config.provider.FileConfigProvider"}
         super().__init__(str(binary), folder, settings={**providers, **(settings or {})})
-        self.minio = Minio(folder / "minio")
+        self.minio = Minio(folder / "minio", has_strict_store)
         secrets = write_properties(folder / "secrets.properties", self.minio.hadoop_keys())
         self.job_options = [word for key in self.minio.hadoop_keys() for word in ("--conf", f"{key}=" + (
             f"${{file:{secrets}:{key}}}" if key.endswith(".key") else self.minio.hadoop_keys()[key]))]

@@ -376,7 +376,7 @@ print(spark.conf.get("spark.t.b", None), *map(spark.conf.get, ["spark.t.a", "spa
 @pytest.fixture
 def signing():
     """A bucket, a program's lines that use it with the key KEY, and the keys of its requests."""
-    with Bucket() as bucket:
+    with Bucket(accepts_any_key=True) as bucket:
         keys = set()
         bucket.answer = lambda request: keys.add(request.headers["Authorization"].split("=")[1].split("/")[0]) or bucket.serve(request)
         variables = f"os.environ.update(AWS_ACCESS_KEY_ID=KEY, AWS_SECRET_ACCESS_KEY='secret', AWS_ENDPOINT_URL={bucket.endpoint!r})\n"
