@@ -84,8 +84,13 @@ class StrictService(Service):
             for check in REQUEST_RULES:
                 check(request)
         except Rejected as rejected:
-            return rejected.response
+            response = rejected.response
+            return response if request.key else response._replace(headers={**response.headers, **self.region_header()})
         return None
+
+    def region_header(self) -> dict[str, str]:
+        """Every answer about the bucket itself has it, whatever the client's permissions. Source: the model, under HeadBucket."""
+        return {"x-amz-bucket-region": self.region}
 
     def authenticate(self, request: Request) -> None:
         if "Authorization" not in request.headers:
@@ -111,17 +116,16 @@ class StrictService(Service):
     def check_region(self, request: Request, signed_region: str) -> None:
         if signed_region == self.region:
             return
-        header = {"x-amz-bucket-region": self.region}
 
         # There is no header Location. Source: issue 25 of JuliaCloud/AWSS3.jl.
         if self.has_regional_endpoints:
             details = {"Endpoint": f"{request.bucket}.s3-{self.region}.amazonaws.com", "Bucket": request.bucket}
-            raise Rejected("PermanentRedirect", details=details, headers=header)
+            raise Rejected("PermanentRedirect", details=details, headers=self.region_header())
 
-        # The document is in issue 227 of s3fs-fuse/s3fs-fuse. The answer for an object lacks the header (issue 1413 of boto/botocore), so that
-        # after HeadObject a client knows no region. HeadBucket always names it (the model).
+        # The document is in issue 227 of s3fs-fuse/s3fs-fuse.
+        # The answer about an object lacks the region's header, so HeadObject names no region. Source: issue 1413 of boto/botocore.
         message = f"The authorization header is malformed; the region '{signed_region}' is wrong; expecting '{self.region}'"
-        raise Rejected("AuthorizationHeaderMalformed", message, {"Region": self.region}, {} if request.key else header)
+        raise Rejected("AuthorizationHeaderMalformed", message, {"Region": self.region})
 
     def check_time(self, timestamp: str) -> None:
         """Source: issue 1514 of versity/versitygw."""

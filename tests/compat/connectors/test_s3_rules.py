@@ -207,6 +207,8 @@ def test_only_the_answer_for_a_bucket_names_its_region_in_a_header(double):
     for target, named in [("/lake/a", None), ("/lake", "us-east-1")]:
         answer = double.send("HEAD", target, region="eu-west-1")
         assert (answer.status, answer.headers.get("x-amz-bucket-region"), answer.body) == (400, named, b"")
+    unsigned = outcome(exchange(double.port, "HEAD", "/lake", {}))
+    assert (unsigned.status, unsigned.headers["x-amz-bucket-region"]) == (403, "us-east-1")
 
 
 @pytest.mark.parametrize("has_regional_endpoints, status", [(False, 400), (True, 301)])
