@@ -178,7 +178,7 @@ def check_signature(request: Request, authorization: Authorization, secret: str)
 
 
 def check_length(request: Request) -> None:
-    """Sources: issue 1408 of dandi/dandi-cli for chunks; the model's `MissingContentLength` and `IncompleteBody`."""
+    """Sources: issue 1408 of dandi/dandi-cli for chunks, issue 155 of apache/arrow-rs-object-store for 411, the model's `IncompleteBody`."""
     if request.is_aws_chunked():
         if "x-amz-decoded-content-length" not in request.headers:
             raise Rejected("MissingContentLength")

@@ -121,7 +121,9 @@ def marked_like_hadoop(table):
 
 def first_commit(table):
     """With other credentials, the store is probed again."""
-    table.spark.conf.set("fs.s3a.access.key", uuid.uuid4().hex)
+    key_id = uuid.uuid4().hex
+    table.bucket.keys_by_id[key_id] = Bucket.SECRET_KEY
+    table.spark.conf.set("fs.s3a.access.key", key_id)
 
 
 def with_removed_files(table):
