@@ -95,7 +95,7 @@ impl<'a> Environment<'a> {
         value_in(&self.inherited, name).or(default) != Some(value)
     }
 
-    /// Whether a profile must have credentials.
+    /// Whether a variable names the profile, which must then exist.
     pub(crate) fn names_profile(&self) -> bool {
         self.variable(PROFILE).is_some() && (self.is_own(PROFILE) || value_in(&self.inherited, PROFILE).is_some())
     }
@@ -134,12 +134,17 @@ impl<'a> Environment<'a> {
         self.variable(PROFILE).unwrap_or_else(|| DEFAULT_PROFILE.to_owned())
     }
 
-    /// The region of the variables, or else of the profile.
-    pub fn region(&self) -> Result<Option<String>, Error> {
-        match self.first_of(&["AWS_REGION", "AWS_DEFAULT_REGION"]) {
-            Some(region) => Ok(Some(region)),
-            None => Ok(self.profile_files().read()?.property(&self.profile_name(), "region")),
+    /// The first of these variables that is set, or else a property of the profile.
+    pub(crate) fn setting(&self, variables: &[&str], property: &str) -> Result<Option<String>, Error> {
+        match self.first_of(variables) {
+            Some(value) => Ok(Some(value)),
+            None => Ok(self.profile_files().read()?.property(&self.profile_name(), property)),
         }
+    }
+
+    /// The region of the variables, or else of the profile. [`crate::Region`] can go on to the machine's.
+    pub fn region(&self) -> Result<Option<String>, Error> {
+        self.setting(&["AWS_REGION", "AWS_DEFAULT_REGION"], "region")
     }
 
     /// Whether the endpoints of the variables and of the profile are turned off.
@@ -195,21 +200,4 @@ pub fn java_options(options: &str) -> impl Iterator<Item = &str> {
         c.is_whitespace() && open_quote.is_none()
     };
     options.split(ends_word)
-}
-
-/// The public endpoint of a service in a region.
-pub fn default_endpoint(service: &str, region: &str) -> Result<String, Error> {
-    if region.is_empty() || !region.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
-        return Err(Error::Invalid(format!("`{region}` is not the name of a region of AWS.")));
-    }
-    let country = if region.starts_with("cn-") { ".cn" } else { "" };
-    Ok(format!("https://{service}.{region}.amazonaws.com{country}"))
-}
-
-/// The region in a host name such as `b-1.shop.c2.kafka.eu-west-1.amazonaws.com` or `s3-eu-west-1.amazonaws.com`.
-pub fn region_of_host(host: &str) -> Option<String> {
-    let host = host.trim_end_matches('.').trim_end_matches(".cn");
-    let labels = [".amazonaws.com", ".api.aws", ".on.aws"].iter().find_map(|domain| host.strip_suffix(domain))?;
-    let label = labels.trim_end_matches(".vpce").rsplit('.').next()?.trim_start_matches("s3-");
-    (label.matches('-').count() >= 2).then(|| label.to_owned())
 }

@@ -7,12 +7,16 @@
 mod environment;
 mod issued;
 mod limits;
+mod machine;
 pub mod msk;
 mod process;
 mod profiles;
 mod provider;
+mod regions;
+mod service;
 pub mod sigv4;
 mod source;
+mod sso;
 #[cfg(test)]
 mod tests;
 
@@ -20,9 +24,13 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::environment::{Environment, default_endpoint, java_options, region_of_host, variables_of_java};
+pub use self::environment::{Environment, java_options, variables_of_java};
+pub use self::machine::Region;
 pub use self::provider::Provider;
+pub use self::regions::{default_endpoint, region_of_host};
 pub use self::source::{Role, Source, provider_name};
+
+const USER_AGENT: &str = concat!("andiron/", env!("CARGO_PKG_VERSION"));
 
 /// Why there are no credentials. No text has a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use andiron_backoff::Backoff;
 
-/// For a connection to STS or to a container's endpoint, and again for the response.
+/// For a connection to a service that issues credentials, and again for the response.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same for the metadata service, which most machines do not have.
 pub(crate) const METADATA_TIMEOUT: Duration = Duration::from_secs(3);
@@ -20,6 +20,8 @@ pub(crate) const PROCESS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// For issued credentials that name no expiry.
 pub(crate) const LIFETIME_DEFAULT: Duration = Duration::from_secs(3600);
+/// How long before its expiry the token of IAM Identity Center is refreshed, as in botocore.
+pub(crate) const SSO_REFRESH_LEAD: Duration = Duration::from_secs(15 * 60);
 /// How often the keys of a profile are read again, since other programs replace them.
 pub(crate) const PROFILE_READ_INTERVAL: Duration = Duration::from_secs(10);
 /// The profiles that `source_profile` may lead through.

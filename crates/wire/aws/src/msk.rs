@@ -8,8 +8,9 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 
+use crate::regions::region_of_broker;
 use crate::sigv4::{Signer, query};
-use crate::{Credentials, Environment, Error, Provider, Role, Source, missing, region_of_host};
+use crate::{Credentials, Environment, Error, Provider, Region, Role, Source, USER_AGENT, missing};
 
 /// The SASL mechanism.
 pub const MECHANISM: &str = "AWS_MSK_IAM";
@@ -21,7 +22,6 @@ pub const JOB_VARIABLES: &str = "sasl.login.andiron.secret.variables";
 const VERSION: &str = "2020_10_22";
 const ACTION: &str = "kafka-cluster:Connect";
 const SIGNATURE_LIFETIME_SECONDS: u32 = 900;
-pub(crate) const USER_AGENT: &str = concat!("andiron/", env!("CARGO_PKG_VERSION"));
 
 const KEY_OPTIONS: [&str; 3] = ["awsRoleAccessKeyId", "awsRoleSecretAccessKey", "awsRoleSessionToken"];
 const OTHER_OPTIONS: [&str; 10] = [
@@ -42,26 +42,26 @@ const OTHER_OPTIONS: [&str; 10] = [
 pub struct Login {
     provider: Provider,
     /// For a broker whose name has none.
-    region: Result<Option<String>, Error>,
+    region: Result<Region, Error>,
 }
 
 impl Login {
     /// `job_variables` is the value of [`JOB_VARIABLES`]. Sends no request.
     pub fn new(module: &LoginModule, job_variables: Option<&str>) -> Result<Self, Error> {
         let environment = environment(job_variables)?;
-        Ok(Self { provider: Provider::of(&source(module, &environment)?), region: environment.region() })
+        Ok(Self { provider: Provider::of(&source(module, &environment)?), region: default_region(&environment) })
     }
 
     /// The only message of `AWS_MSK_IAM`, for the broker at `host`.
     pub async fn message(&self, host: &str) -> Result<String, Error> {
-        let region = self.region(host)?;
+        let region = self.region(host).await?;
         let credentials = self.provider.credentials().await?;
         Ok(message(&signer(&credentials, &region), host).to_string())
     }
 
     /// The token of `OAUTHBEARER`, for the broker at `host`.
     pub async fn token(&self, host: &str) -> Result<String, Error> {
-        let region = self.region(host)?;
+        let region = self.region(host).await?;
         let credentials = self.provider.credentials().await?;
         Ok(BASE64_URL_SAFE_NO_PAD.encode(token_url(&signer(&credentials, &region))))
     }
@@ -71,12 +71,19 @@ impl Login {
         self.provider.on_refusal();
     }
 
-    fn region(&self, host: &str) -> Result<String, Error> {
-        if let Some(region) = region_of_host(host) {
-            return Ok(region);
+    async fn region(&self, host: &str) -> Result<String, Error> {
+        match region_of_broker(host) {
+            Some(region) => Ok(region),
+            None => self.region.clone()?.name().await,
         }
-        let unknown = || Error::Invalid(format!("The name of the broker {host} has no region of AWS; set AWS_REGION."));
-        self.region.clone()?.ok_or_else(unknown)
+    }
+}
+
+fn default_region(environment: &Environment<'_>) -> Result<Region, Error> {
+    let missing = "The name of the broker has no region of AWS; set AWS_REGION.";
+    match environment.region()? {
+        Some(name) => Ok(Region::Named(name)),
+        None => Region::of_machine(environment, missing.to_owned()),
     }
 }
 
@@ -134,6 +141,7 @@ pub(crate) fn message(signer: &Signer<'_>, host: &str) -> Value {
 }
 
 pub(crate) fn token_url(signer: &Signer<'_>) -> String {
+    // The host is only signed, and never reached. AWS's signers use this domain in every partition.
     let host = format!("kafka.{}.amazonaws.com", signer.region);
     let mut parameters = signer.presigned(&host, ACTION, SIGNATURE_LIFETIME_SECONDS);
     parameters.push(("User-Agent", USER_AGENT.to_owned()));

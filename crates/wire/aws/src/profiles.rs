@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 use crate::{Credentials, Error};
 
 pub(crate) const DEFAULT_PROFILE: &str = "default";
+/// How the title of a section with a login to IAM Identity Center begins.
+const SSO_SESSION: &str = "sso-session";
 
 /// A nested property has the name `outer.inner`.
 type Section = BTreeMap<String, String>;
@@ -29,6 +31,7 @@ pub(crate) struct Profiles {
     pub(crate) files: ProfileFiles,
     profiles: BTreeMap<String, Section>,
     services: BTreeMap<String, Section>,
+    sso_sessions: BTreeMap<String, Section>,
 }
 
 impl ProfileFiles {
@@ -39,7 +42,12 @@ impl ProfileFiles {
     }
 
     pub(crate) fn read(&self) -> Result<Profiles, Error> {
-        let mut all = Profiles { files: self.clone(), profiles: BTreeMap::new(), services: BTreeMap::new() };
+        let mut all = Profiles {
+            files: self.clone(),
+            profiles: BTreeMap::new(),
+            services: BTreeMap::new(),
+            sso_sessions: BTreeMap::new(),
+        };
         let config = read_sections(self.config.as_deref())?;
         let has_prefixed_default =
             config.iter().any(|(title, _)| title.split_whitespace().eq(["profile", DEFAULT_PROFILE]));
@@ -47,6 +55,7 @@ impl ProfileFiles {
             let (sections, name) = match title.split_once(char::is_whitespace) {
                 Some(("profile", name)) => (&mut all.profiles, name),
                 Some(("services", name)) => (&mut all.services, name),
+                Some((SSO_SESSION, name)) => (&mut all.sso_sessions, name),
                 None if title == DEFAULT_PROFILE && !has_prefixed_default => (&mut all.profiles, DEFAULT_PROFILE),
                 _ => continue,
             };
@@ -121,8 +130,26 @@ fn without_comment(line: &str) -> &str {
 }
 
 impl Profiles {
+    pub(crate) fn contains(&self, profile: &str) -> bool {
+        self.profiles.contains_key(profile)
+    }
+
     pub(crate) fn property(&self, profile: &str, name: &str) -> Option<String> {
         self.profiles.get(profile)?.get(name).filter(|value| !value.is_empty()).cloned()
+    }
+
+    /// A property that the profile or its `sso_session` has. They must not disagree.
+    pub(crate) fn sso_property(&self, profile: &str, name: &str) -> Result<Option<String>, Error> {
+        let own = self.property(profile, name);
+        let Some(session_name) = self.property(profile, "sso_session") else { return Ok(own) };
+        let Some(session) = self.sso_sessions.get(&session_name) else {
+            return Err(invalid(profile, &format!("needs a section [{SSO_SESSION} {session_name}]")));
+        };
+        let of_session = session.get(name).filter(|value| !value.is_empty()).cloned();
+        if own.is_some() && of_session.is_some() && own != of_session {
+            return Err(invalid(profile, &format!("has another {name} than its sso_session")));
+        }
+        Ok(own.or(of_session))
     }
 
     pub(crate) fn endpoint(&self, profile: &str, service: &str) -> Option<String> {
@@ -143,13 +170,21 @@ impl Profiles {
 
     /// Whether a profile has a part of an identity, even with an empty value.
     pub(crate) fn names_identity(&self, profile: &str) -> bool {
-        let parts = ["aws_access_key_id", "aws_session_token", "credential_process", "role_arn", "sso_role_name"];
+        let parts = [
+            "aws_access_key_id",
+            "aws_session_token",
+            "credential_process",
+            "role_arn",
+            "sso_role_name",
+            "sso_session",
+            "sso_start_url",
+        ];
         self.profiles.get(profile).is_some_and(|section| parts.iter().any(|name| section.contains_key(*name)))
     }
 
     /// The error for a profile that was named and gives no credentials.
     pub(crate) fn lacking(&self, profile: &str) -> Error {
-        if self.profiles.contains_key(profile) {
+        if self.contains(profile) {
             return invalid(profile, "has no credentials");
         }
         let files = self.files.config.iter().chain(&self.files.credentials);

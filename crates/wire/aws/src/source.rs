@@ -1,5 +1,6 @@
 //! Chooses where credentials come from, in the order of Java's SDK.
 
+mod container;
 mod profile;
 
 use std::fmt;
@@ -8,8 +9,9 @@ use hyper::Uri;
 use serde::{Deserialize, Serialize};
 
 use crate::environment::{CONFIG_FILE, CONTAINER_URL, CREDENTIALS_FILE, KEY_VARIABLES, PROFILE, ROLE_ARN, TOKEN_FILE};
-use crate::profiles::{DEFAULT_PROFILE, ProfileFiles};
-use crate::{Credentials, Environment, Error, default_endpoint, missing, region_of_host};
+use crate::profiles::ProfileFiles;
+use crate::sso::SsoRole;
+use crate::{Credentials, Environment, Error, default_endpoint, machine, missing, region_of_host};
 
 /// The region for which a request to the global endpoint of STS is signed.
 const GLOBAL_REGION: &str = "us-east-1";
@@ -24,6 +26,8 @@ pub enum Source {
     Profile { files: ProfileFiles, name: String },
     /// The output of a profile's `credential_process`.
     Process { profile: String, command: String },
+    /// The role of a profile of IAM Identity Center.
+    Sso(Box<SsoRole>),
     /// A role that is assumed with the credentials of `caller`.
     AssumedRole { caller: Box<Source>, role: Box<Role>, sts: Sts },
     /// A role that is assumed with the token in a file, as in a pod of EKS.
@@ -179,21 +183,22 @@ impl Source {
     /// An identity that a job or a session names comes before any of its node.
     pub fn of_job(environment: &Environment<'_>) -> Result<Option<Self>, Error> {
         if environment.is_own(KEY_VARIABLES[0]) {
-            Self::of_variables(environment)
-        } else if environment.is_own(TOKEN_FILE) || environment.is_own(ROLE_ARN) {
-            Self::of_web_identity(environment)?.map(Some).ok_or_else(half_of_web_identity)
-        } else if [PROFILE, CONFIG_FILE, CREDENTIALS_FILE].iter().any(|name| environment.is_own(name)) {
-            if environment.is_own(CREDENTIALS_FILE) && !environment.profile_files().has_credentials_file() {
-                return Err(Error::Invalid(format!(
-                    "The server has no file at {CREDENTIALS_FILE}; give an absolute path."
-                )));
-            }
-            Self::of_current_profile(environment)
-        } else if environment.is_own(CONTAINER_URL) {
-            Self::of_container(environment)
-        } else {
-            Ok(None)
+            return Self::of_variables(environment);
         }
+        if environment.is_own(TOKEN_FILE) || environment.is_own(ROLE_ARN) {
+            return Self::of_web_identity(environment)?.map(Some).ok_or_else(half_of_web_identity);
+        }
+        if environment.is_own(CREDENTIALS_FILE) && !environment.profile_files().has_credentials_file() {
+            return Err(Error::Invalid(format!(
+                "The server has no file at {CREDENTIALS_FILE}; give an absolute path."
+            )));
+        }
+        if [PROFILE, CONFIG_FILE, CREDENTIALS_FILE].iter().any(|name| environment.is_own(name))
+            && let Some(source) = Self::of_current_profile(environment)?
+        {
+            return Ok(Some(source));
+        }
+        if environment.is_own(CONTAINER_URL) { Self::of_container(environment) } else { Ok(None) }
     }
 
     /// The keys in the variables.
@@ -209,43 +214,18 @@ impl Source {
         Self::with_token(token_file, Role { arn, session_name: Some(name), ..Role::default() }, environment).map(Some)
     }
 
+    /// As in botocore, a named profile must exist, but it may have only settings such as a region.
     fn of_current_profile(environment: &Environment<'_>) -> Result<Option<Self>, Error> {
-        if environment.names_profile() {
-            return Self::of_profile(None, None, environment).map(Some);
+        let name = environment.profile_name();
+        let profiles = environment.profile_files().read()?;
+        if environment.names_profile() && !profiles.contains(&name) {
+            return Err(profiles.lacking(&name));
         }
-        environment.profile_files().read()?.source(DEFAULT_PROFILE, environment, 0)
-    }
-
-    pub(crate) fn of_container(environment: &Environment<'_>) -> Result<Option<Self>, Error> {
-        let variable = |name: &str| environment.variable(&format!("AWS_CONTAINER_{name}"));
-        let of_ecs = variable("CREDENTIALS_RELATIVE_URI").map(|path| format!("http://169.254.170.2{path}"));
-        let has_own_file = environment.is_own("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
-        let has_own_token = environment.is_own("AWS_CONTAINER_AUTHORIZATION_TOKEN");
-        let token_file = variable("AUTHORIZATION_TOKEN_FILE").filter(|_| has_own_file || !has_own_token);
-        let token = variable("AUTHORIZATION_TOKEN");
-        let has_own_url = environment.is_own(CONTAINER_URL);
-        let is_inherited = !(has_own_url || has_own_file || has_own_token);
-        match of_ecs.filter(|_| !has_own_url).or_else(|| environment.variable(CONTAINER_URL)) {
-            Some(url) => Ok(Some(Self::Container { url, token_file, token, is_inherited })),
-            None if token_file.is_none() && token.is_none() => Ok(None),
-            None => Err(missing("AWS_CONTAINER_CREDENTIALS_FULL_URI beside the container's token")),
-        }
+        profiles.source(&name, environment, 0)
     }
 
     pub(crate) fn of_machine(environment: &Environment<'_>) -> Result<Option<Self>, Error> {
-        if environment.is_true("AWS_EC2_METADATA_DISABLED") {
-            return Ok(None);
-        }
-        let names = ["AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_METADATA_ENDPOINT"];
-        let endpoint = match names.iter().find_map(|name| environment.variable(name)) {
-            Some(endpoint) => Some(endpoint),
-            None => environment
-                .profile_files()
-                .read()?
-                .property(&environment.profile_name(), "ec2_metadata_service_endpoint"),
-        };
-        let endpoint = endpoint.as_deref().unwrap_or("http://169.254.169.254");
-        Ok(Some(Self::Machine { endpoint: endpoint.trim_end_matches('/').to_owned() }))
+        Ok(machine::endpoint(environment)?.map(|endpoint| Self::Machine { endpoint }))
     }
 }
 
@@ -268,6 +248,7 @@ impl fmt::Display for Source {
             Self::Profile { name, .. } | Self::Process { profile: name, .. } => {
                 write!(formatter, "the AWS profile `{name}`")
             }
+            Self::Sso(role) => write!(formatter, "the AWS profile `{}`", role.profile),
             Self::AssumedRole { role, .. } | Self::WebIdentity { role, .. } => {
                 write!(formatter, "the role {}", role.arn)
             }

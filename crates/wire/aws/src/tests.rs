@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::issued::Issued;
 use crate::sigv4::{Request, Signer};
-use crate::{Credentials, Environment, Error, Source, msk, process, region_of_host};
+use crate::{Credentials, Environment, Error, Source, machine, msk, process, region_of_host};
 
 const KEYS: &str = "AWS_ACCESS_KEY_ID=variable AWS_SECRET_ACCESS_KEY=hidden";
 
@@ -38,8 +38,37 @@ role_arn = r
 [profile machine]
 role_arn = r
 credential_source = Ec2InstanceMetadata
+[profile ireland]
+region = eu-west-1
+[sso-session work]
+sso_start_url = https://example.awsapps.com/start
+sso_region = eusc-de-east-1
 [profile sso]
 sso_session = work
+sso_account_id = 1
+sso_role_name = r
+[profile legacy]
+sso_start_url = https://example.awsapps.com/start#/
+sso_region = eu-west-2
+sso_account_id = 1
+sso_role_name = r
+[profile sso-role]
+role_arn = r
+source_profile = sso
+[profile sso-only]
+sso_session = work
+[profile sso-half]
+sso_session = work
+sso_account_id = 1
+[profile sso-typo]
+sso_session = wrok
+sso_role_name = r
+[profile sso-conflict]
+sso_session = work
+sso_region = eu-west-2
+sso_role_name = r
+[profile console]
+login_session = a
 [profile mfa]
 role_arn = r
 mfa_serial = 1
@@ -90,10 +119,14 @@ fn the_default_chain_does_not_go_on_from_a_named_source() {
         ("AWS_PROFILE=machine", "{AssumedRole:{caller:{Machine:"),
         ("AWS_PROFILE=machine AWS_EC2_METADATA_DISABLED=true", "gets no credentials"),
         ("AWS_PROFILE=other", "`other` is not in"),
-        ("AWS_PROFILE=default", "`default` has no credentials"),
+        ("AWS_PROFILE=default", "{Machine:"),
+        ("AWS_PROFILE=ireland", "{Machine:"),
+        ("AWS_PROFILE=ireland AWS_CONTAINER_CREDENTIALS_FULL_URI=https://u", "{Container:"),
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI=http://example.com", "must use HTTPS"),
+        ("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=.example.com/role", "must use HTTPS"),
         ("AWS_PROFILE=loop", "in a loop"),
         ("AWS_PROFILE=alone", "either source_profile or credential_source"),
-        ("AWS_PROFILE=sso", "not supported: `sso_session`"),
+        ("AWS_PROFILE=console", "not supported: `login_session`"),
         ("AWS_PROFILE=mfa", "not supported: `mfa_serial`"),
         ("AWS_PROFILE=half", "set both aws_access_key_id"),
         ("AWS_SHARED_CREDENTIALS_FILE=~/.aws/broken", "line 2 is malformed"),
@@ -106,13 +139,39 @@ fn the_default_chain_does_not_go_on_from_a_named_source() {
 }
 
 #[test]
+fn a_profile_of_identity_center_names_its_token_and_its_endpoints() {
+    for (profile, expected) in [
+        // The SHA-1 of the session's name, or else of the start URL.
+        ("sso", "/.aws/sso/cache/e274eeff768c6396088ec6eb091f4bf4d47ab1e0.json"),
+        ("legacy", "/.aws/sso/cache/fce6462ed5b8bda828c0368fed3ece58786a0808.json"),
+        ("sso", "portal_url:https://portal.sso.eusc-de-east-1.amazonaws.eu"),
+        ("sso", "oidc_url:https://oidc.eusc-de-east-1.amazonaws.eu"),
+        ("sso AWS_ENDPOINT_URL_SSO_OIDC=https://own/", "oidc_url:https://own"),
+        ("legacy", "oidc_url:null"),
+        ("sso-role", "{AssumedRole:{caller:{Sso:"),
+        ("sso-only", "has no credentials"),
+        ("sso-half", "has no sso_role_name"),
+        ("sso-typo", "needs a section [sso-session wrok]"),
+        ("sso-conflict", "has another sso_region"),
+    ] {
+        let actual = chosen(&format!("AWS_PROFILE={profile}"), "", Source::default_chain);
+        assert!(actual.contains(expected), "{profile}: {actual}");
+    }
+}
+
+#[test]
 fn the_identity_of_a_job_comes_before_that_of_its_node() {
     let of_node = format!("{KEYS} AWS_SESSION_TOKEN=t");
     assert!(chosen(&of_node, "AWS_PROFILE=keys", Source::default_chain).contains("name:keys"));
     assert!(chosen(&of_node, KEYS, Source::default_chain).contains("token:t"));
     assert!(chosen(&of_node, "AWS_ACCESS_KEY_ID=own", Source::default_chain).contains("token:null"));
-    assert!(chosen(&of_node, "AWS_CONTAINER_CREDENTIALS_FULL_URI=u", Source::default_chain).contains("url:u"));
-    let with_own_token = "AWS_CONTAINER_CREDENTIALS_FULL_URI=u AWS_CONTAINER_AUTHORIZATION_TOKEN=own";
+    assert!(
+        chosen(&of_node, "AWS_CONTAINER_CREDENTIALS_FULL_URI=https://u", Source::default_chain)
+            .contains("url:https://u")
+    );
+    let with_region = "AWS_PROFILE=ireland AWS_CONTAINER_CREDENTIALS_FULL_URI=https://u";
+    assert!(chosen(&of_node, with_region, Source::default_chain).contains("url:https://u"));
+    let with_own_token = "AWS_CONTAINER_CREDENTIALS_FULL_URI=https://u AWS_CONTAINER_AUTHORIZATION_TOKEN=own";
     let of_pod = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=/t";
     assert!(chosen(of_pod, with_own_token, Source::default_chain).contains("token_file:null,token:own"));
     assert!(chosen(with_own_token, of_pod, Source::default_chain).contains("is_inherited:false"));
@@ -130,7 +189,7 @@ fn every_mix_of_the_identities_of_a_job_and_its_node_gives_one_of_them() {
         ("AWS_ACCESS_KEY_ID=WHO-keys AWS_SECRET_ACCESS_KEY=WHO-keys AWS_SESSION_TOKEN=WHO-keys", "WHO-keys"),
         ("AWS_WEB_IDENTITY_TOKEN_FILE=WHO-pod AWS_ROLE_ARN=WHO-pod", "WHO-pod"),
         ("AWS_PROFILE=WHO", "WHO-profile"),
-        ("AWS_CONTAINER_CREDENTIALS_FULL_URI=WHO-task AWS_CONTAINER_AUTHORIZATION_TOKEN=WHO-task", "WHO-task"),
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI=https://WHO-task AWS_CONTAINER_AUTHORIZATION_TOKEN=WHO-task", "WHO-task"),
     ];
     let identities = |who: &str, bits: usize| -> (Vec<String>, Vec<String>) {
         let given = kinds.iter().enumerate().filter(|(at, _)| bits & (1 << at) != 0);
@@ -187,14 +246,15 @@ fn the_properties_of_java_stand_for_variables() {
 }
 
 #[test]
-fn the_region_is_found_in_the_name_of_a_broker() {
-    for (host, region) in [
-        ("b-1.us-east-1-copy.abc.c2.kafka.eu-west-1.amazonaws.com", Some("eu-west-1")),
-        ("boot-abc.c1.kafka-serverless.us-gov-west-1.amazonaws.com", Some("us-gov-west-1")),
-        ("b-2.shop.c4.kafka.cn-north-1.amazonaws.com.cn", Some("cn-north-1")),
-        ("localhost", None),
+fn the_machine_is_at_the_address_of_its_mode_unless_an_endpoint_is_named() {
+    for (words, expected) in [
+        ("", Some("http://169.254.169.254")),
+        ("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE=ipv6", Some("http://[fd00:ec2::254]")),
+        ("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE=IPv6 AWS_EC2_METADATA_SERVICE_ENDPOINT=http://a/", Some("http://a")),
+        ("AWS_EC2_METADATA_DISABLED=true AWS_EC2_METADATA_SERVICE_ENDPOINT=http://a", None),
     ] {
-        assert_eq!(region_of_host(host).as_deref(), region);
+        let endpoint = machine::endpoint(&Environment::new(variables(words))).unwrap();
+        assert_eq!(endpoint.as_deref(), expected, "{words}");
     }
 }
 
@@ -254,7 +314,7 @@ fn signatures_equal_those_of_the_signers_of_aws() {
 
         if let Some(message) = case.get("message") {
             let mut expected = message.clone();
-            expected["user-agent"] = msk::USER_AGENT.into();
+            expected["user-agent"] = crate::USER_AGENT.into();
             assert_eq!(msk::message(&signer, text("host")), expected);
             assert_eq!(region_of_host(text("host")).as_deref(), Some(signer.region));
         } else if let Some(url) = case["url"].as_str() {

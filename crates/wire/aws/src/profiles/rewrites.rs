@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use parking_lot::Mutex;
 
-use super::{Section, Sections};
+use super::{SSO_SESSION, Section, Sections};
 use crate::Error;
 use crate::limits::{REMEMBERED_FILES_MAX, REWRITE_PERIOD};
 
@@ -20,9 +20,16 @@ struct Remembered {
     incomplete_since: Option<SystemTime>,
 }
 
-fn has_identity(section: &Section) -> bool {
+/// Whether a section has all parts of an identity, or of a login to IAM Identity Center.
+fn has_identity(title: &str, section: &Section) -> bool {
     let has = |name: &str| section.get(name).is_some_and(|value| !value.is_empty());
-    has("aws_access_key_id") && has("aws_secret_access_key") || ["role_arn", "credential_process"].into_iter().any(has)
+    let has_portal = has("sso_start_url") && has("sso_region");
+    if title.starts_with(SSO_SESSION) {
+        return has_portal;
+    }
+    let has_keys = has("aws_access_key_id") && has("aws_secret_access_key");
+    let has_sso_role = has("sso_account_id") && has("sso_role_name") && (has("sso_session") || has_portal);
+    has_keys || has_sso_role || has("role_arn") || has("credential_process")
 }
 
 /// For a file that is gone, that of its folder.
@@ -38,7 +45,7 @@ pub(super) fn completed(file: &Path, read: Result<Sections, Error>, now: SystemT
     }
     let known = files.entry(file.to_owned()).or_default();
     let mut lost = std::mem::take(&mut known.identities);
-    known.identities.extend(read.iter().flatten().filter(|(_, section)| has_identity(section)).cloned());
+    known.identities.extend(read.iter().flatten().filter(|(title, section)| has_identity(title, section)).cloned());
     lost.retain(|(title, _)| known.identities.iter().all(|(present, _)| present != title));
 
     let since = known.incomplete_since.take();
@@ -76,6 +83,16 @@ mod tests {
             let sections = completed(Path::new("rewritten"), read, started + Duration::from_secs(second)).unwrap();
             assert_eq!(sections.last().map(|(_, section)| section["aws_access_key_id"].as_str()), expected, "{second}");
         }
+    }
+
+    #[test]
+    fn a_profile_of_identity_center_outlasts_a_rewrite_with_its_session() {
+        let text = "[profile p]\nsso_session=s\nsso_account_id=1\nsso_role_name=r\n\
+                    [sso-session s]\nsso_start_url=u\nsso_region=r";
+        let sections = Ok(super::super::parse(text).unwrap());
+        let now = SystemTime::now();
+        completed(Path::new("rewritten-sso"), sections.clone(), now).unwrap();
+        assert_eq!(completed(Path::new("rewritten-sso"), Ok(Vec::new()), now), sections);
     }
 
     #[test]

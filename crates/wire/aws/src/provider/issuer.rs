@@ -1,65 +1,49 @@
-//! Asks one source for new credentials: the protocols of STS, of containers and of EC2's metadata service.
+//! Asks one source for new credentials, and has the protocols of STS and of containers.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
-use andiron_http::connection::{HttpClient, Origin};
 use andiron_http::limits::RENEWAL_LEAD;
-use andiron_http::reason::{Reason, secrets_of};
-use andiron_security::secret::Secret;
-use bytes::Bytes;
 use chrono::Utc;
-use http_body_util::Full;
-use hyper::header::{CONTENT_LENGTH, HOST};
-use hyper::{Method, Uri};
-use tokio::time::{Instant, sleep};
+use hyper::Method;
 
 use crate::issued::Issued;
-use crate::limits::{
-    ANSWER_BYTES_MAX, BACKOFF, FIRST_CONTACT_RETRY_PERIOD, LIFETIME_DEFAULT, METADATA_TIMEOUT, PROFILE_READ_INTERVAL,
-    REQUEST_TIMEOUT, RETRY_PERIOD,
-};
+use crate::limits::{LIFETIME_DEFAULT, PROFILE_READ_INTERVAL};
+use crate::service::{Service, header};
 use crate::sigv4::{Request, Signer};
 use crate::source::Sts;
-use crate::{Credentials, Error, Provider, Role, Source, process};
+use crate::{Credentials, Error, Provider, Role, Source, machine, process};
 
 const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded; charset=utf-8");
 
 pub(crate) struct Issuer {
     source: Source,
-    has_responded: AtomicBool,
+    service: Service,
 }
 
 impl Issuer {
     pub(crate) fn new(source: Source) -> Self {
-        Self { source, has_responded: AtomicBool::new(false) }
+        let is_machine = matches!(source, Source::Machine { .. });
+        let service = Service::new(format!("the credentials of {source}"), is_machine);
+        Self { source, service }
     }
 
     pub(crate) async fn issue(&self) -> Result<Issued, Error> {
-        let started = Instant::now();
-        let mut failures = 0;
-        loop {
-            let message = match self.attempt().await {
-                Err(Error::Unavailable(message)) => message,
-                result => return result,
-            };
-            failures += 1;
-            let pause = BACKOFF.jittered(failures);
-            let has_responded = self.has_responded.load(Ordering::Relaxed);
-            let period = if has_responded { RETRY_PERIOD } else { FIRST_CONTACT_RETRY_PERIOD };
-            let is_machine = matches!(self.source, Source::Machine { .. });
-            if started.elapsed() + pause <= period || failures == 1 && !is_machine {
-                sleep(pause).await;
-            } else if is_machine && !has_responded {
-                let remedy = "set AWS_PROFILE, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
-                return Err(Error::Invalid(format!(
-                    "No credentials of AWS are set, and this machine provides none; {remedy}. A container on EC2 needs \
-                     a hop limit of 2 for the metadata service. AWS_EC2_METADATA_DISABLED=true lets a list of providers \
-                     go on."
-                )));
-            } else {
-                return Err(Error::Unavailable(message));
+        let result = self.service.retry(|| self.attempt()).await;
+        if !matches!(self.source, Source::Machine { .. }) {
+            return result;
+        }
+        // The machine is the last source in the default order, so the user may have meant another.
+        let remedy = "set AWS_PROFILE, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
+        match result {
+            Err(Error::Unavailable(_)) if !self.service.has_responded() => Err(Error::Invalid(format!(
+                "No credentials of AWS are set, and this machine provides none; {remedy}. A container on EC2 needs \
+                 a hop limit of 2 for the metadata service. AWS_EC2_METADATA_DISABLED=true lets a list of providers \
+                 go on."
+            ))),
+            Err(Error::Refused(message)) => {
+                Err(Error::Refused(format!("{message} Give the machine a role that trusts EC2, or {remedy}.")))
             }
+            result => result,
         }
     }
 
@@ -73,8 +57,9 @@ impl Issuer {
             }
             Source::Process { command, .. } => {
                 let issued = process::run(command).await;
-                return issued.map_err(|cause| Error::Refused(self.message("its credential_process", &cause)));
+                return issued.map_err(|cause| Error::Refused(self.service.message("its credential_process", &cause)));
             }
+            Source::Sso(role) => return role.issue(&self.service).await,
             Source::AssumedRole { caller, role, sts } => {
                 let caller = Provider::of(caller);
                 let credentials = caller.credentials().await?;
@@ -92,12 +77,12 @@ impl Issuer {
                     None => token.clone(),
                 };
                 let authorization = token.map(|token| header("authorization", &token));
-                self.send(Method::GET, url, authorization.as_slice(), "").await?
+                self.service.send(Method::GET, url, authorization.as_slice(), "").await?
             }
-            Source::Machine { endpoint } => self.ask_machine(endpoint).await?,
+            Source::Machine { endpoint } => machine::credentials(&self.service, endpoint).await?,
         };
         let issued = Issued::parse(&answer, Utc::now());
-        let mut issued = issued.map_err(|cause| Error::Refused(self.message("its service", &cause)))?;
+        let mut issued = issued.map_err(|cause| Error::Refused(self.service.message("its service", &cause)))?;
         // During an outage, EC2 gives out expired credentials and the services accept them.
         if issued.lifetime.is_zero() && matches!(self.source, Source::Machine { .. }) {
             issued.lifetime = RENEWAL_LEAD;
@@ -108,86 +93,14 @@ impl Issuer {
     async fn ask_sts(&self, sts: &Sts, form: String, caller: Option<&Credentials>) -> Result<String, Error> {
         let mut headers = vec![header(FORM.0, FORM.1)];
         if let Some(credentials) = caller {
-            let (origin, target) = self.address(&sts.url)?;
+            let (origin, target) = self.service.address(&sts.url)?;
             let signer = Signer { credentials, region: &sts.region, service: "sts", time: SystemTime::now() };
             let host = &origin.authority;
             let request = Request { method: "POST", host, target: &target, headers: &[FORM], body: form.as_bytes() };
             headers.extend(signer.headers(&request));
         }
-        self.send(Method::POST, &sts.url, &headers, &form).await
+        self.service.send(Method::POST, &sts.url, &headers, &form).await
     }
-
-    /// Speaks only version 2 of the service, which has a token.
-    async fn ask_machine(&self, endpoint: &str) -> Result<String, Error> {
-        let lifetime = [header("x-aws-ec2-metadata-token-ttl-seconds", "600")];
-        let token = self.send(Method::PUT, &format!("{endpoint}/latest/api/token"), &lifetime, "").await?;
-        let token = [header("x-aws-ec2-metadata-token", token.trim())];
-
-        let roles = format!("{endpoint}/latest/meta-data/iam/security-credentials/");
-        let role = self.send(Method::GET, &roles, &token, "").await?;
-        self.send(Method::GET, &format!("{roles}{}", role.trim()), &token, "").await
-    }
-
-    /// Returns the body of a successful response.
-    async fn send(&self, method: Method, url: &str, headers: &[(String, Secret)], body: &str) -> Result<String, Error> {
-        let (origin, target) = self.address(url)?;
-        let place = format!("{}://{}", if origin.is_https { "https" } else { "http" }, origin.authority);
-        let refused = |cause: String| Error::Refused(self.message(&place, &cause));
-        let unavailable = |cause: String| Error::Unavailable(self.message(&place, &cause));
-
-        let mut request = hyper::Request::builder().method(&method).uri(target).header(HOST, &origin.authority);
-        if method != Method::GET {
-            request = request.header(CONTENT_LENGTH, body.len());
-        }
-        for (name, value) in headers {
-            request = request.header(name, value.expose());
-        }
-        let request = request.body(Full::new(Bytes::from(body.to_owned()))).map_err(|_| self.malformed())?;
-        let secrets = secrets_of(request.headers(), request.uri(), body.as_bytes());
-
-        let mut client = HttpClient::new(&origin, ANSWER_BYTES_MAX, |_| None).map_err(refused)?;
-        client.connect_timeout =
-            if matches!(self.source, Source::Machine { .. }) { METADATA_TIMEOUT } else { REQUEST_TIMEOUT };
-        client.read_timeout = client.connect_timeout;
-        client.uses_proxy = true;
-        let response = match client.send(&origin, request).await {
-            Ok(response) => response,
-            Err(failure) if failure.is_retriable() => return Err(unavailable(failure.to_string())),
-            Err(failure) => return Err(refused(failure.to_string())),
-        };
-
-        let answer = String::from_utf8_lossy(&response.body).into_owned();
-        let reason = Reason::new(response.status, &response.headers, &answer, secrets);
-        if !reason.is_of_gateway() {
-            self.has_responded.store(true, Ordering::Relaxed);
-        }
-        if response.status.is_success() {
-            Ok(answer)
-        } else if reason.is_throttling() || reason.is_transient() {
-            Err(unavailable(reason.to_string()))
-        } else {
-            Err(refused(reason.to_string()))
-        }
-    }
-
-    /// The server of a URL, and its path with the query.
-    fn address(&self, url: &str) -> Result<(Origin, String), Error> {
-        let uri: Uri = url.parse().map_err(|_| self.malformed())?;
-        let origin = Origin::of(&uri).ok_or_else(|| self.malformed())?;
-        Ok((origin, uri.path_and_query().map_or_else(|| "/".to_owned(), ToString::to_string)))
-    }
-
-    fn malformed(&self) -> Error {
-        Error::Invalid(format!("The address or token of the service for {} is malformed.", self.source))
-    }
-
-    fn message(&self, place: &str, cause: &str) -> String {
-        format!("Cannot get the credentials of {} from {place} ({cause}).", self.source)
-    }
-}
-
-fn header(name: &str, value: &str) -> (String, Secret) {
-    (name.to_owned(), Secret::new(value))
 }
 
 /// The body of a request to STS. `proof` is the parameter that only this action has.

@@ -3,10 +3,8 @@
 use super::{Role, Source};
 use crate::limits::PROFILE_CHAIN_MAX;
 use crate::profiles::{Profiles, invalid};
+use crate::sso::SsoRole;
 use crate::{Environment, Error};
-
-/// Logins that need a person, or the cache of the AWS CLI.
-const REFUSED: [&str; 3] = ["sso_session", "sso_start_url", "login_session"];
 
 impl Profiles {
     /// None if the profile is missing or says nothing about credentials. `depth` counts the profiles that lead to it.
@@ -22,7 +20,7 @@ impl Profiles {
             if token_file.is_some() {
                 return Err(invalid(profile, "has web_identity_token_file but no role_arn"));
             }
-            return self.without_role(profile);
+            return self.without_role(profile, environment);
         };
         self.refuse(profile, "mfa_serial")?;
 
@@ -45,7 +43,9 @@ impl Profiles {
     /// The source of the credentials with which a profile's role is assumed.
     fn caller(&self, profile: &str, environment: &Environment<'_>, depth: usize) -> Result<Source, Error> {
         match (self.property(profile, "source_profile"), self.property(profile, "credential_source")) {
-            (Some(other), None) if other == profile => self.without_role(profile)?.ok_or_else(|| self.lacking(profile)),
+            (Some(other), None) if other == profile => {
+                self.without_role(profile, environment)?.ok_or_else(|| self.lacking(profile))
+            }
             (Some(_), None) if depth >= PROFILE_CHAIN_MAX => Err(invalid(profile, "is in a loop of source_profile")),
             (Some(other), None) => self.source(&other, environment, depth + 1)?.ok_or_else(|| self.lacking(&other)),
             (None, Some(kind)) => {
@@ -62,13 +62,14 @@ impl Profiles {
         }
     }
 
-    fn without_role(&self, profile: &str) -> Result<Option<Source>, Error> {
+    fn without_role(&self, profile: &str, environment: &Environment<'_>) -> Result<Option<Source>, Error> {
         if let Some(command) = self.property(profile, "credential_process") {
             return Ok(Some(Source::Process { profile: profile.to_owned(), command }));
         }
-        for name in REFUSED {
-            self.refuse(profile, name)?;
+        if let Some(role) = SsoRole::of(self, profile, environment)? {
+            return Ok(Some(Source::Sso(Box::new(role))));
         }
+        self.refuse(profile, "login_session")?;
         match self.keys(profile)? {
             Some(_) => Ok(Some(Source::Profile { files: self.files.clone(), name: profile.to_owned() })),
             None if self.names_identity(profile) => Err(self.lacking(profile)),
@@ -76,6 +77,7 @@ impl Profiles {
         }
     }
 
+    /// Rejects a login that only the AWS CLI can do.
     fn refuse(&self, profile: &str, name: &str) -> Result<(), Error> {
         if self.property(profile, name).is_none() {
             return Ok(());
