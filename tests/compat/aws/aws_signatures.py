@@ -16,7 +16,7 @@ from typing import Any
 from unittest import mock
 
 import peers
-from glue import add_aws_packages
+from aws_model import add_aws_packages
 
 RECORDED = peers.HERE.parents[1] / "crates/wire/aws/testdata/signatures.jsonl"
 REGIONS = ["us-east-1", "eu-central-1", "ap-southeast-2", "us-gov-west-1", "cn-north-1"]

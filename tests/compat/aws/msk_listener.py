@@ -1,33 +1,83 @@
-"""A listener with TLS and MSK's two IAM logins, before a listener of Andiron without either."""
+"""A listener with TLS and MSK's two IAM logins, before a listener of Andiron without either.
+
+"The README" is that of aws/aws-msk-iam-auth, which specifies the messages.
+"""
 from __future__ import annotations
 
 import base64
 import contextlib
 import json
 import pathlib
+import re
 import socket
 import socketserver
 import ssl
 import struct
 import time
 import urllib.parse
+import uuid
 from collections.abc import Iterator
 
 from aws_account import EXTERNAL_ID, ROLE, Account, Key
+from aws_keys import ALGORITHM, BadSignature
 from certificates import Authority
-from glue import REGION
 from proxies import TcpServer, frames, serving
 from server import Andiron, free_port
 
 HANDSHAKE = 17
 API_VERSIONS = 18
 AUTHENTICATE = 36
+UNSUPPORTED_MECHANISM = 33
 AUTHENTICATION_FAILED = 58
 HOST = "localhost"
 PACKAGE = "software.amazon.msk.auth.iam"
 MECHANISMS = ["AWS_MSK_IAM", "OAUTHBEARER"]
 WITH_ROLE = f'awsRoleArn="{ROLE}etl" awsRoleExternalId="{EXTERNAL_ID}"'
-PARAMETERS = [f"X-Amz-{name}" for name in ("Algorithm", "Credential", "Date", "Expires", "Security-Token", "Signature", "SignedHeaders")]
+VERSION = "2020_10_22"
+# The signed parameters of a login, from the README. A temporary key adds SESSION_TOKEN.
+FIXED_PARAMETERS = {"Action": "kafka-cluster:Connect", "X-Amz-Algorithm": ALGORITHM, "X-Amz-SignedHeaders": "host"}
+PARAMETERS = {*FIXED_PARAMETERS, "X-Amz-Credential", "X-Amz-Date", "X-Amz-Expires", "X-Amz-Signature"}
+SESSION_TOKEN = "X-Amz-Security-Token"
+# Source: issue 4020 of aws/aws-sdk-net.
+INVALID_PAYLOAD = "Invalid authentication payload"
+# Source: issue 28 of aws/aws-msk-iam-sasl-signer-python, whose token has a misspelt region.
+WRONG_HOST = "Hostname verification failed"
+
+
+class LoginFailure(Exception):
+    """Has the broker's message."""
+
+
+def parameters_of_json(message: str) -> dict[str, str]:
+    """The message of AWS_MSK_IAM. By the README, its keys are in lower case and its values are strings."""
+    fields = json.loads(message)
+    if not all(isinstance(value, str) for value in fields.values()):
+        raise LoginFailure(INVALID_PAYLOAD)
+    if fields.pop("version", None) != VERSION or not fields.pop("user-agent", None):
+        raise LoginFailure(INVALID_PAYLOAD)
+    if fields.pop("host", None) != HOST:
+        raise LoginFailure(WRONG_HOST)
+
+    names = {name.lower(): name for name in (*PARAMETERS, SESSION_TOKEN)}
+    if not fields.keys() <= names.keys():
+        raise LoginFailure(INVALID_PAYLOAD)
+    return {names[name]: value for name, value in fields.items()}
+
+
+def parameters_of_token(message: str, host: str) -> dict[str, str]:
+    """The message of OAUTHBEARER has a presigned URL in unpadded Base64url. Source: `IAMOAuthBearerLoginCallbackHandler`."""
+    token = re.fullmatch("n,,\1auth=Bearer ([A-Za-z0-9_-]+)\1\1", message)
+    if not token:
+        raise LoginFailure(INVALID_PAYLOAD)
+    url = urllib.parse.urlsplit(base64.urlsafe_b64decode(token[1] + "==").decode())
+    if (url.scheme, url.netloc) != ("https", host):
+        raise LoginFailure(WRONG_HOST)
+
+    parameters = dict(urllib.parse.parse_qsl(url.query))
+    # The agent is added after signing.
+    if not parameters.pop("User-Agent", None):
+        raise LoginFailure(INVALID_PAYLOAD)
+    return parameters
 
 
 class Connection(socketserver.BaseRequestHandler):
@@ -35,7 +85,7 @@ class Connection(socketserver.BaseRequestHandler):
 
     server: Msk
     mechanism = ""
-    principal = ""
+    key: Key | None = None
     session_end = 0.0
 
     def handle(self) -> None:
@@ -56,30 +106,50 @@ class Connection(socketserver.BaseRequestHandler):
 
     def handshake(self, body: bytes) -> bytes:
         self.mechanism = body[2:].decode()
-        return struct.pack(">hi", 0, 1) + body
+        code = 0 if self.mechanism in MECHANISMS else UNSUPPORTED_MECHANISM
+        names = b"".join(struct.pack(">h", len(name)) + name.encode() for name in MECHANISMS)
+        return struct.pack(">hi", code, len(MECHANISMS)) + names
 
     def authenticate(self, body: bytes) -> bytes:
         """Version 2: the message stands between empty tagged fields, after a length of two bytes."""
-        key = self.signer_of(body[3:-1].decode())
-        if self.server.refusals or not key or self.principal not in ("", key.principal):
-            reason = self.server.refusals.pop() if self.server.refusals else b"Access denied"
+        request_id = str(uuid.uuid4())
+        try:
+            key = self.log_in(body[3:-1].decode())
+        except LoginFailure as failure:
+            # The README shows this form.
+            reason = f"[{request_id}]: {failure}".encode()
             return struct.pack(">xh", AUTHENTICATION_FAILED) + compact(reason) + compact(b"") + struct.pack(">qx", 0)
-        if self.principal:
+
+        if self.key:
             self.server.reauthentications.append(key)
-        self.principal = key.principal
+        self.key = key
+        # A session ends with its key. Source: issue 731 of twmb/franz-go.
         seconds = min(self.server.session_seconds, key.end - time.time())
         self.session_end = time.time() + seconds
-        answer = b'{"version": "2020_10_22", "request-id": "1"}' if self.mechanism == "AWS_MSK_IAM" else b""
+        answer = json.dumps({"version": VERSION, "request-id": request_id}).encode() if self.mechanism == "AWS_MSK_IAM" else b""
         return struct.pack(">xhx", 0) + compact(answer) + struct.pack(">qx", int(seconds * 1000))
 
-    def signer_of(self, message: str) -> Key | None:
+    def log_in(self, message: str) -> Key:
+        account = self.server.account
         if self.mechanism == "AWS_MSK_IAM":
-            fields = json.loads(message)
-            return self.server.account.signer_of_login(HOST, {name: fields[name.lower()] for name in PARAMETERS if name.lower() in fields})
-        token = message.removeprefix("n,,\1auth=Bearer ").removesuffix("\1\1")
-        assert not set(token) & set("+/=")
-        query = base64.urlsafe_b64decode(token + "==").decode().partition("?")[2]
-        return self.server.account.signer_of_login(f"kafka.{REGION}.amazonaws.com", dict(urllib.parse.parse_qsl(query)))
+            host = HOST
+            parameters = parameters_of_json(message)
+        else:
+            host = f"kafka.{account.region}.amazonaws.com"
+            parameters = parameters_of_token(message, host)
+        if parameters.keys() - {SESSION_TOKEN} != PARAMETERS or not FIXED_PARAMETERS.items() <= parameters.items():
+            raise LoginFailure(INVALID_PAYLOAD)
+
+        try:
+            key = account.verify_presigned("kafka-cluster", host, parameters)
+        except BadSignature as failure:
+            raise LoginFailure("Access denied") from failure
+        if self.server.refusals:
+            raise LoginFailure(self.server.refusals.pop())
+        # The name of a role's session is a part of the principal. Source: the README, under Troubleshooting.
+        if self.key and (self.key.principal, self.key.session_name) != (key.principal, key.session_name):
+            raise LoginFailure("Cannot change principals during re-authentication")
+        return key
 
 
 def compact(short: bytes) -> bytes:
@@ -95,7 +165,7 @@ class Msk(TcpServer):
         self.session_seconds = 3600.0
         self.reauthentications: list[Key] = []
         # The messages with which the next logins fail.
-        self.refusals: list[bytes] = []
+        self.refusals: list[str] = []
         self.bootstrap = f"{HOST}:{self.server_address[1]}"
         self.authority = Authority(folder / "authority")
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

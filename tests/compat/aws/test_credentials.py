@@ -7,12 +7,15 @@ import uuid
 
 import pytest
 from aws_account import ASSUMED_ROLE, EXTERNAL_ID, ROLE, Account
+from aws_identity_center import START_URL
+from aws_sts import ACCOUNT_ID, sts_error
 from bucket import Bucket, error
 from job_commands import Jobs
 from nodes import wait_for
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 from pyspark_programs import run
+from s3_http import Response, Service
 from server import Andiron
 
 pytestmark = pytest.mark.spark
@@ -44,6 +47,24 @@ web_identity_token_file = HOME/token
 credential_process = cat "HOME/issued keys"
 [profile broken]
 credential_process = false
+[profile ireland]
+region = eu-west-1
+[sso-session work]
+sso_start_url = {START_URL}
+sso_region = us-east-1
+[profile sso]
+sso_session = work
+sso_account_id = {ACCOUNT_ID}
+sso_role_name = analyst
+[profile legacy-sso]
+sso_start_url = {START_URL}
+sso_region = us-east-1
+sso_account_id = {ACCOUNT_ID}
+sso_role_name = analyst
+[profile role-of-sso]
+role_arn = {ROLE}etl
+source_profile = sso
+external_id = {EXTERNAL_ID}
 [profile stranger]
 role_arn = {ROLE}etl
 source_profile = ann
@@ -65,12 +86,19 @@ def account(home):
         (home / "config").write_text(CONFIG.replace("HOME", str(home)))
         (home / "credentials").write_text(account.user("ann").profile("ann") + account.user("bob").profile("default"))
         (home / "issued keys").write_text(json.dumps({"Version": 1, **account.temporary("process").fields()}))
+        account.identity_center.log_in(home, "sue", "work")
+        account.identity_center.log_in(home, "lee", None)
         yield account
 
 
 @pytest.fixture(scope="module")
 def andiron(binary, account, home):
-    server = Andiron(binary, home / "andiron", cwd=home).start()
+    """No variable gives it a region."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("HOME", str(home))
+        patch.delenv("AWS_REGION")
+        patch.delenv("AWS_DEFAULT_REGION")
+        server = Andiron(binary, home / "andiron", cwd=home).start()
     yield server
     server.stop()
 
@@ -103,34 +131,133 @@ def profile(name):
 
 
 @pytest.mark.parametrize("name, principal", [("ann", "ann"), ("role", "ann>etl"), ("chained", "ann>etl>audit"), ("machine", "machine>etl"),
-                                             ("task", "bearer>etl"), ("pod", "bearer>etl"), ("process", "process")])
-def test_a_profile_has_the_identity_that_it_has_in_botocore(account, spark, name, principal):
+                                             ("task", "bearer>etl"), ("pod", "bearer>etl"), ("process", "process"),
+                                             ("sso", "sue>analyst"), ("legacy-sso", "lee>analyst"), ("role-of-sso", "sue>analyst>etl")])
+def test_a_profile_has_the_identity_that_it_has_in_botocore(account, spark, home, monkeypatch, name, principal):
     from botocore.session import Session
 
+    for provider in "credentials.SSOProvider", "tokens.SSOTokenProvider":
+        monkeypatch.setattr(f"botocore.{provider}._SSO_TOKEN_CACHE_DIR", str(home / ".aws/sso/cache"))
     write(spark, profile(name))
-    ours = account.forms[-1:]
+    ours = account.sts.forms[-1:]
     theirs = account.known[Session(profile=name).get_credentials().access_key]
     assert account.principals("s3") == {theirs.principal} == {principal}
     if name == "role":
-        assert ours == account.forms[-1:]
+        assert ours == account.sts.forms[-1:]
 
 
 @pytest.mark.parametrize("settings, message", [
     (profile("other"), "`other` is not in"), (profile("broken"), "credential_process .exit status: 1"), (profile("stranger"), "403 AccessDenied"),
-    ({**ASSUMED_ROLE, "fs.s3a.assumed.role.external.id": "wrong"}, "403 AccessDenied")])
+    ({**ASSUMED_ROLE, "fs.s3a.assumed.role.external.id": "wrong"}, "403 AccessDenied"),
+    ({**ASSUMED_ROLE, "fs.s3a.assumed.role.session.name": "a b"}, "400 ValidationError: .*RoleSessionName")])
 def test_a_named_identity_that_fails_is_not_replaced(account, spark, settings, message):
     with pytest.raises(PySparkException, match=message):
         write(spark, {**settings, PROVIDER: f"{settings[PROVIDER]},InstanceProfileCredentialsProvider"})
     assert not account.used("s3")
 
 
+def test_a_profile_with_only_a_region_has_the_role_of_the_container(account, bucket, spark):
+    write(spark, {"spark.executorEnv.AWS_PROFILE": "ireland", "fs.s3a.endpoint.region": bucket.region})
+    assert account.principals("s3") == {"bearer"}
+
+
+def add_sso_profile(home, role="analyst"):
+    """Returns the name of a new profile and of its session, for which the server has no credentials yet."""
+    name = uuid.uuid4().hex
+    with open(home / "config", "a") as config:
+        config.write(f"[sso-session {name}]\nsso_start_url = {START_URL}\nsso_region = us-east-1\n"
+                     f"[profile {name}]\nsso_session = {name}\nsso_account_id = {ACCOUNT_ID}\nsso_role_name = {role}\n")
+    return name
+
+
+@pytest.mark.parametrize("seconds, is_refreshed", [(-60, True), (600, True), (1200, False)])
+def test_a_token_of_identity_center_is_refreshed_near_its_end_and_stored(account, spark, home, seconds, is_refreshed):
+    name = add_sso_profile(home)
+    file = account.identity_center.log_in(home, "sue", name, seconds)
+    before = json.loads(file.read_text())
+    write(spark, profile(name))
+    assert account.principals("s3") == {"sue>analyst"}
+
+    after = json.loads(file.read_text())
+    changed = {field for field in before if before[field] != after[field]}
+    assert changed == ({"accessToken", "refreshToken", "expiresAt"} if is_refreshed else set())
+    assert after["refreshToken"] in account.identity_center.refresh_tokens
+    if is_refreshed:
+        assert file.stat().st_mode & 0o777 == 0o600
+
+
+def test_a_token_that_cannot_be_refreshed_serves_until_its_end(account, spark, home):
+    name = add_sso_profile(home)
+    account.identity_center.log_in(home, "sue", name, seconds=600)
+    account.identity_center.refresh_tokens.clear()
+    write(spark, profile(name))
+    assert account.principals("s3") == {"sue>analyst"}
+
+
+def test_a_missing_or_ended_login_asks_for_a_new_one_which_then_works(account, spark, home):
+    center = account.identity_center
+    name = add_sso_profile(home)
+
+    def check_error(cause):
+        with pytest.raises(PySparkException, match=f"{cause}.* Run `aws sso login --profile {name}`") as raised:
+            write(spark, profile(name))
+        assert "hidden" not in str(raised.value)
+
+    check_error("is not logged in")
+
+    file = center.log_in(home, "sue", name, seconds=-60)
+    token = json.loads(file.read_text())
+    del center.refresh_tokens[token.pop("refreshToken")]
+    check_error("400 invalid_grant")
+    file.write_text(json.dumps(token))
+    check_error("has expired")
+
+    center.log_in(home, "sue", name)
+    del center.access_tokens[json.loads(file.read_text())["accessToken"]]
+    check_error("Session token not found or invalid")
+    assert not account.used("s3")
+
+    center.log_in(home, "sue", name)
+    write(spark)
+    assert account.principals("s3") == {"sue>analyst"}
+
+
+def test_a_role_that_identity_center_has_not_assigned_is_named(account, spark, home):
+    name = add_sso_profile(home, role="admin")
+    account.identity_center.log_in(home, "sue", name)
+    with pytest.raises(PySparkException, match=f"No access.* the role admin of the account {ACCOUNT_ID}"):
+        write(spark, profile(name))
+
+
+@pytest.mark.parametrize("properties, region", [
+    ({"type": "glue"}, "eu-north-1"), ({"type": "glue", "glue.region": "eu-west-3"}, "eu-west-3"),
+    ({"type": "rest", "rest.auth.type": "sigv4", "rest.signing-name": "glue"}, "eu-north-1")])
+def test_a_catalog_without_a_region_has_the_region_of_the_machine(account, spark, monkeypatch, properties, region):
+    monkeypatch.setattr(account.machine, "region", "eu-north-1")
+    monkeypatch.setattr(account, "region", region)
+
+    def deny(request):
+        account.signer_of("glue", request.command, request.path, request.headers, request.body())
+        return Response(400, b"{}")
+
+    with Service() as catalog:
+        catalog.answer = deny
+        spark.conf.set("spark.sql.catalog.aws", "org.apache.iceberg.spark.SparkCatalog")
+        address = {"glue.endpoint" if properties["type"] == "glue" else "uri": catalog.endpoint}
+        for key, value in {**properties, **address}.items():
+            spark.conf.set(f"spark.sql.catalog.aws.{key}", value)
+        with pytest.raises(PySparkException, match="400"):
+            spark.sql("SHOW NAMESPACES IN aws").collect()
+    assert account.principals("glue") == {"bob"}
+
+
 def test_a_role_is_assumed_once_although_sts_throttles(account, spark, monkeypatch):
-    failures = [error(400, "Throttling"), error(400, "InvalidIdentityToken"), None, error(503, "ServiceUnavailable")]
+    failures = [sts_error(400, "Throttling"), sts_error(400, "InvalidIdentityToken"), None, sts_error(503, "ServiceUnavailable")]
     monkeypatch.setattr(account, "answer", lambda request: failures.pop() if failures else account.serve(request))
     write(spark, {**ASSUMED_ROLE, "fs.s3a.assumed.role.policy": '{"Statement": []}'})
     write(spark)
     assert [key.principal for key in account.used("s3")] == ["bob>etl"]
-    assert account.forms[-1].items() >= {"Policy": '{"Statement": []}', "DurationSeconds": "1800"}.items()
+    assert account.sts.forms[-1].items() >= {"Policy": '{"Statement": []}', "DurationSeconds": "1800"}.items()
 
 
 def test_the_current_token_of_a_pod_is_read_at_each_renewal(account, spark, home, monkeypatch):
@@ -138,6 +265,9 @@ def test_the_current_token_of_a_pod_is_read_at_each_renewal(account, spark, home
     (home / "token").unlink()
     with pytest.raises(PySparkException, match="Cannot read AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"):
         write(spark, {PROVIDER: "ContainerCredentialsProvider"})
+    (home / "token").write_text("Bearer hidden")
+    with pytest.raises(PySparkException, match="400 Bad Request: Service account token cannot be parsed"):
+        write(spark)
     (home / "token").write_text("first\n")
     write(spark)
     (home / "token").write_text("rotated\n")

@@ -115,10 +115,34 @@ def test_a_mirror_logs_in_and_its_job_has_its_own_profile(binary, msk, tool, spa
 
 
 def test_a_login_beyond_the_rate_or_at_the_end_of_its_keys_is_repeated_with_new_keys(msk, tool):
-    msk.refusals += [b"[1]: Too many connects", b"[2]: Session too short"]
+    msk.refusals += ["Too many connects", "Session too short"]
     done = tool(msk.login(), "kafka-topics", "--list")
     assert done.returncode == 0 and not msk.refusals, done.stderr
     assert len(msk.account.used(KAFKA)) > 1
+
+
+@pytest.mark.parametrize("mechanism", MECHANISMS)
+def test_a_login_without_a_region_has_the_region_of_the_machine(msk, tool, monkeypatch, mechanism):
+    for name in "AWS_REGION", "AWS_DEFAULT_REGION":
+        monkeypatch.delenv(name)
+    for place in msk.account, msk.account.machine:
+        monkeypatch.setattr(place, "region", "eu-north-1")
+    login = msk.login(mechanism, "awsProfileName=ann")
+    done = tool(login, "kafka-topics", "--list")
+    assert done.returncode == 0, done.stderr
+
+    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+    done = tool(login, "kafka-topics", "--list")
+    assert done.returncode == 1 and "set AWS_REGION" in done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("attribute, value, message", [
+    ("role", None, "(HTTP 404 Not Found). Give the machine a role"),
+    ("is_trusted", False, "AssumeRoleUnauthorizedAccess: EC2 cannot assume the role machine")])
+def test_a_machine_without_a_usable_role_gets_the_cause_and_a_remedy(msk, tool, monkeypatch, attribute, value, message):
+    monkeypatch.setattr(msk.account.machine, attribute, value)
+    done = tool(msk.login(), "kafka-topics", "--list")
+    assert done.returncode == 1 and message in done.stdout + done.stderr
 
 
 def test_a_delegation_token_is_refused(msk, spark):
