@@ -104,7 +104,7 @@ fn the_first_provider_with_credentials_is_used() {
             ("AWS_WEB_IDENTITY_TOKEN_FILE=/t AWS_ROLE_ARN=r", r#""arn":"r""#),
             ("AWS_WEB_IDENTITY_TOKEN_FILE=/t", "set both AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN"),
             ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=/t", "set AWS_CONTAINER_CREDENTIALS_FULL_URI"),
-            ("AWS_CONTAINER_CREDENTIALS_FULL_URI=u AWS_CONTAINER_AUTHORIZATION_TOKEN=t", r#""token":"t""#),
+            ("AWS_CONTAINER_CREDENTIALS_FULL_URI=https://u AWS_CONTAINER_AUTHORIZATION_TOKEN=t", r#""token":"t""#),
         ],
     );
 }
