@@ -7,7 +7,7 @@ use std::process::Command;
 use crate::programs;
 
 /// The selection that the tests are built with. It shares everything with [`ANDIRON`]. Cargo unites the features of what is selected,
-/// and those of xtask's dependencies would compile DataFusion once more.
+/// and the features of xtask's dependencies would compile DataFusion once more.
 pub const TESTED: [&str; 5] = ["--workspace", "--exclude", "xtask", "--features", "andiron/tested"];
 
 /// The selection of the binary alone, as the demo and the tests use it.

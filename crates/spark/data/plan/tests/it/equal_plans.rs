@@ -1,4 +1,4 @@
-//! Statements that must mean the same as a plainer one, and those of other dialects that Spark rejects.
+//! Statements that must mean the same as a plainer one, and statements of other dialects that Spark rejects.
 
 use andiron_plan::spec::Statement;
 use andiron_plan::sql::{Dialect, Parameters, statement, stored_statement};
