@@ -1,6 +1,8 @@
 //! The `andiron` binary: every subcommand has a file of its own; this one only picks it.
 
 mod advice;
+#[cfg(feature = "spark")]
+mod check;
 mod cluster;
 mod data_folder;
 mod dead_letters;
@@ -58,6 +60,8 @@ enum Command {
     Cluster(cluster::Cluster),
     Health(health::Health),
     #[cfg(feature = "spark")]
+    Check(check::Check),
+    #[cfg(feature = "spark")]
     Queries(queries::Queries),
     #[cfg(feature = "spark")]
     Mirror(Box<mirror::Mirror>),
@@ -114,6 +118,8 @@ fn main() -> std::process::ExitCode {
         Command::Status(status) => status.run(),
         Command::Cluster(cluster) => cluster.run(),
         Command::Health(health) => health.run(),
+        #[cfg(feature = "spark")]
+        Command::Check(check) => check.run(),
         #[cfg(feature = "spark")]
         Command::Queries(queries) => queries.run(),
         #[cfg(feature = "spark")]

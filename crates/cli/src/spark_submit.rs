@@ -154,15 +154,9 @@ impl SparkOptions {
         let mut settings = BTreeMap::new();
         let extra = self.extra_properties_file.iter().map(|file| ("--extra-properties-file", file));
         for (option, file) in self.properties_file.iter().map(|file| ("--properties-file", file)).chain(extra) {
-            let bytes = std::fs::read(file).with_context(|| format!("{option} {}", file.display()))?;
-            let given = parse_properties(&bytes);
-            let given = given.map_err(|why| anyhow::anyhow!("{option} {}: {}", file.display(), why.text()))?;
-            settings.extend(given.into_iter().map(|(key, value)| (key, value.trim().to_owned())));
+            settings.extend(read_properties(option, file)?);
         }
-        for pair in &self.conf {
-            let (key, value) = pair.split_once('=').with_context(|| format!("--conf {pair}: expected KEY=VALUE"))?;
-            settings.insert(key.to_owned(), value.to_owned());
-        }
+        settings.extend(parse_pairs("--conf", &self.conf)?);
         // EMR's JSON and the parameters of Glue's jobs are pasted as they are.
         let is_pasted =
             |(key, value): (&String, &String)| key.starts_with(['-', '"', '[', '{']) || value.contains(" --conf ");
@@ -189,4 +183,22 @@ impl SparkOptions {
         settings.extend(own.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value.clone()?))));
         Ok(settings)
     }
+}
+
+/// The settings in the file that an option names.
+pub(crate) fn read_properties(option: &str, file: &Path) -> anyhow::Result<BTreeMap<String, String>> {
+    let bytes = std::fs::read(file).with_context(|| format!("{option} {}", file.display()))?;
+    let given = parse_properties(&bytes);
+    let given = given.map_err(|why| anyhow::anyhow!("{option} {}: {}", file.display(), why.text()))?;
+    Ok(given.into_iter().map(|(key, value)| (key, value.trim().to_owned())).collect())
+}
+
+/// The values of an option that takes KEY=VALUE. Of two for one key, the later applies.
+pub(crate) fn parse_pairs(option: &str, pairs: &[String]) -> anyhow::Result<BTreeMap<String, String>> {
+    let mut parsed = BTreeMap::new();
+    for pair in pairs {
+        let (key, value) = pair.split_once('=').with_context(|| format!("{option} {pair}: expected KEY=VALUE"))?;
+        parsed.insert(key.to_owned(), value.to_owned());
+    }
+    Ok(parsed)
 }

@@ -13,11 +13,11 @@ pub struct Member {
     pub uses: Vec<String>,
 }
 
-/// The folders of `crates`. A crate may use those of its own folder and of the folders before it.
+/// The folders of `crates`. A crate may use the crates in its own folder and in the folders before it.
 const FOLDERS: [&str; 10] =
     ["base", "wire", "replicated", "schema", "kafka", "spark", "jobs", "console", "server", "cli"];
 
-/// The folders of `crates/spark`. A crate may use those of its own folder and of the folders before it.
+/// The folders of `crates/spark`. A crate may use the crates in its own folder and in the folders before it.
 const LAYERS: [&str; 6] = ["data", "execution", "streams", "connectors", "sql", "service"];
 
 /// What the Spark half may use of the other crates. It reaches a broker only as a client.
@@ -99,7 +99,7 @@ const RESTRICTIONS: [Restriction; 3] = [
     Restriction {
         dependencies: &["datafusion", "buoyant_kernel", "arrow", "parquet"],
         users: &[SPARK_HALF],
-        except: &["plan", "streaming", "iceberg-metadata", "connect-client", "connect"],
+        except: &["plan", "streaming", "iceberg-metadata", "check", "connect-client", "connect"],
         reason: "DataFusion and Arrow are known to the engine's layers only, so that the broker half builds without them",
     },
     Restriction {

@@ -1,9 +1,13 @@
 //! The client of a bucket: `object_store`'s, with a put-if-absent that can be relied on and with errors for users.
 
+pub(crate) mod azure;
 pub(crate) mod credentials;
 mod deletion;
+mod diagnosis;
+pub(crate) mod gcs;
 mod http;
 mod pace;
+pub(crate) mod region;
 #[cfg(test)]
 mod tests;
 mod transport;
@@ -25,7 +29,11 @@ use object_store::{
 use tokio::sync::OnceCell;
 use uuid::Uuid;
 
+use self::diagnosis::unconditional;
+pub use self::diagnosis::{Cause, is_denied};
+pub use self::transport::with_retry_period;
 pub(crate) use self::transport::{Connector, Peer};
+use crate::settings::Service;
 
 /// The metadata that identifies the put which created an object. Azure allows no hyphen in the name, and some proxies
 /// drop headers with an underscore.
@@ -39,6 +47,7 @@ pub(crate) struct Client {
     inner: Arc<dyn ObjectStore>,
     /// The bucket's URL.
     bucket: String,
+    service: Service,
     /// Set once the store has refused to create an object that exists.
     is_verified: OnceCell<()>,
 }
@@ -52,8 +61,8 @@ enum Creator {
 }
 
 impl Client {
-    pub(crate) fn new(inner: Arc<dyn ObjectStore>, bucket: String) -> Self {
-        Self { inner, bucket, is_verified: OnceCell::new() }
+    pub(crate) fn new(inner: Arc<dyn ObjectStore>, bucket: String, service: Service) -> Self {
+        Self { inner, bucket, service, is_verified: OnceCell::new() }
     }
 
     /// Creates an object twice, which must fail. It is beside `key` because permissions are often limited to a prefix.
@@ -70,7 +79,7 @@ impl Client {
         match second {
             Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => Ok(()),
             Err(error) => Err(error),
-            Ok(_) => Err(generic(failure(unconditional(&self.bucket)))),
+            Ok(_) => Err(generic(unconditional(&self.bucket))),
         }
     }
 
@@ -143,7 +152,7 @@ impl ObjectStore for Client {
     }
 
     fn delete_stream(&self, keys: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
-        deletion::delete(Arc::clone(&self.inner), self.bucket.clone(), keys)
+        deletion::delete(Arc::clone(&self.inner), self.bucket.clone(), self.service, keys)
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
@@ -151,7 +160,10 @@ impl ObjectStore for Client {
     }
 
     fn list_with_offset(&self, prefix: Option<&Path>, offset: &Path) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.inner.list_with_offset(prefix, offset).map_err(shortened).boxed()
+        let objects = self.inner.list_with_offset(prefix, offset).map_err(shortened);
+        // OneLake is not given the offset, and Azurite ignores it.
+        let offset = offset.clone();
+        objects.try_filter(move |object| std::future::ready(object.location > offset)).boxed()
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
@@ -253,28 +265,12 @@ pub fn aws_error(error: andiron_aws::Error) -> SparkError {
     match error {
         andiron_aws::Error::Invalid(message) => SparkError::illegal_argument(message),
         andiron_aws::Error::Unsupported(what) => SparkError::unsupported(what),
-        andiron_aws::Error::Refused(message) | andiron_aws::Error::Unavailable(message) => failure(message),
+        andiron_aws::Error::Refused(message) | andiron_aws::Error::Unavailable(message) => {
+            Cause::Credentials.error(message)
+        }
     }
 }
 
 fn failure(message: String) -> SparkError {
     SparkError::plain(Exception::Spark, message)
-}
-
-/// The parameter of an error that names what a request had no permission for.
-const DENIED: &str = "denied";
-
-fn denied(resource: &str, details: &str) -> SparkError {
-    failure(format!("Access to {resource} was denied {details}.")).with(DENIED, resource)
-}
-
-/// Whether an object store has refused a request for lack of a permission.
-pub fn is_denied(error: &SparkError) -> bool {
-    error.parameters().contains_key(DENIED)
-}
-
-fn unconditional(bucket: &str) -> String {
-    format!(
-        "The store of {bucket} does not honour conditional writes (If-None-Match), so two writers could overwrite each other's commits; upgrade it or the proxy before it, or keep Delta tables, checkpoints and file sinks on a store that does."
-    )
 }

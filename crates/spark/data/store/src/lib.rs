@@ -25,8 +25,8 @@ use andiron_values::SparkError;
 use futures::{StreamExt, TryStreamExt};
 use object_store::{ObjectStoreExt, PutMode};
 
-pub use self::aliases::unaliased;
-pub use self::client::{aws_error, is_denied, remote_error};
+pub use self::aliases::{is_directory_marker, unaliased};
+pub use self::client::{Cause, aws_error, is_denied, remote_error, with_retry_period};
 use self::durable::io_error;
 pub use self::large::{NewFile, Reader};
 pub use self::launch::{VARIABLE_PREFIXES, aws_environment, aws_variables};
@@ -39,9 +39,9 @@ pub use self::remote::TEST_CLIENTS;
 pub use self::remote::{Remote, Router};
 pub use self::removal::SUCCESS_MARKER;
 pub use self::serialized::Locations;
-pub use self::settings::hadoop_value;
 pub use self::settings::kept::{StoreSettings, is_endpoint_setting, replace_settings};
 pub use self::settings::server::{is_store_setting, withhold_secrets};
+pub use self::settings::{Service, hadoop_value};
 
 /// The files below a location, with only the operations that an object store has too: files appear and are
 /// deleted in one piece, and nothing is renamed or appended to. A key is a relative path with `/` between its parts.

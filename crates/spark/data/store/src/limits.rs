@@ -26,6 +26,9 @@ pub(crate) const THROTTLING_RETRY_PERIOD: Duration = Duration::from_secs(300);
 pub(crate) const RETRIES_MIN: u32 = 3;
 pub(crate) const BACKOFF: Backoff = Backoff::new(50, 5_000);
 
+/// The buckets whose region is remembered.
+pub(crate) const FOUND_REGIONS_MAX: usize = 4096;
+
 /// The independent requests that one operation has in flight.
 pub const REQUESTS_IN_FLIGHT_MAX: usize = 64;
 /// The time between two requests after a store has first throttled, and at most.
@@ -36,5 +39,5 @@ pub(crate) const PACE_RECOVERY: f64 = 0.95;
 
 /// The keys that S3 takes in one request.
 pub(crate) const DELETION_KEYS_MAX: usize = 1000;
-/// For the objects that are deleted by a request each.
-pub(crate) const CONCURRENT_DELETIONS_MAX: usize = 16;
+/// How long a copy within an account of Azure may stay pending.
+pub(crate) const COPY_WAIT_MAX: Duration = Duration::from_secs(1800);

@@ -14,6 +14,7 @@ use url::Url;
 use self::routed::Routed;
 pub use self::routed::Router;
 use crate::aliases::unaliased;
+use crate::client::region::BucketRegion;
 use crate::settings::{self, ClientSettings, Service};
 
 /// Returns the client for the URL of a bucket; none for the real client.
@@ -95,13 +96,31 @@ impl Remote {
     /// Where the client sends its requests, without the bucket's name; none for the default of Cloud Storage.
     pub fn endpoint(&self) -> Option<String> {
         let endpoint = self.setting("endpoint").or(self.setting("base_url"))?;
+        let endpoint = match self.bucket_region() {
+            Some(region) => endpoint.replacen(region.configured_authority(), &region.authority(), 1),
+            None => endpoint.to_owned(),
+        };
         let in_host = format!("://{}.", self.bucket.authority());
-        Some(if self.has_bucket_in_host() { endpoint.replacen(&in_host, "://", 1) } else { endpoint.to_owned() })
+        Some(if self.has_bucket_in_host() { endpoint.replacen(&in_host, "://", 1) } else { endpoint })
     }
 
-    /// That of a bucket of S3.
-    pub fn region(&self) -> Option<&str> {
-        self.setting("region")
+    /// The region of a bucket of S3: the one that the store has named, or else the configured one.
+    pub fn region(&self) -> Option<String> {
+        self.bucket_region().map(|region| region.current())
+    }
+
+    /// The region that the settings give a bucket of S3.
+    pub fn configured_region(&self) -> Option<String> {
+        self.bucket_region().map(|region| region.configured)
+    }
+
+    fn bucket_region(&self) -> Option<BucketRegion> {
+        settings::s3::region(self.settings.as_deref()?)
+    }
+
+    /// Whose credentials reach a bucket of S3, such as "the machine's role".
+    pub fn principal(&self) -> Option<String> {
+        settings::s3::principal(self.settings.as_deref()?)
     }
 
     /// Whether requests name the bucket in their host, and not in their path.

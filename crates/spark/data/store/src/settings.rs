@@ -6,7 +6,7 @@
 mod azure;
 mod gcs;
 pub(crate) mod kept;
-mod s3;
+pub(crate) mod s3;
 pub(crate) mod server;
 #[cfg(test)]
 mod tests;
@@ -29,15 +29,17 @@ use parking_lot::Mutex;
 use url::{Host, Url};
 
 use crate::aliases::http::{Aliasing, Signer};
+use crate::client::azure::AzureConnector;
 use crate::client::credentials::{Aws, Expiry, Renewing};
-use crate::client::{Client, Connector, Peer};
+use crate::client::gcs::GcsConnector;
+use crate::client::{Client, Connector, Peer, generic};
 use crate::launch;
 
 const HADOOP_PREFIX: &str = "spark.hadoop.";
 const CLIENTS_MAX: usize = 256;
 
 /// The keys of a configuration that `object_store` does not have.
-const OWN_KEYS: [&str; 2] = [s3::SOURCE, gcs::COMPUTE_ENGINE];
+const OWN_KEYS: &[&str] = &[s3::SOURCE, s3::FIXED_REGION, gcs::COMPUTE_ENGINE, gcs::ACCESS_TOKEN];
 
 /// The values of `object_store`'s configuration keys, and of [`OWN_KEYS`].
 type ClientConfig = BTreeMap<&'static str, String>;
@@ -48,15 +50,16 @@ type Clients = BTreeMap<(String, ClientSettings), Arc<dyn ObjectStore>>;
 
 static CLIENTS: Mutex<Clients> = Mutex::new(BTreeMap::new());
 
+/// A kind of object store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Service {
+pub enum Service {
     S3,
     Gcs,
     Azure,
 }
 
 impl Service {
-    pub(crate) fn of(scheme: &str) -> Option<Self> {
+    pub fn of(scheme: &str) -> Option<Self> {
         match scheme.to_ascii_lowercase().as_str() {
             "s3" | "s3a" => Some(Self::S3),
             "gs" => Some(Self::Gcs),
@@ -116,7 +119,7 @@ impl Service {
 
         // The builders have the same methods, but no trait in common.
         macro_rules! build {
-            ($builder:ty, $source:expr, $signer:expr) => {{
+            ($builder:ty, $source:expr, $signer:expr, $adapter:expr) => {{
                 let mut builder = <$builder>::new().with_retry(retry);
                 for (key, value) in config.iter().filter(|(key, _)| !OWN_KEYS.contains(&key.as_str())) {
                     builder = builder.with_config(key.parse()?, value);
@@ -128,14 +131,20 @@ impl Service {
                 // The provider of AWS renews its credentials itself.
                 let credentials = if self == Self::S3 { source } else { Renewing::provider(source, expiry) };
                 let signer: Signer = $signer(Arc::clone(&credentials));
-                let connector = Aliasing { inner: Connector { signer: signer.clone(), ..connector }, signer };
+                let inner = $adapter(Connector { signer: signer.clone(), ..connector });
+                let connector = Aliasing { inner, signer };
                 Arc::new(builder.with_credentials(credentials).with_http_connector(connector).build()?)
             }};
         }
         Ok(match self {
-            Self::S3 => build!(AmazonS3Builder, aws.map(Aws::provider), Signer::S3),
-            Self::Gcs => build!(GoogleCloudStorageBuilder, gcs::source(config, http), |_| Signer::None),
-            Self::Azure => build!(MicrosoftAzureBuilder, None, Signer::Azure),
+            Self::S3 => {
+                let malformed = || generic(SparkError::illegal_argument("The endpoint of a bucket is malformed."));
+                let region = Arc::new(s3::region(config).ok_or_else(malformed)?);
+                let signer = |credentials| Signer::S3(credentials, region);
+                build!(AmazonS3Builder, aws.map(Aws::provider), signer, std::convert::identity)
+            }
+            Self::Gcs => build!(GoogleCloudStorageBuilder, gcs::source(config, http), |_| Signer::None, GcsConnector),
+            Self::Azure => build!(MicrosoftAzureBuilder, None, Signer::Azure, AzureConnector),
         })
     }
 }
@@ -170,7 +179,7 @@ pub(crate) fn client(
     }
     let explained = |_| (service == Service::Gcs).then(|| gcs::key_file_error(config)).flatten().unwrap_or(malformed);
     let inner = service.build(config, connector).map_err(explained)?;
-    let client = Arc::new(Client::new(inner, name.clone()));
+    let client = Arc::new(Client::new(inner, name.clone(), service));
 
     let mut clients = CLIENTS.lock();
     if clients.len() >= CLIENTS_MAX {

@@ -1,6 +1,7 @@
 //! Translates between keys and their aliases, in the HTTP messages that `object_store` sends and receives.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
@@ -16,6 +17,7 @@ use reqwest::header::AUTHORIZATION;
 use reqwest::{Method, StatusCode};
 
 use super::{EMPTY_NAME, alias, substitutes};
+use crate::client::region::BucketRegion;
 
 /// The elements for the entries of a listing, each with the element for its key and the suffix that a key has there.
 const ENTRIES: [(&str, &str, &str); 4] =
@@ -31,7 +33,7 @@ pub(crate) struct Aliasing<T> {
 /// Signs a request again that is changed or repeated.
 #[derive(Debug, Clone)]
 pub(crate) enum Signer {
-    S3(AwsCredentialProvider),
+    S3(AwsCredentialProvider, Arc<BucketRegion>),
     Azure(AzureCredentialProvider),
     /// For a store that takes only tokens.
     None,
@@ -41,28 +43,38 @@ pub(crate) enum Signer {
 #[derive(Clone)]
 struct Deletion;
 
-/// Deletes the object of an alias, and so ends with `NotFound` if it succeeds. `object_store` itself would name the
-/// alias in the body of a bulk request, where XML cannot hold every key.
-pub(crate) async fn delete(store: &dyn ObjectStore, alias: &Path) -> object_store::Result<Path> {
+/// Deletes one object by DELETE, and ends with `NotFound` if it succeeds. `object_store` itself would name it in the
+/// body of a bulk request, where XML cannot hold every key and no alias is translated.
+pub(crate) async fn delete(store: &dyn ObjectStore, key: &Path) -> object_store::Result<Path> {
     let mut options = GetOptions { head: true, ..GetOptions::default() };
     options.extensions.insert(Deletion);
-    store.get_opts(alias, options).await.map(|_| alias.clone())
+    store.get_opts(key, options).await.map(|_| key.clone())
 }
 
 impl Signer {
-    /// Replaces a signature that covers the URL. A token stays valid.
+    /// The region of a bucket of S3.
+    pub(crate) fn region(&self) -> Option<&BucketRegion> {
+        match self {
+            Self::S3(_, region) => Some(region),
+            Self::Azure(_) | Self::None => None,
+        }
+    }
+
+    /// Replaces a signature that covers the URL, and addresses the request to the bucket's region. A token stays valid.
     pub(crate) async fn sign(&self, request: &mut HttpRequest) -> object_store::Result<()> {
         let signature = request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok());
         let signature = signature.unwrap_or_default().to_owned();
         match self {
-            Self::S3(provider) => {
-                // The scope is `KEY/DATE/REGION/s3/aws4_request`.
-                let region = signature.split_once("/s3/aws4_request").and_then(|(scope, _)| scope.rsplit('/').next());
-                if let Some(region) = region {
+            Self::S3(provider, region) => {
+                region
+                    .address(request)
+                    .map_err(|error| object_store::Error::Generic { store: "S3", source: error.into() })?;
+                // An anonymous request stays without a signature.
+                if !signature.is_empty() {
                     let credential = provider.get_credential().await?;
                     let digest = body_digest(request);
                     request.headers_mut().remove("x-amz-security-token");
-                    AwsAuthorizer::new(&credential, "s3", region).authorize(request, digest.as_deref());
+                    AwsAuthorizer::new(&credential, "s3", &region.current()).authorize(request, digest.as_deref());
                 }
             }
             Self::Azure(provider) => {
@@ -94,11 +106,14 @@ impl<T: HttpConnector> HttpConnector for Aliasing<T> {
 impl HttpService for Aliasing<HttpClient> {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let is_deletion = request.extensions().get::<Deletion>().is_some();
-        if let Some(url) = unaliased_url(&request.uri().to_string()) {
-            *request.uri_mut() = hyper::Uri::try_from(url).map_err(permanent)?;
-            if is_deletion {
-                *request.method_mut() = Method::DELETE;
-            }
+        let stored_url = unaliased_url(&request.uri().to_string());
+        if let Some(url) = &stored_url {
+            *request.uri_mut() = hyper::Uri::try_from(url.as_str()).map_err(permanent)?;
+        }
+        if is_deletion {
+            *request.method_mut() = Method::DELETE;
+        }
+        if stored_url.is_some() || is_deletion {
             self.signer.sign(&mut request).await.map_err(permanent)?;
         }
 
@@ -119,7 +134,8 @@ pub(crate) fn is_listing(request: &HttpRequest) -> bool {
     query.split('&').any(|parameter| ["list-type=2", "comp=list"].contains(&parameter))
 }
 
-fn permanent(error: impl std::error::Error + Send + Sync + 'static) -> HttpError {
+/// An error that `object_store` does not retry.
+pub(crate) fn permanent(error: impl std::error::Error + Send + Sync + 'static) -> HttpError {
     HttpError::new(HttpErrorKind::Unknown, error)
 }
 
@@ -148,7 +164,7 @@ fn with_aliases(listing: String, (entry, key, suffix): (&str, &str, &str)) -> St
         };
         let text = unescape(text).unwrap_or(Cow::Borrowed(text));
         let alias = alias(text.strip_suffix(suffix).unwrap_or(&text))?;
-        Some([before, &key_start, &escape(alias), suffix, &key_end, after].concat())
+        Some([before, &key_start, &escaped_key(&alias), suffix, &key_end, after].concat())
     };
 
     let (mut result, mut rest) = (String::with_capacity(listing.len()), listing.as_str());
@@ -160,6 +176,11 @@ fn with_aliases(listing: String, (entry, key, suffix): (&str, &str, &str)) -> St
         rest = after;
     }
     result + rest
+}
+
+/// `object_store`'s parser follows XML 1.1, which reads these two characters as a line feed unless they are references.
+fn escaped_key(key: &str) -> String {
+    escape(key).replace('\u{85}', "&#x85;").replace('\u{2028}', "&#x2028;")
 }
 
 /// The text before, in and after the first element with these tags.
@@ -180,8 +201,8 @@ mod tests {
                 let entries = keys.iter().map(|text| format!("<{entry}><A/><{key}>{text}{suffix}</{key}></{entry}>"));
                 format!("<Prefix>d/</Prefix>{}<Next>x</Next>", entries.collect::<Vec<_>>().concat())
             };
-            let stored = listing(&["d/a&amp;b", "d/", "d/../x", "d/&#x1;\n"]);
-            let expected = listing(&["d/a&amp;b", "d/.\u{1FFFF}", "d/\u{FDD1}\u{FDDA}"]);
+            let stored = listing(&["d/a&amp;b", "d/", "d/../x", "d/&#x1;\n", "d/\u{85}\u{2028}"]);
+            let expected = listing(&["d/a&amp;b", "d/.\u{1FFFF}", "d/\u{FDD1}\u{FDDA}", "d/&#x85;&#x2028;"]);
             assert_eq!(ENTRIES.into_iter().fold(stored, with_aliases), expected);
         }
     }

@@ -1,4 +1,4 @@
-//! Deletes objects in bulk. The response to such a request may report the failure of single keys, which are sent again.
+//! Deletes objects, in bulk where possible. The response may report the failure of single keys, which are sent again.
 
 use std::sync::Arc;
 
@@ -8,30 +8,35 @@ use object_store::path::Path;
 use object_store::{Error, ObjectStore, Result};
 use tokio::time::{Instant, sleep};
 
-use super::{denied, failure, generic, shortened, transport_error};
+use super::diagnosis::denied;
+use super::{failure, generic, shortened, transport_error};
 use crate::aliases::{self, is_alias, unaliased};
-use crate::limits::{BACKOFF, CONCURRENT_DELETIONS_MAX, DELETION_KEYS_MAX, RETRY_PERIOD};
+use crate::limits::{BACKOFF, DELETION_KEYS_MAX, REQUESTS_IN_FLIGHT_MAX, RETRY_PERIOD};
+use crate::settings::Service;
 
-/// How the codes of a key begin that may be deleted by another attempt. Azure's are statuses.
-const TRANSIENT_CODES: [&str; 7] =
-    ["InternalError", "OperationAborted", "RequestTimeout", "ServiceUnavailable", "SlowDown", "Throttl", "50"];
+/// How the codes of a key begin that may be deleted by another attempt.
+const TRANSIENT_CODES: [&str; 6] =
+    ["InternalError", "OperationAborted", "RequestTimeout", "ServiceUnavailable", "SlowDown", "Throttl"];
 
 /// Takes one group of keys after the other. A key that does not exist counts as deleted.
 pub(super) fn delete(
     store: Arc<dyn ObjectStore>,
     bucket: String,
+    service: Service,
     keys: BoxStream<'static, Result<Path>>,
 ) -> BoxStream<'static, Result<Path>> {
     let groups = keys.try_chunks(DELETION_KEYS_MAX).map_err(|error| error.1);
     let results = groups.and_then(move |keys| {
         let (store, bucket) = (Arc::clone(&store), bucket.clone());
-        async move { Ok(stream::iter(delete_group(&*store, &bucket, keys).await)) }
+        async move { Ok(stream::iter(delete_group(&*store, &bucket, service, keys).await)) }
     });
     results.try_flatten().boxed()
 }
 
-async fn delete_group(store: &dyn ObjectStore, bucket: &str, keys: Vec<Path>) -> Vec<Result<Path>> {
-    let (aliases, mut pending): (Vec<_>, Vec<_>) = keys.into_iter().partition(|key| is_alias(key.as_ref()));
+async fn delete_group(store: &dyn ObjectStore, bucket: &str, service: Service, keys: Vec<Path>) -> Vec<Result<Path>> {
+    // Azure's Blob Batch does not exist on OneLake, and a signature for one directory does not cover it.
+    let fits_in_bulk = |key: &Path| service != Service::Azure && fits_in_xml(key.as_ref());
+    let (mut pending, unfit): (Vec<_>, Vec<_>) = keys.into_iter().partition(fits_in_bulk);
     let (mut results, mut failures, deadline) = (Vec::new(), 0, Instant::now() + RETRY_PERIOD);
     while !pending.is_empty() {
         let outcomes: Vec<_> = store.delete_stream(stream::iter(pending.clone()).map(Ok).boxed()).collect().await;
@@ -58,21 +63,24 @@ async fn delete_group(store: &dyn ObjectStore, bucket: &str, keys: Vec<Path>) ->
         }
     }
 
-    let singly = stream::iter(aliases).map(|alias| async move {
-        let outcome = aliases::http::delete(store, &alias).await;
-        result(bucket, alias, outcome)
+    let singly = stream::iter(unfit).map(|key| async move {
+        let outcome = aliases::http::delete(store, &key).await;
+        result(bucket, key, outcome)
     });
-    results.extend(singly.buffered(CONCURRENT_DELETIONS_MAX).collect::<Vec<_>>().await);
+    results.extend(singly.buffered(REQUESTS_IN_FLIGHT_MAX).collect::<Vec<_>>().await);
     results
+}
+
+/// Whether the body of a bulk request can name the key. XML allows neither of these two characters.
+fn fits_in_xml(key: &str) -> bool {
+    !is_alias(key) && !key.contains(['\u{FFFE}', '\u{FFFF}'])
 }
 
 fn result(bucket: &str, key: Path, outcome: Result<Path>) -> Result<Path> {
     let Some(error) = outcome.err().filter(|error| !is_absent(error)) else { return Ok(key) };
     let object = format!("{bucket}/{}", unaliased(key.as_ref()));
     Err(match code(&error) {
-        Some(code) if ["AccessDenied", "403"].contains(&code.as_str()) => {
-            generic(denied(&object, &format!("({code}), so it cannot be deleted")))
-        }
+        Some(code) if code == "AccessDenied" => generic(denied(&object, &format!("({code}), so it cannot be deleted"))),
         Some(code) => generic(failure(format!("Cannot delete {object} ({code})."))),
         None => shortened(error),
     })

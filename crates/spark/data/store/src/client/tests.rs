@@ -31,7 +31,8 @@ struct Bucket {
     faults: VecDeque<Fault>,
     ignores_condition: bool,
     drops_metadata: bool,
-    requests: usize,
+    /// The header `Authorization` of each request.
+    signatures: Vec<String>,
 }
 
 impl Bucket {
@@ -78,7 +79,7 @@ async fn respond(stream: TcpStream, bucket: Arc<Mutex<Bucket>>) {
     let mut body = vec![0; headers.get("content-length").map_or(0, |length| length.parse().unwrap())];
     stream.read_exact(&mut body).await.unwrap();
 
-    bucket.lock().requests += 1;
+    bucket.lock().signatures.push(headers["authorization"].clone());
     let fault = bucket.lock().faults.pop_front();
     let (status, extra_headers, body) = match fault {
         Some(Fault::Silence) => std::future::pending().await,
@@ -129,7 +130,7 @@ async fn create(store: &Store, key: &str, content: &str) -> bool {
 async fn the_condition_is_verified_once_and_a_second_writer_loses() {
     let (store, bucket) = serve(Bucket::default()).await;
     assert!(create(&store, "0", "same").await && create(&store, "1", "same").await);
-    assert_eq!(bucket.lock().requests, 3 + 2);
+    assert_eq!(bucket.lock().signatures.len(), 3 + 2);
     assert_eq!(bucket.lock().objects.len(), 2);
 
     assert!(!create(&store, "1", "same").await);
@@ -195,6 +196,19 @@ async fn a_head_request_with_status_400_is_repeated_as_one_whose_response_has_th
     bucket.lock().faults.extend([Fault::Status(400, "ExpiredToken"); 2]);
     let error = object.client().head(object.key()).await.unwrap_err().to_string();
     assert!(error.contains("HTTP 400 ExpiredToken"), "{error}");
+}
+
+#[tokio::test]
+async fn a_request_follows_the_bucket_to_the_region_that_the_store_names() {
+    for (status, code) in [(400, "AuthorizationHeaderMalformed"), (301, "PermanentRedirect")] {
+        let (store, bucket) = serve(Bucket { faults: [Fault::Status(status, code)].into(), ..Bucket::default() }).await;
+        assert!(create(&store, "0", "a").await);
+        assert_eq!(store.get("0").await.unwrap().unwrap(), b"a");
+
+        assert_eq!(store.root().remote().unwrap().region().unwrap(), "eu-west-1");
+        let signatures = &bucket.lock().signatures;
+        assert!(signatures[1..].iter().all(|signature| signature.contains("/eu-west-1/s3/")), "{signatures:?}");
+    }
 }
 
 #[tokio::test]

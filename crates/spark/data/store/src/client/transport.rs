@@ -1,4 +1,4 @@
-//! Sends the HTTP requests of a client: retries them, and describes a failure in one sentence.
+//! Sends the HTTP requests of a client: retries them, and follows a bucket to its region.
 //!
 //! `object_store` can retry too, but it does not repeat a PUT or POST on a connection that was reset, and it waits as
 //! long for a wrong endpoint as for a store that is overloaded.
@@ -16,14 +16,16 @@ use http_body_util::BodyExt;
 use md5::{Digest as _, Md5};
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpService,
 };
-use reqwest::header::{AUTHORIZATION, HeaderValue};
+use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderValue};
 use tokio::time::{Instant, sleep};
 
 use super::credentials::Expiry;
+use super::diagnosis::{clock_skew, is_for_metadata, is_signature_stale};
 use super::http::{Http, root_cause};
 use super::pace::Pace;
+use super::region::{BucketRegion, is_misdirected};
 use super::{failure, generic, remote_error};
 use crate::aliases::http::{Signer, is_listing};
 use crate::limits::{
@@ -31,8 +33,15 @@ use crate::limits::{
     SMALL_BODY_BYTES, THROTTLING_RETRY_PERIOD, UPLOAD_SILENCE_MAX,
 };
 
-/// The hosts that give a cloud machine its credentials.
-const METADATA_HOSTS: [&str; 2] = ["169.254.169.254", "metadata.google.internal"];
+tokio::task_local! {
+    /// Shortens the periods of retries for the requests of one task.
+    static RETRY_PERIOD_MAX: Duration;
+}
+
+/// Runs requests whose failures are retried for at most this long, for a user who waits for the cause.
+pub async fn with_retry_period<T>(period: Duration, requests: impl Future<Output = T>) -> T {
+    RETRY_PERIOD_MAX.scope(period, requests).await
+}
 
 /// Creates the transports of one bucket, to its store or to the service that issues its credentials.
 #[derive(Debug, Clone)]
@@ -87,6 +96,13 @@ enum Failure {
     Throttled(String),
     /// No byte was sent or received for too long. Holds the cause.
     Silent(String),
+    /// The bucket is in another region.
+    Misdirected {
+        /// None if the response does not name it.
+        region: Option<String>,
+        /// The message for the user, if the request cannot follow.
+        error: SparkError,
+    },
     /// Holds the message for the user.
     Permanent(SparkError),
 }
@@ -107,6 +123,7 @@ impl HttpService for Transport {
         let started = Instant::now();
         let mut first_failure = None;
         let mut retries = 0;
+        let mut may_follow = true;
 
         let error = loop {
             let scheduled = self.pace.wait().await;
@@ -116,7 +133,22 @@ impl HttpService for Transport {
                     return Ok(response);
                 }
                 Err(Failure::Permanent(error)) => break error,
-                Err(Failure::Transient(cause)) => (cause, RETRY_PERIOD, RETRIES_MIN),
+                Err(Failure::Misdirected { region, error }) => {
+                    if !std::mem::take(&mut may_follow) || !self.follow(region).await {
+                        break error;
+                    }
+                    match self.names.signer.sign(&mut request).await {
+                        Ok(()) => continue,
+                        Err(error) => break remote_error(error),
+                    }
+                }
+                Err(Failure::Transient(cause)) => {
+                    // A store in another region may close the connection instead of reading a large body.
+                    if !self.has_responded() && request.body().content_length() > SMALL_BODY_BYTES && retries == 0 {
+                        self.follow(None).await;
+                    }
+                    (cause, RETRY_PERIOD, RETRIES_MIN)
+                }
                 Err(Failure::Throttled(cause)) => {
                     self.pace.on_throttled(scheduled);
                     (cause, THROTTLING_RETRY_PERIOD, RETRIES_MIN)
@@ -124,11 +156,16 @@ impl HttpService for Transport {
                 Err(Failure::Silent(cause)) => (cause, RETRY_PERIOD, 0),
             };
 
+            let period = RETRY_PERIOD_MAX.try_with(|max| period.min(*max)).unwrap_or(period);
             let failed = *first_failure.get_or_insert_with(Instant::now);
             let deadline = if self.has_responded() { failed + period } else { started + FIRST_CONTACT_RETRY_PERIOD };
             let backoff = BACKOFF.after(retries + 1);
             if Instant::now() + backoff > deadline && retries >= retries_min {
-                break failure(self.unreachable(&request, &cause, failed.elapsed()));
+                break if self.has_responded() {
+                    self.names.exhausted(&request, &cause, failed.elapsed())
+                } else {
+                    self.names.unreachable(&request, &cause)
+                };
             }
 
             tracing::debug!(bucket = self.names.bucket, method = %request.method(), cause, "retrying a request");
@@ -156,8 +193,16 @@ impl Transport {
             request.headers_mut().remove(AUTHORIZATION);
         }
 
-        // A bucket with a default retention demands a checksum, and all stores know this one.
+        // `object_store` knows only the region of the settings.
+        let mut needs_signature = self.names.signer.region().is_some_and(BucketRegion::has_moved);
+
+        // AWS's clients send this with a copy, and some stores demand it (apache/opendal#7884). No signature covers it.
         let is_copy = request.headers().keys().any(|name| name.as_str().ends_with("-copy-source"));
+        if is_copy {
+            request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
+        }
+
+        // A bucket with a default retention demands a checksum, and all stores know this one.
         if matches!(self.names.peer, Peer::Store { takes_checksum: true }) && request.method() == "PUT" && !is_copy {
             let (mut body, mut digest) = (request.body().clone(), Md5::new());
             while let Some(Ok(frame)) = body.frame().await {
@@ -167,9 +212,31 @@ impl Transport {
                 request.headers_mut().insert("content-md5", checksum);
             }
             // Amazon S3 answers 403 if the signature does not cover this header.
+            needs_signature = true;
+        }
+
+        if needs_signature {
             self.names.signer.sign(request).await?;
         }
         Ok(())
+    }
+
+    /// Sends later requests to the region that a response has named, or else to the one that HeadBucket names.
+    /// False if there is none, or the settings forbid it.
+    async fn follow(&self, named: Option<String>) -> bool {
+        let Some(bucket) = self.names.signer.region().filter(|bucket| bucket.is_followed) else { return false };
+        let region = match named {
+            Some(region) => Some(region),
+            None => self.ask_for_region(bucket).await,
+        };
+        region.is_some_and(|region| bucket.follow(&region))
+    }
+
+    /// S3 names the region in its response to HeadBucket, also if it denies the request, so that needs no signature.
+    async fn ask_for_region(&self, bucket: &BucketRegion) -> Option<String> {
+        let request = hyper::Request::head(bucket.url.as_str()).body(HttpRequestBody::empty()).ok()?;
+        let response = self.http.send(&request, FIRST_CONTACT_TIMEOUT).await.ok()?;
+        Reason::new(response.status(), response.headers(), "", Vec::new()).region
     }
 
     /// How long the peer may be silent before its response begins.
@@ -222,6 +289,11 @@ impl Transport {
         if !reason.is_of_gateway() {
             self.has_responded.store(true, Ordering::Relaxed);
         }
+        let skew = clock_skew(response.headers());
+        if self.names.signer.region().is_some() && is_misdirected(&reason) {
+            let error = self.names.rejected(request, &reason, skew);
+            return Err(Failure::Misdirected { region: reason.region, error });
+        }
         if let Some(provider) = &self.names.aws
             && matches!(status.as_u16(), 400 | 403)
         {
@@ -232,70 +304,17 @@ impl Transport {
         let is_bucket_missing = is_listing || ["NoSuchBucket", "ContainerNotFound"].contains(&reason.code.as_str());
         match status.as_u16() {
             _ if reason.is_throttling() || (is_head && status == 503) => Err(Failure::Throttled(reason.to_string())),
-            _ if reason.is_transient() => Err(Failure::Transient(reason.to_string())),
-            _ if !is_store => Err(Failure::Permanent(failure(self.not_issued(request, &reason.to_string())))),
+            _ if reason.is_transient() || is_signature_stale(&reason, skew) => {
+                Err(Failure::Transient(reason.to_string()))
+            }
+            _ if !is_store => Err(Failure::Permanent(self.names.not_issued(request, &reason.to_string()))),
             // These are responses about one object, which the caller expects.
             304 | 409 | 412 => Ok(response),
             400 if is_head => Ok(response),
             404 if !is_bucket_missing => Ok(response),
-            _ => Err(Failure::Permanent(self.refused(request, &reason))),
+            _ => Err(Failure::Permanent(self.names.rejected(request, &reason, skew))),
         }
     }
-
-    fn refused(&self, request: &HttpRequest, reason: &Reason) -> SparkError {
-        let Connector { bucket, credential_settings, endpoint_setting, .. } = &self.names;
-        let (origin, status, code, region) = (origin(request), reason.status, &reason.code, &reason.region);
-        let is_wrong_region = status == 301 || code == "AuthorizationHeaderMalformed";
-
-        failure(match (status.as_u16(), region) {
-            (_, Some(region)) if is_wrong_region => {
-                format!(
-                    "The bucket {bucket} is in the region {region}; set fs.s3a.endpoint.region to it, or for one bucket \
-                     fs.s3a.bucket.NAME.endpoint.region."
-                )
-            }
-            (404, _) => {
-                format!("The bucket {bucket} does not exist at {origin}; check its name and {endpoint_setting}.")
-            }
-            (501, _) if request.headers().contains_key("if-none-match") => super::unconditional(bucket),
-            _ if status == 401 || status == 403 || code.contains("Token") => {
-                let details = format!("({reason}); check {credential_settings}, and their permissions");
-                return super::denied(&format!("{bucket} at {origin}"), &details);
-            }
-            _ => format!("{origin} refused a {} request for {bucket} ({reason}).", request.method()),
-        })
-    }
-
-    fn not_issued(&self, request: &HttpRequest, cause: &str) -> String {
-        format!("Cannot get the credentials for {} from {} ({cause}).", self.names.bucket, origin(request))
-    }
-
-    fn unreachable(&self, request: &HttpRequest, cause: &str, retried: Duration) -> String {
-        let Connector { bucket, credential_settings, endpoint_setting, peer, .. } = &self.names;
-        let origin = origin(request);
-
-        if is_for_metadata(request) && !self.has_responded() {
-            format!("No credentials for {bucket} are set, and this machine provides none; set {credential_settings}.")
-        } else if matches!(peer, Peer::Issuer(_)) {
-            self.not_issued(request, cause)
-        } else if self.has_responded() {
-            let seconds = retried.as_secs();
-            format!("A request for {bucket} at {origin} still failed after {seconds} s of retries ({cause}).")
-        } else {
-            format!("Cannot reach {bucket} at {origin} ({cause}); check {endpoint_setting}.")
-        }
-    }
-}
-
-/// The URL without its path and its query, which may hold a signature.
-fn origin(request: &HttpRequest) -> String {
-    let uri = request.uri();
-    let port = uri.port().map(|port| format!(":{port}")).unwrap_or_default();
-    format!("{}://{}{port}", uri.scheme_str().unwrap_or_default(), uri.host().unwrap_or_default())
-}
-
-fn is_for_metadata(request: &HttpRequest) -> bool {
-    request.uri().host().is_some_and(|host| METADATA_HOSTS.contains(&host))
 }
 
 /// Between half of the delay and all of it, so that requests that failed together are not repeated together.

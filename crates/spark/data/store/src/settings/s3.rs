@@ -10,12 +10,16 @@ use self::identity::Identity;
 use super::{
     ClientConfig, ClientSettings, Sources, endpoint_url, hadoop_value, is_true, present, value, without_final_slash,
 };
+use crate::client::region::{BucketRegion, regional_host};
 use crate::client::{aws_error, generic};
 
 pub(super) const CREDENTIAL_SETTINGS: &str = "fs.s3a.access.key and fs.s3a.secret.key";
 
 /// In a configuration: a [`Source`] as JSON, so that a worker gets and renews its own credentials.
 pub(super) const SOURCE: &str = "credentials_source";
+
+/// In a configuration: present if requests must not follow the bucket to another region.
+pub(super) const FIXED_REGION: &str = "fixed_region";
 
 /// Settings that change who has access, where requests go or how objects are stored, each with the values that do not.
 const REFUSED: &[(&str, &[&str])] = &[
@@ -86,7 +90,35 @@ pub(super) fn config(url: &Url, sources: &Sources<'_>) -> Result<ClientConfig, S
     if bucket.setting("requester.pays.enabled").is_some_and(|value| is_true(&value)) {
         config.insert("request_payer", "true".to_owned());
     }
+    if bucket.setting("cross.region.access.enabled").is_some_and(|value| value.eq_ignore_ascii_case("false")) {
+        config.insert(FIXED_REGION, "true".to_owned());
+    }
     Ok(config)
+}
+
+/// None for the configuration of another service.
+pub(crate) fn region(config: &ClientSettings) -> Option<BucketRegion> {
+    let configured = value(config, "region")?.to_owned();
+    let endpoint = value(config, "endpoint")?;
+    let url = match value(config, "virtual_hosted_style_request")? {
+        "true" => endpoint.to_owned(),
+        _ => format!("{endpoint}/{}", value(config, "bucket")?),
+    };
+    let is_followed = value(config, FIXED_REGION).is_none();
+    Some(BucketRegion { configured, url: url.parse().ok()?, is_followed })
+}
+
+/// Whose credentials a configuration has, in words without a secret. None for the configuration of another service.
+pub(crate) fn principal(config: &ClientSettings) -> Option<String> {
+    value(config, "region")?;
+    if value(config, "skip_signature").is_some() {
+        return Some("anonymous access".to_owned());
+    }
+    match value(config, SOURCE) {
+        Some(source) => serde_json::from_str::<Source>(source).ok().as_ref().map(Source::to_string),
+        None if value(config, "token").is_some() => Some("a temporary access key".to_owned()),
+        None => Some("an access key".to_owned()),
+    }
 }
 
 /// None for keys and for no signature, which `object_store` reads from the configuration.
@@ -173,8 +205,12 @@ impl Bucket<'_> {
         let mut endpoint = match given.filter(|url| url.domain() != Some("s3.amazonaws.com")) {
             Some(url) => url,
             None => {
-                let country = if region.starts_with("cn-") { ".cn" } else { "" };
-                endpoint_url(&format!("s3.{region}.amazonaws.com{country}"), scheme, "fs.s3a.endpoint.region")?
+                let host = regional_host(&region).ok_or_else(|| {
+                    SparkError::illegal_argument(
+                        "fs.s3a.endpoint.region or AWS_REGION is not the name of a region of AWS.",
+                    )
+                })?;
+                endpoint_url(&host, scheme, "fs.s3a.endpoint.region")?
             }
         };
 
