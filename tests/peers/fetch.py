@@ -113,6 +113,13 @@ def python_environment(name: str) -> pathlib.Path:
     return fetched(f"{name}-{digest}-{sys.implementation.cache_tag}", commands) / "bin/python"
 
 
+def add_packages(name: str) -> None:
+    """Lets this process import the packages of `python_environment(name)`. Its own packages take precedence."""
+    folder = str(next(python_environment(name).parents[1].glob("lib/*/site-packages")))
+    if folder not in sys.path:
+        sys.path.append(folder)
+
+
 def conda_package(name: str, version: str, cache: pathlib.Path = CACHE) -> pathlib.Path:
     """The prefix in which a package of conda-forge is installed; its programs are in `bin`."""
 

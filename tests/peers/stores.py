@@ -1,11 +1,8 @@
-"""Object stores on loopback: MinIO for S3, Azurite for Azure, and a proxy that counts and fails S3 requests.
+"""Object stores on loopback: MinIO for S3, and a proxy that counts and fails S3 requests.
 
-Fetched once, MinIO from conda-forge and Azurite from npm, and kept beside the other peers.
+MinIO is fetched once from conda-forge, and kept beside the other peers.
 """
-import base64
 import collections
-import email.utils
-import hmac
 import http.client
 import os
 import pathlib
@@ -17,18 +14,13 @@ from xml.etree import ElementTree
 
 import minio_front
 import s3_signatures
-from fetch import conda_package, fetched, needs
+from fetch import conda_package
 from peers import Server
 from readiness import NotReady, wait_until_ready
 from s3_http import Response
 from server import free_port
 
 MINIO_VERSION = "2025.01.20.14.49.07"
-AZURITE_VERSION = "3.35.0"
-
-
-def install_azurite(folder):
-    return [["npm", "install", "--no-save", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", folder, f"azurite@{AZURITE_VERSION}"]]
 
 
 def exchange(port, method, target, headers, body=b""):
@@ -131,41 +123,6 @@ class Minio(Server):
         """The environment variables of AWS's tools; the `deltalake` package takes them as storage options."""
         return {"AWS_ENDPOINT_URL": self.endpoint, "AWS_REGION": self.REGION,
                 "AWS_ACCESS_KEY_ID": self.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": self.SECRET_KEY}
-
-
-class Azurite(Server):
-    """Azurite's blob service with one account and one container, in memory and without telemetry."""
-
-    ACCOUNT, CONTAINER, KEY = "andiron", "lake", base64.b64encode(b"azure-secret-of-the-tests").decode()
-
-    def __init__(self, folder):
-        self.folder, self.port = pathlib.Path(folder), free_port()
-        self.endpoint = f"http://127.0.0.1:{self.port}/{self.ACCOUNT}"
-
-    def start(self):
-        needs("Azurite", "node", "npm")
-        program = fetched(f"azurite-{AZURITE_VERSION}", install_azurite) / "node_modules/.bin/azurite-blob"
-        self.process = subprocess.Popen(
-            [program, "--blobHost", "127.0.0.1", "--blobPort", str(self.port), "--inMemoryPersistence", "--disableTelemetry"],
-            stdout=open(self.folder / "azurite.log", "a"), stderr=subprocess.STDOUT, cwd=self.folder,
-            env={"PATH": os.environ["PATH"], "AZURITE_ACCOUNTS": f"{self.ACCOUNT}:{self.KEY}"})
-        wait_until_ready(self.process, lambda: self.request("PUT", query={"restype": "container"}))
-        return self
-
-    def request(self, method, blob="", body=b"", query=None):
-        """The body of the response to a request for a blob or the container, which must succeed."""
-        path, query = f"/{self.ACCOUNT}/{self.CONTAINER}" + (blob and f"/{urllib.parse.quote(blob)}"), query or {}
-        headers = {"x-ms-blob-type": "BlockBlob", "x-ms-date": email.utils.formatdate(usegmt=True), "x-ms-version": "2023-11-03"}
-        lines = [method, "", "", str(len(body) or ""), *[""] * 8, *(f"{name}:{value}" for name, value in headers.items()), f"/{self.ACCOUNT}{path}",
-                 *(f"{name}:{value}" for name, value in sorted(query.items()))]
-        signature = base64.b64encode(hmac.digest(base64.b64decode(self.KEY), "\n".join(lines).encode(), "sha256")).decode()
-        headers["authorization"] = f"SharedKey {self.ACCOUNT}:{signature}"
-        status, _, content = exchange(self.port, method, f"{path}?{urllib.parse.urlencode(query)}", headers, body)
-        assert status < 300, (method, blob, status, content)
-        return content
-
-    def hadoop_keys(self, host):
-        return {"fs.azure.endpoint": self.endpoint, f"fs.azure.account.key.{host}": self.KEY}
 
 
 class Proxy(minio_front.Front):

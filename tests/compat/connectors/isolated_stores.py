@@ -19,6 +19,7 @@ import uuid
 import pytest
 from bucket import Bucket, Response, error, xml
 from certificates import LOOPBACK, Authority, Certificate
+from cloud_storage import CloudStorage
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 from server import Andiron
@@ -63,12 +64,22 @@ class Issuer(Bucket):
         return Response(200, json.dumps({**keys, "Token": "session"} if is_of_aws else token).encode())
 
 
+class OpenCloudStorage(CloudStorage):
+    def authenticate(self, request):
+        """Accepts the tokens of every issuer."""
+
+
 class Store(Bucket):
     """Records the header Authorization of each request. For Azure it is an empty container."""
 
     def __init__(self):
         super().__init__(accepts_any_key=True)
         self.authorizations = []
+        # It answers on this server's port, and has the same objects.
+        self.google = OpenCloudStorage()
+        self.google.server_close()
+        self.google.objects = self.objects
+        self.google.write_interval = 0
 
     def rejection(self, request):
         """The clients of the other two stores send a token, or nothing."""
@@ -77,6 +88,9 @@ class Store(Bucket):
 
     def serve(self, request):
         self.authorizations.append(request.headers.get("Authorization"))
+        is_for_s3 = request.headers.get("Authorization", "").startswith("AWS4-")
+        if not is_for_s3 and "x-ms-version" not in request.headers:
+            return self.google.serve(request)
         return xml("EnumerationResults", "<Blobs/>") if request.query.get("comp") == "list" else super().serve(request)
 
 

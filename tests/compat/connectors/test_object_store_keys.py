@@ -5,11 +5,12 @@ import urllib.parse
 import uuid
 
 import pytest
+from azurite import Azurite
 from bucket import Bucket, error
+from cloud_storage import CloudStorage
 from pyspark.errors import PySparkException
 from pyspark.sql.functions import lit
 from server import Andiron
-from stores import Azurite
 
 pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("no_cloud", "buckets")]
 
@@ -27,7 +28,10 @@ def andiron(binary, no_cloud, tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def buckets(spark):
-    with Bucket() as s3, Bucket(is_cloud_storage=True) as gcs:
+    with Bucket() as s3, CloudStorage() as gcs:
+        gcs.is_public = True
+        # The cases use the same keys in quick succession.
+        gcs.write_interval = 0
         settings = {**s3.hadoop_keys(), "fs.gs.storage.root.url": gcs.endpoint, "fs.gs.auth.type": "UNAUTHENTICATED"}
         for name, value in {**settings, "spark.databricks.delta.retentionDurationCheck.enabled": "false"}.items():
             spark.conf.set(name, value)
@@ -83,6 +87,13 @@ def test_a_visible_key_with_a_control_character_is_read(spark, bucket, scheme):
     spark.range(0, 1, 1, 1).write.parquet(f"{scheme}://lake/p")
     bucket.objects["p/a\r.parquet"] = bucket.objects[f"p/{bucket.keys('p/')[-1]}"]
     assert ids(spark.read.parquet(f"{scheme}://lake/p")) == [0, 0]
+
+
+def test_keys_that_xml_changes_or_forbids_are_read_and_deleted(spark, bucket):
+    add(bucket, "t", ["next line\x85.json", "line separator\u2028.json", "no character\uffff.json", " spaces.json "])
+    assert ids(spark.read.json("s3a://lake/t")) == [99] * 4
+    spark.range(0, 1, 1, 1).write.json("s3a://lake/t", "overwrite")
+    assert [key[:5] for key in bucket.keys("t/")] == ["_SUCC", "part-"]
 
 
 def test_a_request_for_an_odd_key_has_a_valid_signature(spark, andiron, minio):

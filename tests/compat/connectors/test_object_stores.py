@@ -9,15 +9,18 @@ import time
 import uuid
 
 import pytest
+from azure_blobs import AzureBlobs
+from azurite import Azurite
+from cloud_storage import CloudStorage
 from pyspark.errors import PySparkException
 from server import free_port
-from stores import Azurite, Minio, Proxy
+from stores import Minio, Proxy
 
 pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("no_cloud")]
 
 FORMATS = ["parquet", "json", "csv", "text", "avro"]
 ROWS = [(f"v{n}", n % 2) for n in range(6)]
-STORES = ["s3a", pytest.param("abfss", marks=pytest.mark.wide), pytest.param("wasbs", marks=pytest.mark.wide)]
+STORES = ["s3a", *(pytest.param(scheme, marks=pytest.mark.wide) for scheme in ["abfss", "wasbs", "gs"])]
 
 
 @pytest.fixture(scope="module")
@@ -27,6 +30,13 @@ def azurite(tmp_path_factory):
         yield server.start()
     finally:
         server.stop()
+
+
+@pytest.fixture(scope="module")
+def doubles():
+    """An account of Azure with a hierarchical namespace, and a bucket of Cloud Storage."""
+    with AzureBlobs() as azure, CloudStorage() as google:
+        yield {"abfss": azure, "gs": google}
 
 
 @pytest.fixture
@@ -61,8 +71,11 @@ def same_as_local(request, session, minio, folder, tmp_path):
     """same_as_local(calls) runs the generator `calls(spark, root)` on a local folder and on the store; both must yield the same."""
     if request.param == "s3a":
         spark, root = session(minio.hadoop_keys()), f"s3a://{Minio.BUCKET}/{folder}"
+    elif request.param != "wasbs":
+        double = request.getfixturevalue("doubles")[request.param]
+        spark, root = session(double.hadoop_keys()), f"{double.url}/{folder}"
     else:
-        host = f"{Azurite.ACCOUNT}.{'dfs' if request.param == 'abfss' else 'blob'}.core.windows.net"
+        host = f"{Azurite.ACCOUNT}.blob.core.windows.net"
         spark = session(request.getfixturevalue("azurite").hadoop_keys(host))
         root = f"{request.param}://{Azurite.CONTAINER}@{host}/{folder}"
 

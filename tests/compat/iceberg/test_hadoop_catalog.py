@@ -6,10 +6,11 @@ import json
 import threading
 
 import pytest
+from azurite import Azurite
 from bucket import Bucket
+from cloud_storage import CloudStorage
 from iceberg_tables import metadata, metadata_files, session
 from pyspark.errors import PySparkException
-from stores import Azurite
 
 pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("no_cloud")]
 
@@ -49,7 +50,7 @@ def bucket(ice):
     ({"type": None, "catalog-impl": "org.apache.iceberg.nessie.NessieCatalog"}, "Nessie catalog"),
     ({"type": None, "catalog-impl": "com.example.Own"}, "the class com.example.Own"), ({"catalog-impl": "x"}, "both type and catalog-impl"),
     ({"warehouse": None}, "warehousePath must not be null"), ({"warehouse": "hdfs://host/w"}, "hdfs://"),
-    ({"io-impl": "com.example.Io"}, "com.example.Io"), ({"s3.sse.type": "custom"}, "s3.sse.type"),
+    ({"io-impl": "com.example.Io"}, "`io-impl`"), ({"warehouse": "s3://lake/w", "s3.sse.type": "custom"}, "s3.sse.type"),
     ({"client.assume-role.arn": "x"}, "client.assume-role.arn"), ({"type": "rest"}, "`uri`"),
 ])
 def test_a_catalog_that_cannot_be_used_is_refused_by_name(ice, properties, message):
@@ -162,8 +163,9 @@ def test_the_properties_of_other_stores_are_translated(ice, tmp_path, store):
             configure(ice, {"warehouse": f"abfss://lake@{host}/w", f"adls.connection-string.{host}": azurite.endpoint,
                             "adls.auth.shared-key.account.name": azurite.ACCOUNT, "adls.auth.shared-key.account.key": azurite.KEY})
         else:
-            endpoint = servers.enter_context(Bucket(is_cloud_storage=True)).endpoint
-            configure(ice, {"warehouse": "gs://lake/w", "gcs.service.host": endpoint, "gcs.no-auth": "true"})
+            google = servers.enter_context(CloudStorage())
+            google.is_public = True
+            configure(ice, {"warehouse": "gs://lake/w", "gcs.service.host": google.endpoint, "gcs.no-auth": "true"})
 
         ice.sql(f"CREATE TABLE ice.db.t (id int) USING iceberg {FEW_VERSIONS}")
         for number in range(4):

@@ -6,6 +6,7 @@ import time
 
 import pytest
 import tiers
+from azurite import Azurite
 from confluent_kafka.admin import AdminClient
 from console_api import Api
 from differential import steps
@@ -15,7 +16,6 @@ from monitoring import LISTENERS, new_url, scrape
 from nodes import wait_for
 from peers import tool
 from share_consumers import QUICK, consumer, start_at_earliest
-from stores import Azurite
 from tiered_topic import (
     EARLIEST,
     EARLIEST_LOCAL,

@@ -28,6 +28,7 @@ import pyspark
 import pytest
 import sql_servers
 import stores
+from azurite import Azurite
 from fetch import python_environment
 from markdown_pages import ROOT, blocks
 from server import free_ports
@@ -84,7 +85,7 @@ PEERS = {
     "cassandra": (9042, Cassandra),
     "opensearch": (9200, nosql_servers.OpenSearch),
     "s3": (9000, lambda folder: store(Minio(folder))),
-    "azure": (10000, lambda folder: store(stores.Azurite(folder))),
+    "azure": (10000, lambda folder: store(Azurite(folder))),
 }
 
 
