@@ -8,6 +8,7 @@ import subprocess
 import textwrap
 from collections.abc import Iterable
 
+from catalog_properties import PROPERTIES
 from markdown_pages import ROOT
 from spark_settings import TABLES, kind_of
 
@@ -88,6 +89,24 @@ def spark_settings() -> str:
     return (heading("Reference") + table(["settings of", *KINDS], [(name, *(count[kind] for kind in KINDS)) for name, count in counts.items()])
             + heading("Honoured", 3) + table(["setting", "type", "default"], honoured)
             + heading("Refused", 3) + table(["setting", "can only be", "other values are refused by"], refused))
+
+
+def iceberg_properties() -> str:
+    def values(support: str) -> str:
+        allowed = support.removeprefix("only ").split("|")
+        return "unset" if allowed == ["~"] else " or ".join(f"`{value}`" for value in allowed)
+
+    supported = [(f"`{p.key}`", p.note) for p in PROPERTIES if p.kind == "supported"]
+    rejected = [(f"`{p.key}`", values(p.support), p.scopes.replace(",", ", "), p.note) for p in PROPERTIES if p.kind == "rejected"]
+    keys_by_reason = collections.defaultdict(list)
+    for p in PROPERTIES:
+        if p.kind == "ignored":
+            keys_by_reason[p.note].append(f"`{p.key}`")
+    ignored = [(", ".join(keys), reason) for reason, keys in keys_by_reason.items()]
+
+    return (heading("Supported") + table(["property", "meaning"], supported)
+            + heading("Rejected") + table(["property", "can only be", "other values are rejected for", "reason or remedy"], rejected)
+            + heading("Ignored") + table(["properties", "reason"], ignored))
 
 
 # Every module of an `option_table!`, by the folder of its crate and its name.

@@ -26,7 +26,7 @@ def assert_generated(name, text):
         assert generated == text, f"{page.name} is stale; its marker has the command that rewrites it"
 
 
-@pytest.mark.parametrize("name", ["server-settings", "spark-settings", "connector-options"])
+@pytest.mark.parametrize("name", ["server-settings", "spark-settings", "connector-options", "iceberg-properties"])
 def test_a_page_is_that_of_the_tables(name):
     assert_generated(name, getattr(reference_pages, name.replace("-", "_"))())
 

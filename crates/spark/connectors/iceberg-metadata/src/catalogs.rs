@@ -7,13 +7,14 @@ mod hadoop;
 mod http;
 mod limits;
 mod properties;
+mod property_table;
 mod rest;
 mod routes;
 pub mod service;
 mod storage;
 
 pub use self::config::{
-    CLASSES, DEFAULT_CATALOG, at_path, is_embedded_hive, is_implicit, is_in_glue, is_of_aws, named, names,
-    properties_of,
+    CLASSES, DEFAULT_CATALOG, at_path, glue_properties, is_embedded_hive, is_implicit, is_in_glue, is_of_aws, named,
+    names,
 };
 pub use self::properties::FOLDERS;

@@ -1,6 +1,7 @@
 //! The files of a table, by the absolute paths that its metadata has.
 
 mod cache;
+pub(crate) mod settings;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,12 +15,13 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
 use self::cache::ManifestCache;
+use self::settings::{FileSettings, Operation};
 use crate::errors::damaged;
 
 /// The credentials that a catalog vends for the files of a table.
 pub(crate) trait CredentialProvider: Send + Sync {
     /// The settings with the present credentials for a file or folder.
-    fn settings(&self, path: &str) -> Arc<Conf>;
+    fn settings(&self, path: &str) -> Arc<FileSettings>;
 
     /// Fetches new credentials if that is due.
     fn renew(&self) -> BoxFuture<'_, Result<(), SparkError>>;
@@ -28,7 +30,7 @@ pub(crate) trait CredentialProvider: Send + Sync {
 /// The access to a table's stores.
 #[derive(Clone)]
 pub struct FileIo {
-    conf: Arc<Conf>,
+    settings: Arc<FileSettings>,
     provider: Option<Arc<dyn CredentialProvider>>,
     manifests: Arc<Mutex<ManifestCache>>,
 }
@@ -50,7 +52,11 @@ impl fmt::Debug for FileIo {
 
 impl FileIo {
     pub fn new(conf: Conf) -> Self {
-        Self { conf: Arc::new(conf), provider: None, manifests: Arc::default() }
+        Self::with_settings(Arc::new(FileSettings::of_session(conf)))
+    }
+
+    pub(crate) fn with_settings(settings: Arc<FileSettings>) -> Self {
+        Self { settings, provider: None, manifests: Arc::default() }
     }
 
     pub(crate) fn with_provider(self, provider: Arc<dyn CredentialProvider>) -> Self {
@@ -64,7 +70,7 @@ impl FileIo {
 
     /// The session's settings, with the lease of its job. They may lack the credentials for the table's files.
     pub fn conf(&self) -> &Conf {
-        &self.conf
+        &self.settings.conf
     }
 
     async fn renew(&self) -> Result<(), SparkError> {
@@ -74,9 +80,40 @@ impl FileIo {
         }
     }
 
+    fn settings(&self, path: &str) -> Arc<FileSettings> {
+        match &self.provider {
+            Some(provider) => provider.settings(path),
+            None => Arc::clone(&self.settings),
+        }
+    }
+
     fn with_present_credentials(&self, path: &str) -> Result<Location, SparkError> {
-        let vended = self.provider.as_ref().map(|provider| provider.settings(path));
-        Location::parse_catalog(path, vended.as_ref().unwrap_or(&self.conf))
+        let settings = self.settings(path);
+        settings.check(path, Operation::Read)?;
+        Location::parse_catalog(path, &settings.conf)
+    }
+
+    /// Fails if the catalog has a property for writes or deletions at a path that is not supported. A caller that writes
+    /// to a [`Self::location`] itself must call this first.
+    pub fn check_write(&self, path: &str) -> Result<(), SparkError> {
+        self.settings(path).check(path, Operation::Write)
+    }
+
+    /// Whether the catalog lets its clients delete a file, or the files in a folder.
+    pub fn deletes(&self, path: &str) -> bool {
+        self.settings(path).deletes(path)
+    }
+
+    /// For an action that has no effect unless it deletes files.
+    pub fn check_deletion(&self, path: &str, action: &str) -> Result<(), SparkError> {
+        self.check_write(path)?;
+        if self.deletes(path) {
+            return Ok(());
+        }
+        Err(SparkError::illegal_argument(format!(
+            "Cannot {action}: the Iceberg catalog has `s3.delete-enabled`=false, so no file in {path} may be deleted. \
+             If its server allows deletions, set the property to true."
+        )))
     }
 
     /// As in Hadoop, a path is not percent-decoded.
@@ -127,6 +164,7 @@ impl FileIo {
 
     /// Creates a file with a unique name, durably. An object store needs no conditional writes for that.
     pub async fn create(&self, path: &str, content: Vec<u8>) -> Result<(), SparkError> {
+        self.check_write(path)?;
         let (folder, name) = self.folder(path)?;
         if folder.root().remote().is_some() {
             return andiron_store::catalog::replace(&folder.root().join(name), content).await;
@@ -137,10 +175,11 @@ impl FileIo {
         }
     }
 
-    /// Deletes files that nothing refers to, and returns how many are gone. Those that stay are orphans.
+    /// Deletes files that nothing refers to, and returns how many are gone. Those that stay are orphans, as are
+    /// all if the catalog has disabled deletion.
     pub async fn discard(&self, paths: &[String]) -> usize {
         let mut folders = BTreeMap::<_, Vec<_>>::new();
-        for (folder, name) in paths.iter().map(|path| split(path)) {
+        for (folder, name) in paths.iter().filter(|path| self.deletes(path)).map(|path| split(path)) {
             folders.entry(folder).or_default().push(name.to_owned());
         }
         let Some(first) = folders.keys().find_map(|folder| self.location(folder).ok()) else { return 0 };

@@ -130,7 +130,8 @@ async fn visit_live_files(
     Ok(())
 }
 
-/// Removes snapshots, and then the files that only they had. Returns the latest version.
+/// Removes snapshots, and then the files that only they had. Returns the latest version, and the numbers of the files that
+/// were deleted.
 pub fn expire<'a>(table: &'a Table, expiry: &'a Expiry) -> Pending<'a, (Table, Expired)> {
     Box::pin(async move {
         let ((latest, freed), mut counts) = (free(table, expiry).await?, Expired::default());
@@ -147,6 +148,7 @@ pub fn expire<'a>(table: &'a Table, expiry: &'a Expiry) -> Pending<'a, (Table, E
 /// [`expire`] that leaves the deletion of the files to the caller.
 pub fn free<'a>(table: &'a Table, expiry: &'a Expiry) -> Pending<'a, (Table, Expired<Vec<String>>)> {
     Box::pin(async move {
+        table.io.check_write(&table.metadata.location)?;
         let latest = update(table, &|draft| expiry.apply(draft)).await?;
         let kept: HashSet<i64> = latest.metadata.snapshots.iter().map(|snapshot| snapshot.snapshot_id).collect();
         let mut expired = table.metadata.snapshots.clone();

@@ -62,10 +62,11 @@ pub(crate) async fn write(
     let (rows, sort_order_id) = arrangement::arranged(rows, settings, &target.keys)?;
     target.sort_order_id = sort_order_id;
 
+    table.io.check_write(&target.folders.root)?;
     let root = table.io.location_for_tasks(&target.folders.root).await?;
     let new_root = root.local().filter(|root| metadata.snapshots.is_empty() || !local::exists(root));
     let above = Vec::from_iter(new_root.iter().flat_map(|root| root.ancestors().map(ToOwned::to_owned)));
-    let files = Uncommitted(Arc::new(NewFiles::new(root)));
+    let files = Uncommitted(Arc::new(NewFiles::new(root).with_deletion(target.deletes_files)));
     let written = rows.write(Arc::new(IcebergWriter::new(target, Arc::clone(&files.0))?)).await?;
     written.iter().flat_map(IcebergWriter::names).for_each(|name| files.0.record(name));
 
@@ -120,6 +121,8 @@ pub(crate) struct Target {
     encoding: Encoding,
     modes: Modes,
     file_bytes: usize,
+    /// Whether the catalog allows deleting the files of a failed write.
+    deletes_files: bool,
 }
 
 impl Target {
@@ -131,13 +134,15 @@ impl Target {
             SparkError::illegal_argument(format!("Output spec id {spec_id} is not a valid spec id for table"))
         })?;
         let keys = spec.fields.iter().map(|field| Key::new(schema, field.source_id, &field.transform));
+        let folders = Folders::of(metadata);
         Ok(Self {
             schema: schema.clone(),
             spec: spec.clone(),
             partition_types: metadata.partition_types(spec),
             keys: keys.collect::<Result<_, _>>()?,
             sort_order_id: 0,
-            folders: Folders::of(metadata),
+            deletes_files: table.io.deletes(&folders.root),
+            folders,
             mark: mark_of_new_files(table, metadata),
             encoding: Encoding::of(settings)?,
             modes: Modes::of(metadata)?,
@@ -220,7 +225,8 @@ impl RepeatableWriter for IcebergWriter {
     }
 
     fn decode((target, (root, tag)): Self::Spec, _: &Decoder<'_>) -> Result<Self::OnWorker, SparkError> {
-        Self::new(target, Arc::new(NewFiles::with_tag(root, tag))).map(WorkerWriter)
+        let files = NewFiles::with_tag(root, tag).with_deletion(target.deletes_files);
+        Self::new(target, Arc::new(files)).map(WorkerWriter)
     }
 }
 

@@ -5,7 +5,7 @@ use andiron_connector_api::connector::catalog_plugin::SESSION_CATALOG;
 use andiron_connector_api::connector::metastore::{DatabaseProperties, Metastore, StoredTable, hive_setting, is_glue};
 use andiron_iceberg_metadata::Properties;
 use andiron_iceberg_metadata::catalogs::glue::{Client, Entry};
-use andiron_iceberg_metadata::catalogs::{is_in_glue, properties_of};
+use andiron_iceberg_metadata::catalogs::{glue_properties, is_in_glue};
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
 
@@ -27,7 +27,7 @@ fn client(conf: &Conf) -> Result<Client, SparkError> {
         return Err(SparkError::unsupported(format!("the setting `{key}` of Glue")));
     }
     if !is_glue(conf) {
-        return Client::new(conf, &properties_of(conf, SESSION_CATALOG));
+        return Client::new(conf, &glue_properties(conf, SESSION_CATALOG)?);
     }
     let given = SETTINGS.iter().filter_map(|(key, property)| Some(((*property).to_owned(), hive_setting(conf, key)?)));
     let mut properties = Properties::from_iter(given);

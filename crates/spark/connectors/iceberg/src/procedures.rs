@@ -168,14 +168,32 @@ async fn remove_orphans(conf: &Conf, table: &Table, given: &Value) -> Result<Rel
         return Err(SparkError::unsupported("the `location` of remove_orphan_files with `--local-catalog`"));
     }
     let folder = given["location"].as_str().unwrap_or(&table.metadata.location);
+    let is_dry_run = given["dry_run"] == true;
+    if !is_dry_run {
+        table.io.check_deletion(folder, "remove orphan files")?;
+    }
     let orphans = maintenance::orphans(table, folder, i64::MIN..older_than_ms).await?;
-    if given["dry_run"] != true {
-        table.io.discard(&orphans).await;
+    if !is_dry_run {
+        delete_orphans(table, folder, &orphans).await?;
     }
     // Hadoop lists a local file with its scheme.
     let shown = |path: &String| if path.starts_with('/') { format!("file:{path}") } else { path.clone() };
     let rows = Vec::from_iter(orphans.iter().map(|path| json!({"orphan_file_location": shown(path)})));
     relation("orphan_file_location string NOT NULL", &rows)
+}
+
+/// Fails unless all are gone, since the procedure's result lists them as deleted.
+async fn delete_orphans(table: &Table, folder: &str, orphans: &[String]) -> Result<(), SparkError> {
+    let deleted = table.io.discard(orphans).await;
+    if deleted == orphans.len() {
+        return Ok(());
+    }
+    let message = format!(
+        "Only {deleted} of {} orphan files in {folder} could be deleted. Check the permission to delete there; \
+         `dry_run => true` lists the rest.",
+        orphans.len()
+    );
+    Err(SparkError::plain(Exception::Spark, message))
 }
 
 async fn rewrite_manifests(table: &Table, given: &Value) -> Result<Relation, SparkError> {

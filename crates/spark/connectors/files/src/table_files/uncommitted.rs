@@ -39,6 +39,8 @@ pub struct NewFiles {
     has_begun: Once,
     /// A commit was sent to an object store and is not known to have failed.
     is_in_doubt: AtomicBool,
+    /// If false, the files of a failed transaction stay as orphans.
+    deletes: bool,
 }
 
 impl Drop for NewFiles {
@@ -58,7 +60,13 @@ impl NewFiles {
     /// The files that a worker writes for the transaction with this tag.
     pub fn with_tag(root: Location, tag: String) -> Self {
         let names = Mutex::new(Some(BTreeSet::new()));
-        Self { root, names, tag, has_begun: Once::new(), is_in_doubt: AtomicBool::new(false) }
+        Self { root, names, tag, has_begun: Once::new(), is_in_doubt: AtomicBool::new(false), deletes: true }
+    }
+
+    /// For a table whose catalog may forbid deletions.
+    pub fn with_deletion(mut self, is_enabled: bool) -> Self {
+        self.deletes = is_enabled;
+        self
     }
 
     /// The root and the tag, for a worker that is about to write files.
@@ -153,7 +161,9 @@ impl NewFiles {
 
     /// Objects are removed in the background. Failures are ignored: a file that stays is in no version of the table.
     fn remove(&self, names: Vec<String>) {
-        Store::new(self.root.clone()).discard_detached(names);
+        if self.deletes {
+            Store::new(self.root.clone()).discard_detached(names);
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use crate::Properties;
 use crate::catalog::{Catalog, Identifier};
 use crate::catalogs::glue::Glue;
 use crate::catalogs::hadoop::Hadoop;
+use crate::catalogs::property_table::{self, Scope};
 use crate::catalogs::rest::Rest;
 use crate::catalogs::{aws, storage};
 use crate::io::FileIo;
@@ -120,16 +121,37 @@ pub fn named(conf: &Conf, name: &str) -> Result<Option<Arc<dyn Catalog>>, SparkE
         check_replaced_names(conf, name)?;
     }
 
+    // The error for another type comes first, since its keys are not in the table.
+    let kind = kind(name, &properties)?;
+    check_properties(name, kind, &properties)?;
+
     // As in Iceberg, a role takes the place of the catalog's keys.
     if aws::role(&properties)?.is_some() {
-        properties = storage::without_credentials(properties);
+        properties = storage::without_s3_credentials(properties);
     }
 
-    Ok(Some(match kind(name, &properties)? {
+    Ok(Some(match kind {
         "rest" => Arc::new(Rest::new(name, conf, properties)?),
         "glue" => Arc::new(Glue::new(name, conf, properties)?),
         _ => Arc::new(Hadoop::new(name, conf, properties)?),
     }))
+}
+
+/// Checks what the user has given. The other scopes are checked when they are used.
+fn check_properties(name: &str, kind: &str, properties: &Properties) -> Result<(), SparkError> {
+    property_table::check_user_keys(name, properties)?;
+    property_table::check(properties, Scope::Catalogs)?;
+    if kind == "glue" {
+        property_table::check(properties, Scope::GlueCatalogs)?;
+    }
+    Ok(())
+}
+
+/// The checked properties of a Glue catalog, for a client that reaches its tables of other formats.
+pub fn glue_properties(conf: &Conf, name: &str) -> Result<Properties, SparkError> {
+    let properties = properties_of(conf, name);
+    check_properties(name, "glue", &properties)?;
+    Ok(properties)
 }
 
 /// A catalog with an empty name, and in it the table in a folder or of a `.metadata.json` file.
@@ -138,7 +160,7 @@ pub fn at_path(io: FileIo, path: &str) -> (Arc<dyn Catalog>, Identifier) {
 }
 
 /// The settings of a catalog, without their prefix.
-pub fn properties_of(conf: &Conf, name: &str) -> Properties {
+fn properties_of(conf: &Conf, name: &str) -> Properties {
     let prefix = format!("{CATALOG_PREFIX}{name}.");
     conf.all().into_iter().filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?.to_owned(), value))).collect()
 }

@@ -80,14 +80,8 @@ fn next_file(base: &Table, metadata: &TableMetadata) -> Result<(String, Vec<u8>)
 
 impl Glue {
     pub(crate) fn new(name: &str, conf: &Conf, properties: Properties) -> Result<Self, SparkError> {
-        // Writers with a lock do not check the version of the entry, and would replace our commits.
-        for key in ["lock-impl", "glue.lakeformation-enabled", "http-client.proxy-endpoint"] {
-            if given(&properties, key).is_some_and(|value| !value.eq_ignore_ascii_case("false")) {
-                let remedy = if key == "lock-impl" { " (remove it from all writers of the table)" } else { "" };
-                return Err(SparkError::unsupported(format!("the property `{key}` of a Glue catalog{remedy}")));
-            }
-        }
-        let io = FileIo::new(storage::settings(&storage::for_aws(conf, &properties), &properties)?);
+        let settings = storage::settings(&storage::for_aws(conf, &properties), &properties);
+        let io = FileIo::with_settings(Arc::new(settings));
         Ok(Self { name: name.to_owned(), client: Client::new(conf, &properties)?, properties, io })
     }
 
@@ -322,7 +316,7 @@ impl Catalog for Glue {
     }
 
     fn table_properties(&self, given: Properties) -> Pending<'_, Properties> {
-        Box::pin(ready(Ok(properties::of_new_table(&self.properties, given))))
+        Box::pin(ready(properties::of_new_table(&self.properties, given)))
     }
 
     fn load(self: Arc<Self>, identifier: &Identifier) -> Pending<'_, Option<Table>> {
@@ -338,7 +332,8 @@ impl Catalog for Glue {
             let database = self.database_of(identifier)?;
             if metadata.location.is_empty() {
                 let properties = self.client.database(database).await?.ok_or_else(|| no_namespace(database))?;
-                metadata.location = format!("{}/{}", self.folder(database, &properties)?, identifier.name);
+                let folder = self.folder(database, &properties)?;
+                metadata.location = properties::table_location(&self.properties, &folder, &identifier.name);
             }
             self.check_location(&metadata.location)?;
             Ok(self.staged(identifier, metadata))
@@ -358,6 +353,7 @@ impl Catalog for Glue {
                     refuse_link(&entry, "PURGE")?;
                 }
                 properties::check_purgeable(&table.metadata)?;
+                table.io.check_write(&table.metadata.location)?;
                 files = reachable_files(&table).await?;
             }
             let is_deleted = self.client.delete_table(self.database_of(identifier)?, &identifier.name).await?;

@@ -19,6 +19,7 @@ use crate::Properties;
 use crate::catalog::{Catalog, CommitError, Identifier, Pending, Table};
 use crate::catalogs::limits::{CACHED_TABLES_MAX, LOOKUPS_MAX};
 use crate::catalogs::properties::{self, deletes_old_versions, is_gzip};
+use crate::catalogs::property_table::{self, Scope};
 use crate::catalogs::storage;
 use crate::compression::decompressed;
 use crate::draft::Draft;
@@ -56,7 +57,7 @@ impl Hadoop {
                 "Cannot initialize HadoopCatalog because warehousePath must not be null or empty",
             )
         })?;
-        let io = FileIo::new(storage::settings(conf, &properties)?);
+        let io = FileIo::with_settings(Arc::new(storage::settings(conf, &properties)));
         let is_replacement = catalog::local_folder(conf, name).is_some();
         Ok(Self { name: name.to_owned(), warehouse: Some(Folder::parse(path, &io)?), properties, io, is_replacement })
     }
@@ -107,6 +108,8 @@ impl Hadoop {
         base: &Table,
         draft: &Draft,
     ) -> Result<(TableMetadata, Vec<u8>), CommitError> {
+        property_table::check(&self.properties, Scope::HadoopCommits).map_err(CommitError::Failed)?;
+        self.io.check_write(&folder.path).map_err(CommitError::Failed)?;
         let (metadata, _) = draft.finish().map_err(CommitError::Failed)?;
         let invalid = |message| Err(CommitError::Failed(SparkError::illegal_argument(message)));
         if metadata.location != base.metadata.location {
@@ -145,6 +148,7 @@ impl Hadoop {
 
         let oldest_kept = version.number.saturating_sub(metadata.metadata_log.len().max(1) as u64);
         if deletes_old_versions(&metadata)
+            && self.io.deletes(&folder.path)
             && let Err(error) = folder.versions().delete_before(oldest_kept).await
         {
             tracing::warn!(table = base.name(), %error, "cannot delete old Iceberg metadata; the next commit tries again");
@@ -284,11 +288,13 @@ impl Catalog for Hadoop {
     }
 
     fn table_properties(&self, given: Properties) -> Pending<'_, Properties> {
-        let mut all = properties::of_new_table(&self.properties, given);
-        if self.is_replacement {
-            all.retain(|key, _| !properties::FOLDERS.contains(&key.as_str()));
-        }
-        Box::pin(ready(Ok(all)))
+        Box::pin(async move {
+            let mut all = properties::of_new_table(&self.properties, given)?;
+            if self.is_replacement {
+                all.retain(|key, _| !properties::FOLDERS.contains(&key.as_str()));
+            }
+            Ok(all)
+        })
     }
 
     fn load(self: Arc<Self>, identifier: &Identifier) -> Pending<'_, Option<Table>> {
@@ -348,6 +354,8 @@ impl Catalog for Hadoop {
             if !folder.is_table().await? {
                 return Ok(false);
             }
+            // The table exists as long as its metadata files do.
+            self.io.check_deletion(&folder.path, "drop a table of a hadoop catalog")?;
             // Those in the folder are deleted in any case.
             let mut elsewhere = Vec::new();
             let path = Identifier { namespace: Vec::new(), name: folder.path.clone() };

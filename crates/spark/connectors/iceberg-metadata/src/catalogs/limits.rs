@@ -19,6 +19,8 @@ pub(crate) const NAME_BYTES_MAX: usize = 255;
 pub(crate) const GLUE_DATABASE_BYTES_MAX: usize = 252;
 pub(crate) const GLUE_COMMENT_BYTES_MAX: usize = 255;
 pub(crate) const GLUE_DESCRIPTION_BYTES_MAX: usize = 2048;
+/// The unknown keys of catalogs that a process logs.
+pub(crate) const LOGGED_KEYS_MAX: usize = 256;
 /// The default of `client.assume-role.timeout-sec`.
 pub(crate) const ROLE_DURATION_SECONDS: u32 = 3600;
 

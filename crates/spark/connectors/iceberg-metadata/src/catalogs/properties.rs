@@ -3,6 +3,7 @@
 use andiron_values::SparkError;
 
 use crate::Properties;
+use crate::catalogs::property_table::{self, Scope};
 use crate::errors::validation;
 use crate::maintenance::is_deletable;
 use crate::metadata::TableMetadata;
@@ -22,11 +23,21 @@ pub(crate) fn is_true(properties: &Properties, key: &str) -> bool {
 }
 
 /// The properties of a new table: a catalog's defaults, then the user's, then its overrides.
-pub(crate) fn of_new_table(catalog: &Properties, given: Properties) -> Properties {
+pub(crate) fn of_new_table(catalog: &Properties, given: Properties) -> Result<Properties, SparkError> {
+    property_table::check(catalog, Scope::NewTables)?;
     let below = |prefix: &'static str| {
         catalog.iter().filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone())))
     };
-    below("table-default.").chain(given).chain(below("table-override.")).collect()
+    Ok(below("table-default.").chain(given).chain(below("table-override.")).collect())
+}
+
+/// The default location of a new table in the folder of its namespace. A unique one cannot be that of a renamed table.
+pub(crate) fn table_location(catalog: &Properties, folder: &str, table: &str) -> String {
+    let location = format!("{}/{table}", folder.trim_end_matches('/'));
+    match is_true(catalog, "unique-table-location") {
+        true => format!("{location}-{}", uuid::Uuid::new_v4().simple()),
+        false => location,
+    }
 }
 
 pub(crate) fn is_gzip(metadata: &TableMetadata) -> Result<bool, SparkError> {

@@ -1,21 +1,19 @@
 //! Translates the properties of Iceberg's FileIO for S3, Azure and Google to the settings of Hadoop, which `store` reads.
 
-use andiron_store::Remote;
+#[cfg(test)]
+mod tests;
+
+use andiron_store::{Remote, Service};
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
 
 use crate::Properties;
 use crate::catalogs::aws::{self, PROVIDER, REGION};
 use crate::catalogs::properties::{given, is_true};
+use crate::catalogs::property_table::{self, Scope};
+use crate::io::settings::{FileSettings, Operation, Rejection};
 
 const HADOOP_FILE_IO: &str = "org.apache.iceberg.hadoop.HadoopFileIO";
-const FILE_IOS: [&str; 5] = [
-    HADOOP_FILE_IO,
-    "org.apache.iceberg.io.ResolvingFileIO",
-    "org.apache.iceberg.aws.s3.S3FileIO",
-    "org.apache.iceberg.azure.adlsv2.ADLSFileIO",
-    "org.apache.iceberg.gcp.gcs.GCSFileIO",
-];
 
 const S3_ENDPOINT: &str = "s3.endpoint";
 const S3_PATH_STYLE: &str = "s3.path-style-access";
@@ -25,8 +23,15 @@ const GCS_ENDPOINT: &str = "gcs.service.host";
 const S3_SESSION_TOKEN: &str = "s3.session-token";
 const S3_ACCESS_KEY: &str = "s3.access-key-id";
 const S3_SECRET_KEY: &str = "s3.secret-access-key";
+const S3_CROSS_REGION: &str = "s3.cross-region-access-enabled";
+const S3_DELETE_ENABLED: &str = "s3.delete-enabled";
+const S3_REMOTE_SIGNING: &str = "s3.remote-signing-enabled";
 /// Followed by an account.
-const ADLS_TOKEN: &str = "adls.sas-token.";
+const ADLS_SAS_TOKEN: &str = "adls.sas-token.";
+const ADLS_TOKEN: &str = "adls.token";
+const GCS_TOKEN: &str = "gcs.oauth2.token";
+
+const S3_CREDENTIALS: [&str; 3] = [S3_ACCESS_KEY, S3_SECRET_KEY, S3_SESSION_TOKEN];
 
 /// Properties with the setting below `fs.s3a.` that means the same. A later line prevails.
 const S3_SETTINGS: [(&str, &str); 8] = [
@@ -40,47 +45,51 @@ const S3_SETTINGS: [(&str, &str); 8] = [
     ("s3.sse.key", "encryption.key"),
 ];
 
-/// Properties that change who has access, where requests go or how objects are stored, each with the value that does not. A name
-/// that ends with a dot is a prefix.
-const REFUSED: [(&str, &str); 17] = [
-    ("adls.token", ""),
-    ("adls.token-credential-provider", ""),
-    ("client.assume-role.tags.", ""),
-    ("gcs.decryption-key", ""),
-    ("gcs.encryption-key", ""),
-    ("gcs.impersonate.", ""),
-    ("gcs.oauth2.token", ""),
-    ("gcs.user-project", ""),
-    ("s3.access-grants.enabled", "false"),
-    ("s3.access-points.", ""),
-    ("s3.acl", "private"),
-    ("s3.client-factory-impl", ""),
-    ("s3.delete-enabled", "true"),
-    ("s3.delete.tags.", ""),
-    ("s3.write.storage-class", "standard"),
-    ("s3.write.table-tag-enabled", "false"),
-    ("s3.write.tags.", ""),
+/// The scopes of the table of properties that concern files, each with its store and the operation that it rejects.
+const FILE_SCOPES: [(Scope, Option<Service>, Operation); 6] = [
+    (Scope::Files, None, Operation::Read),
+    (Scope::S3, Some(Service::S3), Operation::Read),
+    (Scope::S3Writes, Some(Service::S3), Operation::Write),
+    (Scope::Azure, Some(Service::Azure), Operation::Read),
+    (Scope::Gcs, Some(Service::Gcs), Operation::Read),
+    (Scope::GcsWrites, Some(Service::Gcs), Operation::Write),
 ];
 
-/// The session's settings, with what the properties of a catalog or table say about stores.
-pub(crate) fn settings(session: &Conf, properties: &Properties) -> Result<Conf, SparkError> {
-    check(properties)?;
+/// The session's settings, with what the properties of a catalog or table say about stores. A property that is not supported
+/// fails later, at the first file that it affects, since a catalog may have tables in several clouds and clients that only read.
+pub(crate) fn settings(session: &Conf, properties: &Properties) -> FileSettings {
     let conf = session.clone();
     for (key, value) in properties {
         if let Some(key) = key.strip_prefix("hadoop.") {
             conf.insert(key, value);
         }
     }
-    s3(&conf, properties)?;
-    azure(&conf, properties);
 
-    if let Some(endpoint) = properties.get(GCS_ENDPOINT) {
-        conf.insert("fs.gs.storage.root.url", endpoint);
+    let mut rejections = rejections(properties);
+    if let Err(error) = s3(&conf, properties) {
+        rejections.push(Rejection { service: Some(Service::S3), operation: Operation::Read, error });
     }
-    if is_true(properties, "gcs.no-auth") {
-        conf.insert("fs.gs.auth.type", "UNAUTHENTICATED");
+    azure(&conf, properties);
+    gcs(&conf, properties);
+
+    let deletes_in_s3 = given(properties, S3_DELETE_ENABLED).is_none() || is_true(properties, S3_DELETE_ENABLED);
+    FileSettings { conf, rejections, deletes_in_s3 }
+}
+
+fn rejections(properties: &Properties) -> Vec<Rejection> {
+    let mut properties = properties.clone();
+    // With keys, requests need no signature from the catalog.
+    if properties.contains_key(S3_ACCESS_KEY) {
+        properties.remove(S3_REMOTE_SIGNING);
     }
-    Ok(conf)
+
+    let mut rejections = Vec::new();
+    for (scope, service, operation) in FILE_SCOPES {
+        if let Err(error) = property_table::check(&properties, scope) {
+            rejections.push(Rejection { service, operation, error });
+        }
+    }
+    rejections
 }
 
 fn uses_hadoop(properties: &Properties) -> bool {
@@ -111,7 +120,7 @@ pub(crate) fn overlay(properties: &mut Properties, later: Properties) {
 
 /// Whether a property is a part of the credentials that catalogs vend.
 fn is_credential(key: &str) -> bool {
-    [S3_ACCESS_KEY, S3_SECRET_KEY, S3_SESSION_TOKEN, ADLS_TOKEN].iter().any(|name| key.starts_with(name))
+    S3_CREDENTIALS.contains(&key) || key.starts_with(ADLS_SAS_TOKEN) || [ADLS_TOKEN, GCS_TOKEN].contains(&key)
 }
 
 pub(crate) fn has_credentials(properties: &Properties) -> bool {
@@ -123,11 +132,16 @@ pub(crate) fn without_credentials(mut properties: Properties) -> Properties {
     properties
 }
 
+pub(crate) fn without_s3_credentials(mut properties: Properties) -> Properties {
+    properties.retain(|key, _| !S3_CREDENTIALS.contains(&key.as_str()));
+    properties
+}
+
 /// The properties by which other programs find a store. They have no credentials.
 pub(crate) fn address(store: &Remote) -> Properties {
     let (url, endpoint) = (store.url(), store.endpoint());
     let of_azure = format!("adls.connection-string.{}", url.host_str().unwrap_or_default());
-    let properties = match (url.scheme(), store.region().map(str::to_owned)) {
+    let properties = match (url.scheme(), store.region()) {
         (_, region @ Some(_)) => vec![
             (S3_ENDPOINT, endpoint),
             (S3_PATH_STYLE, Some((!store.has_bucket_in_host()).to_string())),
@@ -139,27 +153,6 @@ pub(crate) fn address(store: &Remote) -> Properties {
         _ => vec![(&*of_azure, endpoint.filter(|endpoint| !endpoint.contains(".blob.")))],
     };
     properties.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
-}
-
-fn check(properties: &Properties) -> Result<(), SparkError> {
-    if let Some(class) = properties.get("io-impl").filter(|class| !FILE_IOS.contains(&class.trim())) {
-        return Err(SparkError::unsupported(format!("the class {class} in `io-impl` of an Iceberg catalog")));
-    }
-    if is_true(properties, "s3.remote-signing-enabled") && !properties.contains_key(S3_ACCESS_KEY) {
-        return Err(SparkError::unsupported(
-            "remote signing of an Iceberg catalog (`s3.remote-signing-enabled`); use vended credentials or keys",
-        ));
-    }
-
-    for (key, value) in properties.iter().filter(|(_, value)| !value.is_empty()) {
-        let is_refused = |(name, harmless): &(&str, &str)| {
-            (key == name || name.ends_with('.') && key.starts_with(name)) && !value.eq_ignore_ascii_case(harmless)
-        };
-        if REFUSED.iter().any(is_refused) {
-            return Err(SparkError::unsupported(format!("the property `{key}` of an Iceberg catalog")));
-        }
-    }
-    Ok(())
 }
 
 fn s3(conf: &Conf, properties: &Properties) -> Result<(), SparkError> {
@@ -181,6 +174,9 @@ fn s3(conf: &Conf, properties: &Properties) -> Result<(), SparkError> {
     }
     for (property, name) in S3_SETTINGS {
         properties.get(property).into_iter().for_each(|value| set(name, value));
+    }
+    if given(properties, S3_CROSS_REGION).is_some() {
+        set("cross.region.access.enabled", &is_true(properties, S3_CROSS_REGION).to_string());
     }
     let set_provider = |class: &str| {
         set("aws.credentials.provider", class);
@@ -209,12 +205,12 @@ fn s3(conf: &Conf, properties: &Properties) -> Result<(), SparkError> {
         set_provider(class);
     }
 
-    match properties.get("s3.sse.type").map(|kind| kind.to_ascii_lowercase()).as_deref() {
-        None | Some("none") => {}
+    match given(properties, "s3.sse.type").map(str::to_ascii_lowercase).as_deref() {
         Some("s3") => set("encryption.algorithm", "AES256"),
         Some("kms") => set("encryption.algorithm", "SSE-KMS"),
         Some("dsse-kms") => set("encryption.algorithm", "DSSE-KMS"),
-        Some(kind) => return Err(SparkError::unsupported(format!("`s3.sse.type` {kind} of an Iceberg catalog"))),
+        // The table of properties rejects all others but `none`.
+        _ => {}
     }
     Ok(())
 }
@@ -228,18 +224,38 @@ fn azure(conf: &Conf, properties: &Properties) {
         }
     };
 
-    let shared_key = |part: &str| properties.get(&format!("adls.auth.shared-key.account.{part}"));
-    if let Some((account, key)) = shared_key("name").zip(shared_key("key")) {
+    if let Some(token) = given(properties, ADLS_TOKEN) {
+        // The token applies to each account without a type of authentication, so the session's types must go.
+        for key in conf.all().keys().filter(|key| key.contains("fs.azure.account.auth.type")) {
+            conf.unset(key);
+        }
+        conf.insert("fs.azure.account.oauth2.access.token", token);
+    }
+
+    let key_account = properties.get("adls.auth.shared-key.account.name");
+    if let Some((account, key)) = key_account.zip(properties.get("adls.auth.shared-key.account.key")) {
         set("account.auth.type", account, "SharedKey");
         set("account.key", account, key);
     }
     for (key, value) in properties {
-        if let Some(account) = key.strip_prefix(ADLS_TOKEN) {
+        if let Some(account) = key.strip_prefix(ADLS_SAS_TOKEN) {
             set("account.auth.type", account, "SAS");
             set("sas.fixed.token", account, value);
         } else if let Some(account) = key.strip_prefix("adls.connection-string.") {
             // Despite its name it is an endpoint. `store` uses the Blob service.
             set("endpoint", account, &value.replacen(".dfs.", ".blob.", 1));
         }
+    }
+}
+
+fn gcs(conf: &Conf, properties: &Properties) {
+    if let Some(endpoint) = properties.get(GCS_ENDPOINT) {
+        conf.insert("fs.gs.storage.root.url", endpoint);
+    }
+    if let Some(token) = given(properties, GCS_TOKEN) {
+        conf.insert("fs.gs.auth.access.token", token);
+    }
+    if is_true(properties, "gcs.no-auth") {
+        conf.insert("fs.gs.auth.type", "UNAUTHENTICATED");
     }
 }

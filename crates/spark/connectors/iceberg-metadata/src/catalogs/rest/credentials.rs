@@ -15,11 +15,25 @@ use crate::Properties;
 use crate::catalog::{Identifier, Pending};
 use crate::catalogs::limits::{RENEWAL_PAUSE_MS_MIN, TABLE_CONFIG_AGE_MAX};
 use crate::catalogs::properties::is_true;
+use crate::catalogs::property_table::{self, Scope};
 use crate::catalogs::{http, routes, storage};
+use crate::io::settings::FileSettings;
 use crate::io::{CredentialProvider, FileIo};
 
 /// The beginnings of the properties with the time at which credentials expire.
-const EXPIRIES: [&str; 2] = ["s3.session-token-expires-at-ms", "adls.sas-token-expires-at-ms."];
+const EXPIRIES: [&str; 4] = [
+    "s3.session-token-expires-at-ms",
+    "adls.sas-token-expires-at-ms.",
+    "gcs.oauth2.token-expires-at",
+    "expiration-time",
+];
+
+/// For each cloud, the property with the endpoint that renews credentials, and the property that disables it.
+const ENDPOINTS: [(&str, &str); 3] = [
+    ("client.refresh-credentials-endpoint", "client.refresh-credentials-enabled"),
+    ("adls.refresh-credentials-endpoint", "adls.refresh-credentials-enabled"),
+    ("gcs.oauth2.refresh-credentials-endpoint", "gcs.oauth2.refresh-credentials-enabled"),
+];
 
 #[derive(Deserialize)]
 pub(super) struct StorageCredential {
@@ -47,9 +61,9 @@ struct Issued {
     /// The table's own configuration.
     config: Properties,
     /// The shortest prefix comes first.
-    by_prefix: Vec<(String, Arc<Conf>)>,
+    by_prefix: Vec<(String, Arc<FileSettings>)>,
     /// For a path that has none of the prefixes.
-    others: Arc<Conf>,
+    others: Arc<FileSettings>,
     endpoint: Option<String>,
     expiry_ms: Option<i64>,
 }
@@ -69,7 +83,7 @@ impl Issuer {
         credentials: Vec<StorageCredential>,
     ) -> Result<FileIo, SparkError> {
         let issued = self.issued(client, config, credentials)?;
-        let io = FileIo::new(Conf::clone(&issued.others));
+        let io = FileIo::with_settings(Arc::clone(&issued.others));
         if issued.by_prefix.is_empty() && !storage::has_credentials(&issued.config) {
             return Ok(io);
         }
@@ -85,6 +99,7 @@ impl Issuer {
     ) -> Result<Issued, SparkError> {
         let mut general = client.properties.clone();
         storage::overlay(&mut general, config.clone());
+        property_table::check(&general, Scope::RestTables)?;
         credentials.sort_by_key(|credential| credential.prefix.len());
         let with = |mut properties: Properties, is_chosen: &dyn Fn(&str) -> bool| {
             for credential in credentials.iter().filter(|credential| is_chosen(&credential.prefix)) {
@@ -92,16 +107,17 @@ impl Issuer {
             }
             properties
         };
-        let settings = |properties: &Properties| storage::settings(&self.session, properties).map(Arc::new);
+        let settings = |properties: &Properties| Arc::new(storage::settings(&self.session, properties));
 
         let mut by_prefix = Vec::new();
         for StorageCredential { prefix, .. } in &credentials {
             let properties = with(general.clone(), &|shorter| prefix.starts_with(shorter));
-            by_prefix.push((prefix.clone(), settings(&properties)?));
+            by_prefix.push((prefix.clone(), settings(&properties)));
         }
         // Credentials may allow more than their prefix says, so those of the table's folder stand in for missing ones.
         let all = with(with(general.clone(), &|_| true), &|prefix| has_prefix(&self.location, prefix));
-        let others = settings(if storage::has_credentials(&general) { &general } else { &all })?;
+        let others = settings(if storage::has_credentials(&general) { &general } else { &all });
+        property_table::log_server_keys(&all);
 
         let earliest = credentials.iter().filter_map(|credential| expiry_ms(&credential.config)).min();
         Ok(Issued { by_prefix, others, endpoint: endpoint(&all), expiry_ms: earliest.or(expiry_ms(&config)), config })
@@ -117,7 +133,8 @@ impl Issuer {
             }
             let response: CredentialsResponse = client.parse(&client.succeed(&call).await?)?;
             if !response.storage_credentials.is_empty() {
-                let config = storage::without_credentials(old.config.clone());
+                let mut config = storage::without_credentials(old.config.clone());
+                config.retain(|key, _| !is_expiry(key));
                 let issued = self.issued(&client, config, response.storage_credentials)?;
                 return Ok(Issued { endpoint: old.endpoint.clone(), ..issued });
             }
@@ -141,16 +158,19 @@ fn has_prefix(path: &str, prefix: &str) -> bool {
     format!("{}/", plain(path)).starts_with(&plain(prefix))
 }
 
+fn is_expiry(key: &str) -> bool {
+    EXPIRIES.iter().any(|name| key.starts_with(name))
+}
+
 fn expiry_ms(properties: &Properties) -> Option<i64> {
-    let times = properties.iter().filter(|(key, _)| EXPIRIES.iter().any(|name| key.starts_with(name)));
+    let times = properties.iter().filter(|(key, _)| is_expiry(key));
     times.filter_map(|(_, time)| time.trim().parse().ok()).min()
 }
 
 fn endpoint(properties: &Properties) -> Option<String> {
-    ["client", "adls"].into_iter().find_map(|store| {
-        let switch = format!("{store}.refresh-credentials-enabled");
-        let is_enabled = !properties.contains_key(&switch) || is_true(properties, &switch);
-        properties.get(&format!("{store}.refresh-credentials-endpoint")).filter(|_| is_enabled).cloned()
+    ENDPOINTS.into_iter().find_map(|(key, switch)| {
+        let is_enabled = !properties.contains_key(switch) || is_true(properties, switch);
+        properties.get(key).filter(|_| is_enabled).cloned()
     })
 }
 
@@ -174,7 +194,7 @@ impl Vended {
 }
 
 impl CredentialProvider for Vended {
-    fn settings(&self, path: &str) -> Arc<Conf> {
+    fn settings(&self, path: &str) -> Arc<FileSettings> {
         let issued = self.present();
         let longest = issued.by_prefix.iter().rfind(|(prefix, _)| has_prefix(path, prefix));
         Arc::clone(longest.map_or(&issued.others, |(_, settings)| settings))

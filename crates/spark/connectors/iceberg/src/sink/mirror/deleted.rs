@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use andiron_connector_api::connector::{ConnectorSession, WriteInput};
 use andiron_iceberg_metadata::catalog::{Catalog, Identifier, Table};
-use andiron_iceberg_metadata::commit::{Change, Epoch, update};
+use andiron_iceberg_metadata::commit::{Change, Epoch, Removal, update};
 use andiron_iceberg_metadata::evolution::{Definition, FORMAT_VERSION, set_properties};
 use andiron_iceberg_metadata::ownership::mark;
+use andiron_iceberg_metadata::predicate::Predicate;
+use andiron_iceberg_metadata::snapshot::Operation;
 use andiron_planner::Resolved;
 use andiron_tables::mirror::DELETED_KEYS;
 use andiron_tables::widening::Growth;
@@ -54,7 +56,13 @@ impl DeletedTable {
             table = update(&table, &|draft| set_properties(draft, marked.clone().into())).await?;
         }
         let deleted = Self::of(&table);
-        deleted.catalog.drop_table(&deleted.identifier, false).await?;
+        if table.io.deletes(&table.metadata.location) {
+            deleted.catalog.drop_table(&deleted.identifier, false).await?;
+        } else if let Some(keys) = deleted.load().await? {
+            // The files must stay, so a snapshot removes their rows.
+            let removed = Removal::Rows(Predicate::True);
+            files::commit(&keys, &Change { operation: Operation::Delete, removed, ..Change::default() }).await?;
+        }
         Ok(table)
     }
 

@@ -172,6 +172,10 @@ async fn expire(table: &Table) -> Result<(), SparkError> {
     let main_older_than_ms = expiry_time(&table.metadata, now_ms())?;
     let Some(ownership) = deletable(&table)?.filter(|_| main_older_than_ms.is_some()) else { return Ok(()) };
     let (_, freed) = maintenance::free(&table, &Expiry { main_older_than_ms, ..Expiry::default() }).await?;
+    // The list would never be used, nor deleted.
+    if !table.io.deletes(&table.metadata.location) {
+        return Ok(());
+    }
     let list = serde_json::to_vec(&freed.into_paths()).map_err(SparkError::unexpected)?;
     table.io.create(&format!("{}/{FREED}{}", folder(&table, &ownership), now_ms()), list).await
 }
@@ -180,6 +184,9 @@ async fn expire(table: &Table) -> Result<(), SparkError> {
 async fn delete(table: &Table) -> Result<(), SparkError> {
     let table = &table.refresh().await?;
     let metadata = &table.metadata;
+    if !table.io.deletes(&metadata.location) {
+        return Ok(());
+    }
     let Some(ownership) = deletable(table)? else { return Ok(()) };
     let folder = Store::new(table.io.location(&folder(table, &ownership))?);
     let now_ms = now_ms();
