@@ -12,7 +12,7 @@ use super::stats::columns::{Leaf, leaves, of_clustered};
 use super::{features, stats};
 
 const COLUMNS_MAX: usize = 4;
-const DOMAIN: &str = "delta.clustering";
+pub(super) const DOMAIN: &str = "delta.clustering";
 
 pub(super) fn is_supported(state: &TableState) -> bool {
     features::supported(&state.protocol).contains(&"clustering")

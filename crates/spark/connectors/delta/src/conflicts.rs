@@ -13,7 +13,7 @@ use super::plan::WritePlan;
 use super::properties::IsolationLevel;
 use super::reads::{LoggedFile, PartitionMatcher, Read, ReadFiles};
 use super::row_tracking::high_water_mark;
-use super::{features, mapping, schema};
+use super::{clustering, features, mapping, schema};
 
 pub(super) const PROTOCOL_CHANGED: &str = "DELTA_PROTOCOL_CHANGED";
 const CONCURRENT_TRANSACTION: &str = "DELTA_CONCURRENT_TRANSACTION";
@@ -30,6 +30,8 @@ pub(super) struct WinningCommit {
     pub(super) high_water_mark: Option<i64>,
     protocol: Option<Value>,
     metadata: Option<Value>,
+    /// The actions `domainMetadata`.
+    domains: Vec<Value>,
     app_ids: Vec<String>,
     added: Vec<LoggedFile>,
     removed: Vec<LoggedFile>,
@@ -55,6 +57,7 @@ impl WinningCommit {
                 "commitInfo" => commit.info = action.clone(),
                 "protocol" => commit.protocol = Some(without_nulls(action.clone())),
                 "metaData" => commit.metadata = Some(action.clone()),
+                "domainMetadata" => commit.domains.push(action.clone()),
                 "txn" => commit.app_ids.extend(action["appId"].as_str().map(str::to_owned)),
                 "add" => commit.added.push(file(action)),
                 "remove" => commit.removed.push(file(action)),
@@ -66,6 +69,11 @@ impl WinningCommit {
 
     pub(super) fn changes_metadata(&self) -> bool {
         self.metadata.is_some() || self.protocol.is_some()
+    }
+
+    /// The action by which it sets or removes the clustering columns.
+    fn clustering(&self) -> Option<&Value> {
+        self.domains.iter().find(|action| action["domain"] == clustering::DOMAIN)
     }
 
     fn conflict(&self, class: &str, message: &str) -> SparkError {
@@ -139,6 +147,7 @@ impl ConflictChecker<'_> {
     /// Checks a commit that came after the transaction's version.
     pub(super) async fn check(&mut self, winner: &WinningCommit) -> Result<(), SparkError> {
         self.check_protocol_and_metadata(winner)?;
+        self.check_domains(winner)?;
 
         if winner.app_ids.iter().any(|app_id| Some(app_id.as_str()) == self.app_id) {
             let message = "ConcurrentTransactionException: This error occurs when multiple streaming queries are using \
@@ -167,12 +176,28 @@ impl ConflictChecker<'_> {
         self.check_reads(winner, self.reads.iter().filter(is_older).collect(), isolation).await
     }
 
+    /// Two changes of one metadata domain conflict (PROTOCOL.md, "Domain Metadata"). The only other domain that a transaction
+    /// writes has the highest row id, and as in Delta the transaction then takes later ids instead.
+    fn check_domains(&self, winner: &WinningCommit) -> Result<(), SparkError> {
+        if self.plan.clustering.is_none() || winner.clustering().is_none() {
+            return Ok(());
+        }
+        let message = format!("A concurrent transaction added a conflicting metadata domain {}.", clustering::DOMAIN);
+        Err(winner.conflict("DELTA_CONFLICTING_METADATA_DOMAIN", &message))
+    }
+
+    /// Whether the transaction and the other writer, which both create the table, give it the same clustering columns.
+    fn has_same_clustering(&self, winner: &WinningCommit) -> bool {
+        let own = self.plan.clustering.as_deref().map(clustering::action);
+        own.as_ref().map(|action| &action["domainMetadata"]) == winner.clustering()
+    }
+
     /// Delta fails on every change of the metadata. Here a blind append continues if its files fit the changed table.
     fn check_protocol_and_metadata(&mut self, winner: &WinningCommit) -> Result<(), SparkError> {
         let Some(before) = self.plan.before.clone() else {
             let state = winner.metadata.clone().zip(winner.protocol.clone());
             let state = state.map(|(metadata, protocol)| TableState { metadata, protocol });
-            let may_append = self.is_blind_append() && !self.must_create;
+            let may_append = self.is_blind_append() && !self.must_create && self.has_same_clustering(winner);
             let state = state.filter(|state| may_append && self.plan.creates_same_table(state));
             self.plan.follow(state.ok_or_else(|| winner.protocol_changed())?);
             return Ok(());

@@ -249,6 +249,7 @@ impl SparkError {
             Some("DELTA_CONCURRENT_DELETE_DELETE") => conflict!("ConcurrentDeleteDelete"),
             Some("DELTA_CONCURRENT_DELETE_READ") => conflict!("ConcurrentDeleteRead"),
             Some("DELTA_CONCURRENT_TRANSACTION") => conflict!("ConcurrentTransaction"),
+            Some("DELTA_CONFLICTING_METADATA_DOMAIN") => conflict!("ConcurrentTransaction"),
             Some("DELTA_CONCURRENT_WRITE") => conflict!("ConcurrentWrite"),
             Some("DELTA_METADATA_CHANGED") => conflict!("MetadataChanged"),
             Some("DELTA_PROTOCOL_CHANGED") => conflict!("ProtocolChanged"),

@@ -82,6 +82,30 @@ async fn conflicts_have_the_classes_of_delta() {
 }
 
 #[tokio::test]
+async fn two_changes_of_the_clustering_columns_conflict() {
+    let (by_a, by_b, insert) =
+        ("ALTER TABLE t CLUSTER BY (a)", "ALTER TABLE t CLUSTER BY (b)", "INSERT INTO t VALUES (1, 2, 3)");
+    let conflicting = Some("DELTA_CONFLICTING_METADATA_DOMAIN");
+    for (loser, winner, class, columns) in [
+        (by_a, by_b, conflicting, "[b]"),
+        (by_a, "ALTER TABLE t CLUSTER BY NONE", conflicting, "[]"),
+        // Each INSERT changes the domain of row ids, which is no conflict.
+        (by_a, insert, None, "[a]"),
+        (insert, by_b, None, "[b]"),
+        (insert, insert, None, "[c]"),
+    ] {
+        let program = Program::new();
+        let create =
+            "CREATE TABLE t (a INT, b INT, c INT) CLUSTER BY (c) TBLPROPERTIES (delta.enableRowTracking = true)";
+        program.sql(create).await.unwrap();
+        assert_eq!(conflict(&program, loser, winner).await.as_deref(), class, "{loser} after {winner}");
+
+        let detail = program.sql("DESCRIBE DETAIL t").await.unwrap().concat();
+        assert!(detail.contains(&format!("[] {columns} ")), "{loser} after {winner}: {detail}");
+    }
+}
+
+#[tokio::test]
 async fn a_statement_that_runs_again_has_the_result_of_running_after_the_other() {
     let insert = "INSERT INTO t VALUES (5)";
     let merge = "MERGE INTO t USING (SELECT max(n) m FROM v) ON n = m WHEN MATCHED THEN UPDATE SET n = n * 10";
