@@ -30,7 +30,7 @@ pub(crate) async fn table(
     travel: Option<TimeTravel>,
     options: &Options,
 ) -> Result<Arc<dyn TableProvider>, SparkError> {
-    let history = CommitHistory::read(session, newest, true).await?;
+    let history = CommitHistory::list(session, newest).await?;
     let mut read = match travel {
         Some(travel) => travel.load(session, newest).await?,
         None => newest.clone(),
@@ -38,8 +38,8 @@ pub(crate) async fn table(
 
     let mut files = Vec::new();
     let mut keeps_columns = true;
-    if let Some((start, end)) = range(session, &history, &read, options)? {
-        history.commit(start)?;
+    if let Some((start, end)) = range(session, &history, &read, options).await? {
+        history.check_commit(start, false)?;
         let first = if read.version() == Some(start) {
             read.state()?.clone()
         } else {
@@ -85,7 +85,7 @@ fn has_columns_of_end(session: &dyn ConnectorSession, travels: bool) -> Result<b
 
 /// The version that the options of the `starting` or `ending` bound select, and their time if they give one. A starting
 /// time between two commits selects the later one.
-fn bound(
+async fn bound(
     session: &dyn ConnectorSession,
     history: &CommitHistory,
     options: &Options,
@@ -109,25 +109,29 @@ fn bound(
         (None, Some(text)) => {
             let time_ms = parse_timestamp_ms(session, text)?;
             let may_be_late = allows_late_start(session);
-            let find = if side == "starting" { CommitHistory::version_from } else { CommitHistory::version_at };
-            Ok(Some((find(history, time_ms, may_be_late)?, Some(time_ms))))
+            let version = if is_start {
+                history.version_from(time_ms, may_be_late).await?
+            } else {
+                history.version_at(time_ms, may_be_late).await?
+            };
+            Ok(Some((version, Some(time_ms))))
         }
         (None, None) => Ok(None),
     }
 }
 
 /// The first and the last version to read; none if there is none.
-fn range(
+async fn range(
     session: &dyn ConnectorSession,
     history: &CommitHistory,
     read: &Table,
     options: &Options,
 ) -> Result<Option<(u64, u64)>, SparkError> {
-    let Some((start, start_ms)) = bound(session, history, options, "starting")? else {
+    let Some((start, start_ms)) = bound(session, history, options, "starting").await? else {
         let message = "No startingVersion or startingTimestamp provided for CDC read.";
         return Err(SparkError::analysis("DELTA_NO_START_FOR_CDC_READ", "42601", message));
     };
-    let (end, end_ms) = bound(session, history, options, "ending")?.unwrap_or((u64::MAX, None));
+    let (end, end_ms) = bound(session, history, options, "ending").await?.unwrap_or((u64::MAX, None));
 
     let latest = read.version().unwrap_or(0);
     match start_ms.zip(end_ms).map(|(start_ms, end_ms)| start_ms <= end_ms) {
@@ -179,7 +183,8 @@ impl Feed<'_> {
                 keeps_columns &= has_columns(&changed);
                 definition = changed;
             }
-            files.extend(changed_rows(&feed_files(&actions)?, history.commit(version)?, &definition)?);
+            let commit = history.commit(version, &actions)?;
+            files.extend(changed_rows(&feed_files(&actions)?, commit, &definition)?);
         }
         self.check_schema(&first, start)?;
         Ok((files, keeps_columns))

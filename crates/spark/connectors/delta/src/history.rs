@@ -9,9 +9,8 @@ use andiron_values::{Exception, Options, SparkError, settings};
 use serde_json::Value;
 
 use super::commit::TableState;
-use super::features;
+use super::commit_times::{self, Commit, FileTimes, in_commit_from, in_commit_timestamp};
 use super::log::{self, CommitReader, Log, LogFile, Table};
-use super::properties::{IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_VERSION, Properties};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimeTravel {
@@ -83,11 +82,10 @@ impl TimeTravel {
 
     /// Loads the requested version of a table.
     pub async fn load(self, session: &dyn ConnectorSession, newest: &Table) -> Result<Table, SparkError> {
+        let history = CommitHistory::list(session, newest).await?;
         let version = match self {
-            Self::Version(version) => CommitHistory::read(session, newest, false).await?.check_version(version)?,
-            Self::TimestampMs(time_ms) => {
-                CommitHistory::read(session, newest, true).await?.version_at(time_ms, false)?
-            }
+            Self::Version(version) => history.check_version(version)?,
+            Self::TimestampMs(time_ms) => history.version_at(time_ms, false).await?,
         };
         newest.at_version(version).await
     }
@@ -130,16 +128,36 @@ pub async fn definition_at(log: &Log, version: u64) -> Result<Option<TableState>
     Ok(Some(log.open_at(loadable).await?.state()?.clone()))
 }
 
-/// A version and the time of its commit.
-#[derive(Debug, Clone, Copy)]
-pub struct Commit {
-    pub version: u64,
-    pub timestamp_ms: i64,
+/// The newest commits that the log of a table still has, ascending, each with its first action. No other commit is read.
+pub async fn newest_commits(table: &Table, count: usize) -> Result<Vec<(Commit, Value)>, SparkError> {
+    let latest = table.version().unwrap_or(0);
+    let first = (latest + 1).saturating_sub(count as u64);
+    let in_commit_from = in_commit_from(table.state()?);
+
+    // A file's time is raised above the times of all earlier files.
+    let first_listed = if first >= in_commit_from { first } else { 0 };
+    let file_times = FileTimes::of(&table.log.commit_files(first_listed..=latest).await?);
+    let wanted = Vec::from_iter(file_times.commits().iter().filter(|commit| commit.version >= first));
+    let first_actions = table.log.first_actions(wanted.iter().map(|commit| commit.version).collect()).await?;
+
+    let mut commits = Vec::new();
+    for (&by_file, action) in wanted.into_iter().zip(first_actions) {
+        let commit = if by_file.version >= in_commit_from {
+            Commit::with_in_commit_timestamp(by_file.version, in_commit_timestamp(std::slice::from_ref(&action)))?
+        } else {
+            by_file
+        };
+        commits.push((commit, action));
+    }
+    Ok(commits)
 }
 
-/// The commits that a table's log still has.
+/// The commits that a table's log still has. Their in-commit timestamps are read on demand.
 pub struct CommitHistory {
-    pub commits: Vec<Commit>,
+    log: Log,
+    /// All commits, also those whose in-commit timestamps take precedence.
+    file_times: FileTimes,
+    in_commit_from: u64,
     /// The oldest version that can be loaded.
     earliest: u64,
     pub latest: u64,
@@ -147,44 +165,26 @@ pub struct CommitHistory {
 }
 
 impl CommitHistory {
-    /// The history up to the table's version. `with_timestamps` also reads in-commit timestamps, one file for each.
-    pub async fn read(
-        session: &dyn ConnectorSession,
-        table: &Table,
-        with_timestamps: bool,
-    ) -> Result<Self, SparkError> {
-        let state = with_timestamps.then(|| table.state()).transpose()?;
-        Self::of_log(session, &table.log, table.version().unwrap_or(0), state).await
+    /// The history up to the table's version, from one listing of the log.
+    pub async fn list(session: &dyn ConnectorSession, table: &Table) -> Result<Self, SparkError> {
+        let latest = table.version().unwrap_or(0);
+        let mut files = table.log.list("").await?;
+        let earliest = earliest_loadable(&files).unwrap_or(latest);
+        files.retain(|file| file.version <= latest);
+
+        Ok(Self {
+            log: table.log.clone(),
+            file_times: FileTimes::of(&files),
+            in_commit_from: in_commit_from(table.state()?),
+            earliest,
+            latest,
+            zone: zone(session)?,
+        })
     }
 
-    /// The history up to a version. In-commit timestamps are read if its definition is given.
-    pub async fn of_log(
-        session: &dyn ConnectorSession,
-        log: &Log,
-        latest: u64,
-        state: Option<&TableState>,
-    ) -> Result<Self, SparkError> {
-        let state = state.filter(|state| features::is_on(&state.configuration(), IN_COMMIT_TIMESTAMPS));
-        let in_commit_from = state.map_or(u64::MAX, |state| {
-            Properties::of(state).get(IN_COMMIT_TIMESTAMPS_VERSION).and_then(|v| v.parse().ok()).unwrap_or(0)
-        });
-
-        let files = log.list("").await?;
-        let listed = files.iter().filter(|file| file.is_commit() && file.version <= latest);
-        let (in_commit, by_file): (Vec<_>, Vec<_>) = listed.partition(|file| file.version >= in_commit_from);
-        let mut commits: Vec<Commit> = Vec::new();
-        for file in by_file {
-            // Modification times need not increase with the versions.
-            let timestamp_ms =
-                commits.last().map_or(file.modified_ms, |last| file.modified_ms.max(last.timestamp_ms + 1));
-            commits.push(Commit { version: file.version, timestamp_ms });
-        }
-        let versions: Vec<u64> = in_commit.iter().map(|file| file.version).collect();
-        for (action, version) in log.first_actions(versions.clone()).await?.iter().zip(versions) {
-            commits.push(Commit { version, timestamp_ms: in_commit_timestamp(action, version)? });
-        }
-
-        Ok(Self { commits, earliest: earliest_loadable(&files).unwrap_or(latest), latest, zone: zone(session)? })
+    /// The version of the oldest commit in the log.
+    pub fn oldest(&self) -> Option<u64> {
+        self.file_times.commits().first().map(|commit| commit.version)
     }
 
     /// Fails unless the version can be loaded.
@@ -195,12 +195,16 @@ impl CommitHistory {
 
     /// Fails unless the log has the commit, or it is yet to come and that is allowed.
     pub fn check_commit(&self, version: u64, may_be_late: bool) -> Result<u64, SparkError> {
-        if may_be_late && version > self.latest { Ok(version) } else { Ok(self.commit(version)?.version) }
+        let is_accepted = self.file_times.get(version).is_some() || (may_be_late && version > self.latest);
+        if is_accepted { Ok(version) } else { Err(self.unavailable(version)) }
     }
 
-    pub fn commit(&self, version: u64) -> Result<Commit, SparkError> {
-        let index = self.commits.binary_search_by_key(&version, |commit| commit.version);
-        index.map(|index| self.commits[index]).map_err(|_| self.unavailable(version))
+    /// The commit of a version whose actions the caller has read.
+    pub fn commit(&self, version: u64, actions: &[Value]) -> Result<Commit, SparkError> {
+        if version >= self.in_commit_from {
+            return Commit::with_in_commit_timestamp(version, in_commit_timestamp(actions));
+        }
+        self.file_times.get(version).ok_or_else(|| self.unavailable(version))
     }
 
     /// The first version from this one on that can be loaded.
@@ -215,16 +219,47 @@ impl CommitHistory {
         SparkError::plain(Exception::Analysis, message)
     }
 
-    /// The last commit at or before a time, or else the first commit. Versions before `from` are ignored.
-    fn commit_at(&self, time_ms: i64, from: u64) -> Result<Commit, SparkError> {
-        let commits = &self.commits[self.commits.partition_point(|commit| commit.version < from)..];
-        let found = commits.iter().rfind(|commit| commit.timestamp_ms <= time_ms).or(commits.first());
-        found.copied().ok_or_else(|| SparkError::analysis("DELTA_NO_COMMITS_FOUND", "KD006", "No commits found"))
+    fn listed_from(&self, version: u64) -> &[Commit] {
+        let commits = self.file_times.commits();
+        &commits[commits.partition_point(|commit| commit.version < version)..]
+    }
+
+    /// The last commit at or before a time. Versions before `from` are ignored.
+    pub async fn last_commit_at(&self, time_ms: i64, from: u64) -> Result<Option<Commit>, SparkError> {
+        let listed = self.listed_from(from);
+        let (by_file, in_commit) = listed.split_at(listed.partition_point(|it| it.version < self.in_commit_from));
+
+        let versions = Vec::from_iter(in_commit.iter().map(|commit| commit.version));
+        let found = commit_times::search(&self.log, &versions, time_ms).await?;
+        Ok(found.or_else(|| by_file.iter().rfind(|commit| commit.timestamp_ms <= time_ms).copied()))
+    }
+
+    /// [`Self::last_commit_at`], or else the first commit.
+    async fn commit_at(&self, time_ms: i64, from: u64) -> Result<Commit, SparkError> {
+        if let Some(commit) = self.last_commit_at(time_ms, from).await? {
+            return Ok(commit);
+        }
+        match self.listed_from(from).first() {
+            Some(first) if first.version >= self.in_commit_from => Commit::read(&self.log, first.version).await,
+            Some(first) => Ok(*first),
+            None => Err(SparkError::analysis("DELTA_NO_COMMITS_FOUND", "KD006", "No commits found")),
+        }
+    }
+
+    /// The last commit at or before a time whose version can be loaded, or else the first that can.
+    pub async fn loadable_at(&self, time_ms: i64) -> Result<Commit, SparkError> {
+        self.commit_at(time_ms, self.earliest).await
     }
 
     /// The version that was the newest at a time, which must not be before the first commit.
-    pub fn version_at(&self, time_ms: i64, may_be_late: bool) -> Result<u64, SparkError> {
-        let Commit { version, timestamp_ms } = self.commit_at(time_ms, self.earliest)?;
+    pub async fn version_at(&self, time_ms: i64, may_be_late: bool) -> Result<u64, SparkError> {
+        let commit = self.loadable_at(time_ms).await?;
+        self.check_time(commit, time_ms, may_be_late)
+    }
+
+    /// Fails if the time for which [`Self::loadable_at`] has found a commit is outside the history. Returns the commit's version.
+    pub fn check_time(&self, commit: Commit, time_ms: i64, may_be_late: bool) -> Result<u64, SparkError> {
+        let Commit { version, timestamp_ms } = commit;
         let requested = self.java_text(time_ms);
         let found = self.java_text(timestamp_ms);
         let text = self.text(timestamp_ms);
@@ -246,8 +281,8 @@ impl CommitHistory {
     }
 
     /// The first version that was committed at or after a time.
-    pub fn version_from(&self, time_ms: i64, may_be_late: bool) -> Result<u64, SparkError> {
-        let Commit { version, timestamp_ms } = self.commit_at(time_ms, 0)?;
+    pub async fn version_from(&self, time_ms: i64, may_be_late: bool) -> Result<u64, SparkError> {
+        let Commit { version, timestamp_ms } = self.commit_at(time_ms, 0).await?;
         if timestamp_ms >= time_ms {
             return Ok(version);
         }
@@ -274,14 +309,4 @@ impl CommitHistory {
     pub fn java_text(&self, time_ms: i64) -> String {
         self.text(time_ms) + if time_ms % 1000 == 0 { ".0" } else { "" }
     }
-}
-
-fn in_commit_timestamp(action: &Value, version: u64) -> Result<i64, SparkError> {
-    action["commitInfo"]["inCommitTimestamp"].as_i64().ok_or_else(|| {
-        let message = format!(
-            "This table has the feature inCommitTimestamp enabled which requires the presence of inCommitTimestamp in the \
-             CommitInfo action. However, this field has not been set in commit version {version}."
-        );
-        SparkError::new(Exception::Spark, "DELTA_MISSING_COMMIT_TIMESTAMP", "KD004", message)
-    })
 }

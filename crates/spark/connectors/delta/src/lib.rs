@@ -11,6 +11,7 @@ mod checkpoint;
 mod clause;
 mod clustering;
 mod commit;
+mod commit_times;
 mod compaction;
 mod conflicts;
 mod conversion;

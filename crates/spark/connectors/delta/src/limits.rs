@@ -8,6 +8,13 @@ pub(crate) const RERUNS_MAX: u32 = 31;
 /// The commits that a stream keeps in memory between its search for rewinds and the planning of a batch.
 pub(crate) const STREAM_LOOKAHEAD_COMMITS_MAX: usize = 16;
 
+/// The earlier commits whose file times a stream compares with a commit's, to make the times increase. Delta has the same number,
+/// `POTENTIALLY_UNMONOTONIZED_TIMESTAMPS`.
+pub(crate) const FILE_TIMES_LOOKBACK: u64 = 100;
+
+/// Up to this many commit files of a local log are looked up one by one, which costs less than reading the directory.
+pub(crate) const LOCAL_COMMIT_LOOKUPS_MAX: u64 = 256;
+
 /// How often one commit writes its manifests while other writers commit.
 pub(crate) const MANIFEST_WRITES_MAX: u32 = 5;
 

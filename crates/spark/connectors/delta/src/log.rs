@@ -19,7 +19,7 @@ pub(crate) mod tests;
 use std::fmt;
 use std::hash::{DefaultHasher, Hasher};
 use std::io::{BufRead, BufReader, ErrorKind};
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -38,6 +38,7 @@ pub use self::file::{DIRECTORY, LogFile, checkpoints, commit_name};
 pub use self::reader::CommitReader;
 pub use self::snapshot::{check_loadable, with_metadata};
 pub use self::table::Table;
+use crate::limits::LOCAL_COMMIT_LOOKUPS_MAX;
 
 const INLINE_READ_BYTES_MAX: u64 = 64 * 1024;
 
@@ -135,6 +136,25 @@ impl Log {
         }
         files.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         Ok(files)
+    }
+
+    /// The files of some commits that the table has reached, in order. Earlier files are not listed, and the cache stays as it is.
+    pub async fn commit_files(&self, versions: RangeInclusive<u64>) -> Result<Vec<LogFile>, SparkError> {
+        let are_few = versions.end().saturating_sub(*versions.start()) < LOCAL_COMMIT_LOOKUPS_MAX;
+        if self.local().is_some() && are_few {
+            let mut files = Vec::new();
+            for version in versions {
+                files.extend(self.commit_file(version).await?);
+            }
+            return Ok(files);
+        }
+
+        // An object store is always listed, because the response to HEAD has a time in whole seconds.
+        let after = format!("{:020}", versions.start());
+        let listing = Listing { is_recursive: false, after: &after, accepts: |name| name.ends_with(".json") };
+        let listed = self.files().files(listing).await?;
+        let files = listed.iter().filter_map(LogFile::of);
+        Ok(files.filter(|file| file.is_commit() && versions.contains(&file.version)).collect())
     }
 
     pub async fn commit_file(&self, version: u64) -> Result<Option<LogFile>, SparkError> {

@@ -11,7 +11,6 @@ use andiron_connector_api::connector::rewind::{
     Drift, FoundTable, Repetition, RewindableFormat, TableChange, TableRewind, Versions, obstacle,
 };
 use andiron_connector_api::connector::{ConnectorSession, Pending};
-use andiron_store::Location;
 use andiron_values::SparkError;
 use andiron_values::limits::TABLE_REQUESTS_CONCURRENT_MAX;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -24,7 +23,7 @@ use crate::commit::{Operation, TableState};
 use crate::data_file::{DataFile, FileChanges};
 use crate::log::{self, Log, Table};
 use crate::operations::REMOVED_FILES;
-use crate::operations::restore::{with_last_row_ids, without};
+use crate::operations::restore::{missing_file, with_last_row_ids, without};
 use crate::plan::WritePlan;
 use crate::properties::Properties;
 use crate::reads::{self, Predicate, ReadFiles};
@@ -268,23 +267,4 @@ async fn check_columns(session: &dyn ConnectorSession, table: &Table, plan: &Wri
     let arrow = plan.arrow_schema()?;
     let provided = Vec::from_iter(plan.schema.fields.iter().map(|field| field.name.clone()));
     Rules::new(session, &plan.schema, &arrow, &plan.after, &provided, Vec::new()).await.map(drop)
-}
-
-/// The path of a data file or deletion vector that does not exist.
-pub(crate) async fn missing_file(
-    session: &dyn ConnectorSession,
-    table: &Table,
-    files: &[Arc<DataFile>],
-) -> Result<Option<String>, SparkError> {
-    let mut paths = Vec::new();
-    for file in files {
-        paths.extend(file.needed_paths(table.table_url())?);
-    }
-    let look = |path: String| async move {
-        let location =
-            if path.contains(":/") { Location::parse(&path, session.conf())? } else { table.log.root().join(&path) };
-        Ok::<_, SparkError>((!andiron_store::exists(&location).await?).then_some(path))
-    };
-    let looked = futures::stream::iter(paths).map(look).buffered(TABLE_REQUESTS_CONCURRENT_MAX);
-    looked.try_filter_map(|missing| std::future::ready(Ok(missing))).boxed().try_next().await
 }

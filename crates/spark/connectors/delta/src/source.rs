@@ -35,6 +35,7 @@ use self::lookahead::Lookahead;
 use self::offset::{Offset, check_table};
 use self::options::{Limit, StreamOptions};
 use crate::commit::TableState;
+use crate::commit_times::{Commit, FileTimes, in_commit_from};
 use crate::history::{CommitHistory, allows_late_start, definition_at, parse_timestamp_ms};
 use crate::log::{CommitDigest, CommitReader, Log, Table};
 use crate::rewind::summary::contains;
@@ -74,6 +75,8 @@ pub(super) struct DeltaSource {
     reader: Arc<Reader>,
     log: Log,
     commit_reader: CommitReader,
+    /// For a change feed: the times of the next commits without in-commit timestamps.
+    file_times: FileTimes,
     /// The newest version at the start of the query, until the stream has passed it.
     initial: Option<Table>,
     /// While the log has this commit, its history is the same. It is the newest when the table was loaded, if the log had its
@@ -126,6 +129,7 @@ impl DeltaSource {
             start: start(session, &newest, &stream.read.options).await,
             log: newest.log.clone(),
             commit_reader: CommitReader::new(&newest.log),
+            file_times: FileTimes::default(),
             loaded_commit: newest_commit(&newest).await?,
             last_read: None,
             known_version: newest.version().unwrap_or(0),
@@ -203,13 +207,16 @@ impl DeltaSource {
             Some(table) => table.at_version(version).await?,
             None => self.log.open_at(version).await?,
         };
-        let changes = Changes::of_snapshot(&table)?;
+        let mut changes = Changes::of_snapshot(&table)?;
         // The columns of a version without files do not matter. A batch checks those of the first version that has some.
         if changes.files.is_empty() {
             check_table(self.expected.id(), table.state()?.id())?;
             return Ok(Changes::default());
         }
         self.expected.check(table.state()?, version)?;
+        if self.options.change_feed && version >= in_commit_from(table.state()?) {
+            changes.timestamp_ms = Some(Commit::read(&self.log, version).await?.timestamp_ms);
+        }
         Ok(changes)
     }
 
@@ -280,16 +287,12 @@ impl DeltaSource {
             return Err(SparkError::new(Exception::Spark, "DELTA_MISSING_FILES_UNEXPECTED_VERSION", "42K03", message));
         }
         (self.loaded_commit, self.last_read) = (newest_commit(&newest).await?, None);
+        self.file_times = FileTimes::default();
         Ok(())
     }
 
     /// The rows between two offsets.
-    async fn batch(
-        &mut self,
-        session: &dyn ConnectorSession,
-        start: Offset,
-        end: Offset,
-    ) -> Result<Vec<FileRows>, SparkError> {
+    async fn batch(&mut self, start: Offset, end: Offset) -> Result<Vec<FileRows>, SparkError> {
         // The definition is loaded again if the table may have been replaced.
         let mut definition = self.definition.take().filter(|(at, _)| *at == start).map(|(_, state)| state);
         if let Some(commit) = self.loaded_commit {
@@ -319,25 +322,43 @@ impl DeltaSource {
                 if self.options.change_feed {
                     change_feed::check_recorded(&state, at.version, [start.version, end.version])?;
                 }
-                parts.push((at.version, files.to_vec()));
+                parts.push((at.version, changes.timestamp_ms, files.to_vec()));
                 definition = Some(state);
             }
             at = Offset::before(at.version + 1, false);
         }
 
         let mut rows = Vec::new();
-        if let Some(((last, _), state)) = parts.last().zip(definition.as_ref())
-            && self.options.change_feed
+        if self.options.change_feed
+            && let Some(state) = &definition
         {
-            let history = CommitHistory::of_log(session, &self.log, *last, Some(state)).await?;
-            for (version, files) in &parts {
-                rows.extend(feed_reader::changed_rows(files, history.commit(*version)?, state)?);
+            let in_commit_from = in_commit_from(state);
+            let last_version = parts.last().map_or(0, |(version, ..)| *version);
+            for (version, timestamp_ms, files) in parts {
+                let commit = if version >= in_commit_from {
+                    Commit::with_in_commit_timestamp(version, timestamp_ms)?
+                } else {
+                    self.commit_by_file(version, last_version).await?
+                };
+                rows.extend(feed_reader::changed_rows(&files, commit, state)?);
             }
         } else {
-            rows.extend(parts.into_iter().flat_map(|(_, files)| files).map(|(_, file)| FileRows::from(file)));
+            rows.extend(parts.into_iter().flat_map(|(.., files)| files).map(|(_, file)| FileRows::from(file)));
         }
         self.definition = definition.map(|state| (end, state));
         Ok(rows)
+    }
+
+    /// A commit with the time of its file. One listing serves a whole batch, which ends at `last_version`.
+    async fn commit_by_file(&mut self, version: u64, last_version: u64) -> Result<Commit, SparkError> {
+        let commit = self.file_times.advance(&self.log, version, self.known_version.max(last_version)).await?;
+        commit.ok_or_else(|| {
+            let message = format!(
+                "The change feed needs the time of version {version} of its Delta table, which has been removed from the log. To \
+                 read the table again, use a new checkpoint."
+            );
+            SparkError::new(Exception::Spark, "DELTA_MISSING_FILES_UNEXPECTED_VERSION", "42K03", message)
+        })
     }
 
     /// Loads the definition of a version, and fails unless the stream can read its files.
@@ -376,11 +397,11 @@ async fn start(session: &dyn ConnectorSession, newest: &Table, options: &Options
                 crate::options::illegal(feed_read::STARTING_VERSION.key, text, "must be greater than or equal to zero")
             };
             let version = text.parse().map_err(|_| illegal())?;
-            CommitHistory::read(session, newest, false).await?.check_commit(version, allows_late_start(session))?
+            CommitHistory::list(session, newest).await?.check_commit(version, allows_late_start(session))?
         }
         (_, Some(text)) => {
-            let history = CommitHistory::read(session, newest, true).await?;
-            history.version_from(parse_timestamp_ms(session, text)?, allows_late_start(session))?
+            let history = CommitHistory::list(session, newest).await?;
+            history.version_from(parse_timestamp_ms(session, text)?, allows_late_start(session)).await?
         }
     };
     Ok(Offset::before(version, false))
@@ -473,7 +494,7 @@ impl MicroBatchSource for DeltaSource {
 
     async fn rows(
         &mut self,
-        session: &dyn ConnectorSession,
+        _session: &dyn ConnectorSession,
         start: Option<&str>,
         end: &str,
     ) -> Result<BoundedRows, SparkError> {
@@ -498,7 +519,7 @@ impl MicroBatchSource for DeltaSource {
             }
             file_column = Some(name.to_owned());
         }
-        let batch: Pending<'_, _> = Box::pin(self.batch(session, start, end));
+        let batch: Pending<'_, _> = Box::pin(self.batch(start, end));
         let files = batch.await?.into();
         let schema = Arc::clone(&self.stream.schema);
         let scan = FileScan { reader: Arc::clone(&self.reader), files, schema, file_column };

@@ -12,6 +12,7 @@ use futures::TryStreamExt;
 use object_store::ObjectStoreExt;
 
 use crate::aliases::EMPTY_NAME;
+use crate::settings::Service;
 use crate::{Location, Store, durable, found, remote_error};
 
 /// Followed by the name of a catalog that `andiron run --local-catalog` replaces. The value is the folder of its Iceberg tables, or
@@ -35,13 +36,20 @@ pub async fn read(file: &Location) -> Result<Option<Vec<u8>>, SparkError> {
     }
 }
 
-/// Whether a file exists. Only an object store reports errors.
+/// Whether a file exists. Its content is not read. Only an object store reports errors.
 pub async fn is_file(file: &Location) -> Result<bool, SparkError> {
-    match file {
-        Location::Local(path) => Ok(path.is_file()),
-        // The response to HEAD has no body that would give the reason of an error.
-        Location::Remote(_) => Ok(read(file).await?.is_some()),
+    let remote = match file {
+        Location::Local(path) => return Ok(path.is_file()),
+        Location::Remote(remote) => remote,
+    };
+
+    let client = remote.client();
+    if let Ok(object) = found(Box::pin(client.head(remote.key())).await) {
+        return Ok(object.is_some());
     }
+    // The response to HEAD has no body that would give the reason of an error.
+    let response = found(Box::pin(client.get(remote.key())).await)?;
+    Ok(response.is_some())
 }
 
 /// Whether a directory exists. Only an object store reports errors.
@@ -136,13 +144,21 @@ pub async fn clear_directory(directory: &Location) -> Result<(), SparkError> {
 pub(crate) async fn remove_tree(directory: &Location) -> Result<(), SparkError> {
     // Of a symbolic link, only the link is removed.
     if !directory.local().is_some_and(Path::is_symlink) {
-        let store = Store::new(directory.clone());
-        Box::pin(async { store.delete(store.contents().await?).await }).await?;
+        remove_contents(directory).await?;
     }
     match directory {
         Location::Local(path) => Ok(tokio::fs::remove_dir_all(path).await?),
+        // Azure lists the marker of the directory itself only once the directory is empty.
+        Location::Remote(remote) if Service::of(remote.bucket.scheme()) == Some(Service::Azure) => {
+            remove_contents(directory).await
+        }
         Location::Remote(_) => Ok(()),
     }
+}
+
+async fn remove_contents(directory: &Location) -> Result<(), SparkError> {
+    let store = Store::new(directory.clone());
+    Box::pin(async { store.delete(store.contents().await?).await }).await
 }
 
 #[cfg(test)]
@@ -168,6 +184,7 @@ mod tests {
             }
             assert_eq!(read(&file).await.unwrap().unwrap(), b"new");
             assert_eq!(names(&directory).await.unwrap(), ["b"]);
+            assert!(is_file(&sibling).await.unwrap() && !is_file(&directory).await.unwrap());
 
             clear_directory(&directory).await.unwrap();
             remove_file(&file).await.unwrap();

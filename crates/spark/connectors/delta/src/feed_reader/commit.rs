@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use crate::change_feed::{CHANGE_TYPE, COMMIT_TIMESTAMP, COMMIT_VERSION, INSERT};
 use crate::commit::TableState;
+use crate::commit_times::Commit;
 use crate::data_file::DataFile;
-use crate::history::Commit;
 use crate::scan::FileRows;
 
 /// The action that names a file.

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::commit::TableState;
 use crate::conflicts::WinningCommit;
-use crate::history::CommitHistory;
+use crate::history::newest_commits;
 use crate::log::{self, Table};
 use crate::{clustering, dml, features, not_a_table};
 
@@ -31,12 +31,10 @@ pub(super) async fn history(
     limit: Option<usize>,
 ) -> Result<(String, Vec<Value>), SparkError> {
     let table = open(session, target).await?;
-    let commits = CommitHistory::read(session, &table, true).await?.commits;
-    let commits: Vec<_> = commits.into_iter().rev().take(limit.unwrap_or(usize::MAX)).collect();
-    let actions = table.log.first_actions(commits.iter().map(|commit| commit.version).collect()).await?;
+    let commits = newest_commits(&table, limit.unwrap_or(usize::MAX)).await?;
 
     let mut rows = Vec::new();
-    for (commit, action) in commits.iter().zip(actions) {
+    for (commit, action) in commits.into_iter().rev() {
         let mut row = action["commitInfo"].clone();
         if !row.is_object() {
             row = WinningCommit::read(&table.log, commit.version).await?.unwrap_or_default().info;

@@ -65,8 +65,13 @@ pub(super) async fn restore(
 
     let (files, current_files) = (earlier.files()?, table.files()?);
     let (restored, removed) = (without(files, current_files), without(current_files, files));
-    if !session.conf().value(settings::IGNORE_MISSING_FILES) {
-        check_present(session, &table, &restored, version).await?;
+    if !session.conf().value(settings::IGNORE_MISSING_FILES)
+        && let Some(path) = missing_file(session, &table, &restored).await?
+    {
+        return Err(SparkError::illegal_argument(format!(
+            "Not all files from version {version} are available in file system, for example {path}. Restore a later \
+             version, or set {IGNORE_MISSING} to true."
+        )));
     }
 
     let [kept, gone, back] = [files, &removed, &restored].map(|files| (files.len() as u64, dml::bytes(files)));
@@ -86,7 +91,7 @@ async fn version_of(
     table: &Table,
     point: &RestorePoint,
 ) -> Result<(u64, (&'static str, String)), SparkError> {
-    let history = CommitHistory::read(session, table, true).await?;
+    let history = CommitHistory::list(session, table).await?;
     let refused = |kind: &str, what: String, error: SparkError| {
         let message = format!("Cannot restore table to {what}. {}", error.message());
         SparkError::analysis(&format!("DELTA_CANNOT_RESTORE_{kind}"), "22003", message)
@@ -101,11 +106,12 @@ async fn version_of(
         }
         RestorePoint::Timestamp(text) => {
             let time_ms = parse_timestamp_ms(session, text)?;
-            let is_late = history.commits.last().is_some_and(|last| last.timestamp_ms < time_ms);
+            let commit = history.loadable_at(time_ms).await?;
+            let is_late = commit.timestamp_ms < time_ms;
             let kind = if is_late { "TIMESTAMP_GREATER" } else { "TIMESTAMP_EARLIER" };
-            let found =
-                history.version_at(time_ms, false).map_err(|error| refused(kind, format!("timestamp ({text})"), error));
-            (found?, ("timestamp", history.java_text(time_ms)))
+            let found = history.check_time(commit, time_ms, false);
+            let version = found.map_err(|error| refused(kind, format!("timestamp ({text})"), error))?;
+            (version, ("timestamp", history.java_text(time_ms)))
         }
     })
 }
@@ -134,26 +140,28 @@ pub(crate) async fn with_last_row_ids(table: &Table, files: Vec<Arc<DataFile>>) 
     Ok(files)
 }
 
-async fn check_present(
+/// The path of a data file or deletion vector that these files need and that does not exist. No file is read.
+pub(crate) async fn missing_file(
     session: &dyn ConnectorSession,
     table: &Table,
     files: &[Arc<DataFile>],
-    version: u64,
-) -> Result<(), SparkError> {
+) -> Result<Option<String>, SparkError> {
     let mut paths = BTreeSet::new();
     for file in files {
         paths.extend(file.needed_paths(table.table_url())?);
     }
+
     let root = &table.log.root();
-    let check = |path: String| async move {
+    let look_up = |path: String| async move {
         let location = if path.contains(":/") { Location::parse(&path, session.conf())? } else { root.join(&path) };
-        if catalog::is_file(&location).await? {
-            return Ok(());
-        }
-        Err(SparkError::illegal_argument(format!(
-            "Not all files from version {version} are available in file system, for example {path}. Restore a later \
-             version, or set {IGNORE_MISSING} to true."
-        )))
+        let exists = catalog::is_file(&location).await?;
+        Ok::<_, SparkError>((path, exists))
     };
-    root.overlapped(paths.into_iter().map(check)).try_collect().await
+    let mut lookups = root.overlapped(paths.into_iter().map(look_up));
+    while let Some((path, exists)) = lookups.try_next().await? {
+        if !exists {
+            return Ok(Some(path));
+        }
+    }
+    Ok(None)
 }

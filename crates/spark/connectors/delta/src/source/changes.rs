@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::options::{StreamOptions, streaming};
 use crate::commit::TableState;
+use crate::commit_times::in_commit_timestamp;
 use crate::data_file::DataFile;
 use crate::feed_reader::{Kind, changed_files, feed_files};
 use crate::log::Table;
@@ -19,6 +20,8 @@ pub(super) struct Changes {
     pub(super) is_whole: bool,
     /// The table's definition, unless the version is a commit that leaves it as it is.
     pub(super) definition: Option<TableState>,
+    /// For a change feed: the in-commit timestamp, if the commit has one.
+    pub(super) timestamp_ms: Option<i64>,
 }
 
 impl Changes {
@@ -26,7 +29,7 @@ impl Changes {
     pub(super) fn of_snapshot(table: &Table) -> Result<Self, SparkError> {
         let mut files: Vec<_> = table.files()?.iter().map(|file| (Kind::Add, Arc::clone(file))).collect();
         files.sort_by_cached_key(|(_, file)| (file.modification_time, file.unescaped_path()));
-        Ok(Self { files, is_whole: false, definition: Some(table.state()?.clone()) })
+        Ok(Self { files, is_whole: false, definition: Some(table.state()?.clone()), timestamp_ms: None })
     }
 
     /// The files of a commit. Fails if it removes rows and the options do not allow that.
@@ -40,7 +43,7 @@ impl Changes {
         if options.change_feed {
             let files = feed_files(actions)?;
             let is_whole = files.iter().any(|(kind, file)| *kind == Kind::ChangeData || file.deletion_vector.is_some());
-            return Ok(Self { files, is_whole, definition });
+            return Ok(Self { files, is_whole, definition, timestamp_ms: in_commit_timestamp(actions) });
         }
 
         let (mut files, removed): (Vec<_>, Vec<_>) =
@@ -65,6 +68,6 @@ impl Changes {
                 files.clear();
             }
         }
-        Ok(Self { files, is_whole: false, definition })
+        Ok(Self { files, is_whole: false, definition, timestamp_ms: None })
     }
 }

@@ -16,8 +16,9 @@ use super::options::{StreamOptions, streaming};
 use super::restart::{last_complete, void_versions};
 use crate::history::CommitHistory;
 use crate::log::{self, Table};
+use crate::operations::restore::missing_file;
+use crate::rewind::ranges;
 use crate::rewind::summary::{Summary, contains};
-use crate::rewind::{missing_file, ranges};
 use crate::{Delta, NAME, not_a_table};
 
 /// The options that decide which files a stream reads.
@@ -190,8 +191,8 @@ impl<'a> RewoundStream<'a> {
             return Ok(Some(self.offset(text)?.snapshot_version()));
         }
         let Some(time_ms) = self.rewind.first_batch_ms else { return Ok(None) };
-        let commits = CommitHistory::read(self.session, &self.table, true).await?.commits;
-        Ok(commits.iter().rfind(|commit| commit.timestamp_ms <= time_ms).map(|commit| commit.version))
+        let history = CommitHistory::list(self.session, &self.table).await?;
+        Ok(history.last_commit_at(time_ms, 0).await?.map(|commit| commit.version))
     }
 
     async fn start(&self) -> Result<Offset, SparkError> {
@@ -201,8 +202,8 @@ impl<'a> RewoundStream<'a> {
         let start = super::start(self.session, &self.table, &self.given).await;
         let start = start.map_err(|error| self.refusal(error.message()))?;
         if self.given.has(feed_read::STARTING_TIMESTAMP) && start.version > 0 && !self.rewind.is_full_refresh {
-            let commits = CommitHistory::read(self.session, &self.table, false).await?.commits;
-            if commits.first().is_some_and(|oldest| oldest.version == start.version) {
+            let history = CommitHistory::list(self.session, &self.table).await?;
+            if history.oldest() == Some(start.version) {
                 return Err(self.refusal("its log no longer reaches back to startingTimestamp"));
             }
         }

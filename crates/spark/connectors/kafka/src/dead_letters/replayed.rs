@@ -74,7 +74,7 @@ impl Replayed {
     async fn load(&self, table: &KafkaTable) -> Result<Vec<Originals>, SparkError> {
         let (store, folder) = self.checkpoint.source_folder(self.source);
         let key = format!("{folder}/{REPLAYED}{}", self.closing_batch);
-        if store.get(&key).await?.is_none() {
+        if store.file(&key).await?.is_none() {
             let found = self.search(table).await?;
             store.put_if_absent(&key, json!(found).to_string().into_bytes(), &[]).await?;
         }
