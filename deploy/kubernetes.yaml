@@ -63,6 +63,15 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: { app.kubernetes.io/name: andiron }
+      # A second constraint for zones would turn off the first one on machines without a zone.
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 1
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels: { app.kubernetes.io/name: andiron }
       containers:
         - name: andiron
           image: andiron
@@ -74,6 +83,9 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - name: KAFKA_NODE_ID
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
+            # Empty before Kubernetes 1.35, and on a machine without a zone.
+            - name: ANDIRON_DEFAULT_RACK
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
             - { name: DOMAIN, value: andiron-nodes.$(NAMESPACE).svc }
             # `andiron kafka-storage random-uuid` makes an id.
             - { name: CLUSTER_ID, value: q1Sh9_ISQia_zwGINzRvyQ }
@@ -86,6 +98,8 @@ spec:
               value: PLAINTEXT://$(POD).$(DOMAIN):9092,CONTROLLER://$(POD).$(DOMAIN):9093
             # Below the root of the volume, which may have a lost+found.
             - { name: KAFKA_LOG_DIRS, value: /var/lib/kafka/data/log }
+            # If you turn Spark Connect on, queries spill to the volume. Their files have no names.
+            - { name: KAFKA_SPARK_LOCAL_DIR, value: /var/lib/kafka/data }
             - { name: KAFKA_DEFAULT_REPLICATION_FACTOR, value: "3" }
             - { name: KAFKA_MIN_INSYNC_REPLICAS, value: "2" }
             - { name: KAFKA_SCHEMA_REGISTRY_LISTENERS, value: "http://0.0.0.0:8081" }

@@ -9,6 +9,8 @@ clusterId: ""
 replicationFactor: 3
 # Whether partitions and jobs spread over new pods by themselves.
 balancer: true
+# Whether the zone of a broker's machine is its broker.rack. Needs Kubernetes 1.35 or later.
+zonesAsRacks: true
 # A new pod is not ready before the caches of DNS have its address. Those of CoreDNS last 30 seconds.
 dnsCacheSeconds: 35
 # Settings of all nodes. They replace the chart's, and a role's `config` replaces both.
@@ -30,6 +32,8 @@ controllers:
   env: []
   volumes: []
   volumeMounts: []
+  podLabels: {}
+  podAnnotations: {}
   serviceAccountName: ""
   nodeSelector: {}
   tolerations: []
@@ -49,7 +53,7 @@ jobs:
   image: ""
   secret: ""
   storage: 10Gi
-  # Queries hold up to half of the limit, and spill the rest.
+  # Queries hold up to half of the limit, and spill the rest to this storage.
   resources:
     requests: { cpu: "1", memory: 4Gi }
     limits: { memory: 4Gi }

@@ -21,12 +21,13 @@ from server import free_ports
 NAMESPACE = "shop"
 CORE = f"/api/v1/namespaces/{NAMESPACE}"
 STATEFUL_SETS = f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets"
+ZONE = "topology.kubernetes.io/zone"
 
 
 def fetch_programs() -> dict[str, pathlib.Path]:
     server = conda_package("kubernetes-server", "1.34.3")
-    prefixes = {"kube-apiserver": server, "kube-controller-manager": server, "etcd": conda_package("etcd", "3.4.16"),
-                "helm": conda_package("kubernetes-helm", "4.2.0")}
+    prefixes = {"kube-apiserver": server, "kube-controller-manager": server, "kube-scheduler": server,
+                "etcd": conda_package("etcd", "3.4.16"), "helm": conda_package("kubernetes-helm", "4.2.0")}
     return {name: prefix / "bin" / name for name, prefix in prefixes.items()}
 
 
@@ -69,6 +70,24 @@ class ControlPlane:
         self.resources.enter_context(process)
         self.resources.callback(process.kill)
 
+    def start_scheduler(self) -> None:
+        """It ignores volumes, because nothing here binds a claim."""
+        of_volumes = [{"name": name} for name in ("VolumeBinding", "VolumeRestrictions", "VolumeZone", "NodeVolumeLimits")]
+        config = self.folder / "scheduler.json"
+        config.write_text(json.dumps({
+            "apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration",
+            "clientConnection": {"kubeconfig": str(self.kubeconfig)}, "leaderElection": {"leaderElect": False},
+            "profiles": [{"plugins": {"multiPoint": {"disabled": of_volumes}}}]}))
+        self.start("kube-scheduler", f"--config={config}", "--secure-port=0")
+
+    def add_machine(self, name: str, zone: str | None, cores: int) -> None:
+        """A node on which pods can be scheduled, with 4 GiB for each core. It runs none."""
+        labels = {"kubernetes.io/hostname": name, **({ZONE: zone} if zone else {})}
+        capacity = {"cpu": str(cores), "memory": f"{4 * cores}Gi", "pods": "110"}
+        self.call("POST", "/api/v1/nodes", {"metadata": {"name": name, "labels": labels}, "status": {"capacity": capacity}})
+        # The API server taints a new node as not ready.
+        self.call("PATCH", f"/api/v1/nodes/{name}", {"spec": {"taints": None}})
+
     def connect(self) -> http.client.HTTPConnection:
         return http.client.HTTPSConnection("127.0.0.1", self.port, context=self.context, timeout=60)
 
@@ -101,7 +120,10 @@ def is_ok(connection: http.client.HTTPConnection, path: str) -> bool:
 
 
 class Kubelet:
-    """Starts, replaces and probes the pods while a test waits for a rollout. A service's name resolves to the pods that it selects."""
+    """Starts, replaces and probes the pods while a test waits for a rollout. A service's name resolves to the pods that it selects.
+
+    A pod that starts gets the label of its zone in `zones`. Kubernetes adds that label from 1.35 on, in plugin/pkg/admission/podtopologylabels.
+    """
 
     def __init__(self, api: ControlPlane, network: Network, images: Mapping[str, Image]) -> None:
         self.api = api
@@ -109,6 +131,7 @@ class Kubelet:
         self.images = images
         self.containers: dict[str, Container] = {}
         self.started: set[str] = set()
+        self.zones: dict[str, str] = {}
 
     def wait_for_rollout(self) -> None:
         def is_complete(stateful_set: Any) -> bool:
@@ -170,6 +193,8 @@ class Kubelet:
     def variables(self, pod: Any) -> dict[str, str]:
         fields = {f"metadata.labels['{key}']": value for key, value in pod["metadata"]["labels"].items()}
         fields["metadata.name"] = pod["metadata"]["name"]
+        # A missing label is an empty string. Source: ExtractFieldPathAsString in pkg/fieldpath of Kubernetes.
+        fields[f"metadata.labels['{ZONE}']"] = self.zones.get(pod["metadata"]["name"], "")
         variables: dict[str, str] = {}
         for variable in pod["spec"]["containers"][0]["env"]:
             if "value" in variable:

@@ -71,6 +71,10 @@ impl Deployment {
         variables.run_commands()?;
         let mut settings = given(&variables, file.or(mounted_file().as_deref()))?;
         settings.extend(overrides);
+        // Kubernetes gives an empty variable where it knows no zone, and an empty `broker.rack` would be a rack.
+        if let Some(rack) = variables.get("ANDIRON_DEFAULT_RACK") {
+            settings.set_default("broker.rack", rack);
+        }
 
         let mut users = Vec::new();
         if settings.get("process.roles") != Some("worker") {

@@ -21,3 +21,10 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- define "andiron.protocol" -}}
 {{ if .Values.sasl.secret }}SASL_{{ end }}{{ if .Values.tls.secret }}SSL{{ else }}PLAINTEXT{{ end }}
 {{- end }}
+
+{{- /* Takes labels or annotations, and makes their values strings: `--set` turns `true` into a boolean. */}}
+{{- define "andiron.strings" -}}
+{{- range $key, $value := . }}
+{{ quote $key }}: {{ ternary $value (toJson $value) (kindIs "string" $value) | toJson }}
+{{- end }}
+{{- end }}

@@ -6,11 +6,12 @@ automountServiceAccountToken: false
 enableServiceLinks: false
 terminationGracePeriodSeconds: 120
 imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
-{{- range $key := list "serviceAccountName" "nodeSelector" "tolerations" "affinity" }}
+{{- range $key := list "serviceAccountName" "nodeSelector" "tolerations" }}
 {{- with get $own $key }}
 {{ $key }}: {{ toJson . }}
 {{- end }}
 {{- end }}
+affinity: {{ include "andiron.affinity" . }}
 {{- $restricted := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
 {{- /* Here and below, `helm upgrade --reuse-values` leaves out the defaults that an earlier chart lacked. */}}
 {{- $given := ternary .Values.podSecurityContext (dict "runAsUser" 1000 "fsGroup" 1000) (hasKey .Values "podSecurityContext") }}
@@ -77,6 +78,22 @@ volumes:
   {{- end }}
 {{- end }}
 
+{{- /*
+The affinity of .role as JSON, with a preference for the zone that has the fewest of its pods. That is not a topology spread constraint,
+because the scheduler then ignores all constraints on machines without a zone, and so would not spread the pods over them.
+*/}}
+{{- define "andiron.affinity" -}}
+{{- $labels := include "andiron.labels" . | fromYaml | merge (dict "app.kubernetes.io/component" .role) }}
+{{- $sameZone := dict "topologyKey" "topology.kubernetes.io/zone" "labelSelector" (dict "matchLabels" $labels) }}
+{{- $given := (get .Values .role).affinity | default dict | deepCopy }}
+{{- $antiAffinity := $given.podAntiAffinity | default dict }}
+{{- $preferred := $antiAffinity.preferredDuringSchedulingIgnoredDuringExecution | default list }}
+{{- /* With the lowest weight, the role's own preferences take precedence. */}}
+{{- $preferred = append $preferred (dict "weight" 1 "podAffinityTerm" $sameZone) }}
+{{- $_ := set $antiAffinity "preferredDuringSchedulingIgnoredDuringExecution" $preferred }}
+{{- set $given "podAntiAffinity" $antiAffinity | toJson }}
+{{- end }}
+
 {{- /* What differs between the pods of .role, and what is secret. */}}
 {{- define "andiron.variables" -}}
 - name: POD
@@ -93,6 +110,11 @@ volumes:
   value: CLIENT://$(POD_HOST):9092,INTERNAL://$(POD_HOST):9091,EXTERNAL://$(POD).{{ .Values.external.domain }}:9094
 {{- else }}
   value: CLIENT://$(POD_HOST):9092,INTERNAL://$(POD_HOST):9091
+{{- end }}
+{{- if and (ne .role "controllers") (ternary .Values.zonesAsRacks true (hasKey .Values "zonesAsRacks")) }}
+{{- /* From 1.35 on, Kubernetes copies this label from a machine to its pods. Without the label, the variable is empty. */}}
+- name: ANDIRON_DEFAULT_RACK
+  valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
 {{- end }}
 {{- with $secret := .Values.sasl.secret }}
 {{- range list "CONTROLLER" "INTER_BROKER" }}

@@ -14,6 +14,10 @@ controller.listener.names=CONTROLLER
 inter.broker.listener.name=INTERNAL
 listener.security.protocol.map=CLIENT:{{ $protocol }},EXTERNAL:{{ $protocol }},INTERNAL:{{ $protocol }},CONTROLLER:{{ $protocol }}
 log.dirs=/var/lib/kafka/{{ ternary "node" "data" (eq .role "jobs") }}/log
+{{- if ne .role "controllers" }}
+{{- /* Spill files have no names, so they need no folder, disturb no log directory, and vanish when a pod is killed. */}}
+spark.local.dir=/var/lib/kafka/data
+{{- end }}
 default.replication.factor={{ $factor }}
 offsets.topic.replication.factor={{ $factor }}
 transaction.state.log.replication.factor={{ $factor }}

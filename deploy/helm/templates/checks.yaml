@@ -24,6 +24,18 @@
   {{- fail "the release's name may have 40 characters, since it is part of the pods' labels" }}
 {{- end }}
 
+{{- range $role := list "controllers" "brokers" "jobs" }}
+  {{- $own := get $.Values $role }}
+  {{- range $key := list "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" }}
+    {{- if hasKey ($own.podLabels | default dict) $key }}
+      {{- fail (printf "%s.podLabels cannot have %s, by which the chart selects its pods" $role $key) }}
+    {{- end }}
+  {{- end }}
+  {{- if hasKey ($own.podAnnotations | default dict) "checksum/settings" }}
+    {{- fail (printf "%s.podAnnotations cannot have checksum/settings, which restarts the pods after a change of settings" $role) }}
+  {{- end }}
+{{- end }}
+
 {{- range $path, $config := dict "config" .Values.config "controllers.config" .Values.controllers.config "brokers.config" .Values.brokers.config "jobs.config" .Values.jobs.config }}
   {{- range $key, $value := $config }}
     {{- if has $key (list "node.id" "broker.id" "advertised.listeners" "andiron.jobs.secret") }}

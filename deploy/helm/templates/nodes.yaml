@@ -56,11 +56,13 @@ spec:
     matchLabels: {{- $labels | nindent 6 }}
   template:
     metadata:
-      labels: {{- $labels | nindent 8 }}
+      labels:
+        {{- $labels | nindent 8 }}
+        {{- include "andiron.strings" $own.podLabels | nindent 8 }}
       annotations:
         checksum/settings: {{ sha256sum $settings | quote }}
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "9404"
+        {{- $metrics := dict "prometheus.io/scrape" "true" "prometheus.io/port" "9404" }}
+        {{- include "andiron.strings" (mergeOverwrite $metrics ($own.podAnnotations | default dict)) | nindent 8 }}
     spec: {{- include "andiron.pod" $context | nindent 6 }}
   volumeClaimTemplates:
     {{- /* The node of a pod for jobs has its own volume, which their files can neither fill nor reach by a relative path. */}}

@@ -15,7 +15,7 @@ from built_images import Builder
 from certificates import Authority
 from console_api import Api
 from containers import ROOT, Service, private_network
-from control_plane import CORE, STATEFUL_SETS, ControlPlane, Kubelet, fetch_programs
+from control_plane import CORE, STATEFUL_SETS, ZONE, ControlPlane, Kubelet, fetch_programs
 from deltalake import DeltaTable
 from fetch import conda_package
 from monitoring import get
@@ -31,6 +31,17 @@ BOOTSTRAP = "andiron.shop.svc:9092"
 JOBS = "jobs.replicas=1,jobs.image=andiron:python,jobs.secret=jobs"
 SINGLE = "controllers.replicas=1,brokers.replicas=1,replicationFactor=1"
 FEW_PARTITIONS = '--set-json=config={"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3, "log.retention.ms": 10000000000}'
+
+# Caches rows on disk, and prints the folder of each open file that has no name.
+SPILL = """
+import os, subprocess
+from pyspark import StorageLevel
+from pyspark.sql import SparkSession
+
+SparkSession.builder.getOrCreate().range(100_000).persist(StorageLevel.DISK_ONLY).collect()
+found = subprocess.run("find /proc/[0-9]*/fd -lname '*/#* (deleted)' -printf '%l\\n'", shell=True, capture_output=True, text=True)
+print(*map(os.path.dirname, found.stdout.splitlines()))
+"""
 
 
 def succeeded(done):
@@ -110,6 +121,12 @@ def recorded_isrs(kubelet):
     return [json.loads(isr) for isr in re.findall(r'"isr":(\[.*?\])', text)]
 
 
+def racks(kubelet):
+    """The rack of each broker, in the order of their ids; `null` for none."""
+    text = succeeded(kubelet.containers["andiron-brokers-0"].run("kafka-broker-api-versions", "--bootstrap-server", BOOTSTRAP))
+    return [rack for _, rack in sorted(re.findall(r"\(id: (\d+) rack: (\S*) ", text))]
+
+
 def create_tls_secret(kubelet, folder):
     authority = Authority(folder / "authority")
     node = authority.issue("CN=node", ["*.andiron-nodes.shop.svc", "*.shop.svc", "*.kafka.test"])
@@ -123,7 +140,12 @@ def test_the_default_cluster_grows_and_is_updated_under_load(kubelet, network):
     with steady_load(network, {"bootstrap.servers": BOOTSTRAP}):
         roll_out(kubelet, "brokers.replicas=4")
         assert [container.starts for container in network.containers] == [1] * 7
+        assert racks(kubelet) == ["null"] * 4
+
+        # During this update only some brokers have a rack.
+        kubelet.zones = {f"andiron-brokers-{index}": zone for index, zone in enumerate("abcd")}
         roll_out(kubelet, "brokers.replicas=4", r"config.num\.partitions=2")
+        assert racks(kubelet) == ["a", "b", "c", "d"]
         assert [container.starts for container in network.containers] == [2] * 7
     assert {len(isr) for isr in recorded_isrs(kubelet)} == {2, 3}
     assert get(f"http://{kubelet.containers['andiron-brokers-3'].address}:8081/subjects") == (200, "[]")
@@ -148,6 +170,21 @@ def test_a_job_goes_on_after_an_update_and_its_pod_has_no_partition(kubelet):
     assert sorted(path.name for path in pod.volume("/var/lib/kafka/data").glob("[!.]*")) == ["andiron-jobs", "lake"]
     assert (pod.volume("/var/lib/kafka/node") / "log/meta.properties").exists()
     assert pod.starts == 2 and {node for isr in recorded_isrs(kubelet) for node in isr} == {0}
+
+
+def test_a_query_spills_to_the_claim_and_a_rack_in_the_settings_takes_precedence(kubelet):
+    kubelet.zones = {"andiron-brokers-0": "a", "andiron-jobs-0": "b"}
+    roll_out(kubelet, SINGLE, JOBS, r"jobs.config.broker\.rack=own")
+    assert racks(kubelet) == ["a", "own"]
+
+    pod = kubelet.containers["andiron-jobs-0"]
+    claim = pod.volume("/var/lib/kafka/data")
+    names = sorted(claim.iterdir())
+    pod.copy_script("/tmp/spill.py", SPILL)
+    remote = f"SPARK_REMOTE=sc://andiron-jobs.shop.svc:15002/;authorization=Bearer%20{TOKEN}"
+    assert set(succeeded(pod.run("env", remote, "python", "/tmp/spill.py")).split()) == {"/var/lib/kafka/data"}
+    pod.stop(signal.SIGKILL)
+    assert sorted(claim.iterdir()) == names
 
 
 def test_a_secured_cluster_serves_the_outside_during_an_update_and_runs_a_job(kubelet, network, tmp_path):
@@ -204,6 +241,8 @@ def test_with_tls_alone_a_client_needs_a_certificate(kubelet, tmp_path):
     ("tls.enabled=true", "'enabled' not allowed"), (r"config.advertised\.listeners=x", "the chart sets for each pod"),
     (r"brokers.config.num\.partitions=7", "move num.partitions from brokers.config"),
     (r"brokers.config.andiron\.balancer\.excluded\.topics=pinned", "move andiron.balancer.excluded.topics from brokers.config"),
+    (r"jobs.podLabels.app\.kubernetes\.io/component=x", "jobs.podLabels cannot have app.kubernetes.io/component"),
+    ("brokers.podAnnotations.checksum/settings=x", "brokers.podAnnotations cannot have checksum/settings"),
     (r"controllers.config.log\.retention\.hours=9", "move log.retention.hours from controllers.config")])
 def test_the_chart_refuses_values(programs, values, message):
     assert message in run(programs["helm"], "template", CHART, f"--set=image=andiron,{values}").stderr
@@ -211,10 +250,11 @@ def test_the_chart_refuses_values(programs, values, message):
 
 def test_the_chart_gives_pods_for_jobs_the_settings_of_brokers_and_has_defaults_for_reused_values(programs):
     values = [JOBS, r"brokers.config.auto\.create\.topics\.enable=false,brokers.config.log\.dirs=/disk",
-              "dnsCacheSeconds=null,podSecurityContext=null"]
+              "dnsCacheSeconds=null,podSecurityContext=null,zonesAsRacks=null"]
     text = succeeded(run(programs["helm"], "template", CHART, f"--set=image=andiron,{','.join(values)}"))
-    lines = ["auto.create.topics.enable=false", "log.dirs=/disk", "initialDelaySeconds: 35", '"fsGroup":1000']
-    assert [text.count(line) for line in lines] == [2, 1, 3, 3]
+    lines = ["auto.create.topics.enable=false", "log.dirs=/disk", "initialDelaySeconds: 35", '"fsGroup":1000', "ANDIRON_DEFAULT_RACK"]
+    assert [text.count(line) for line in lines] == [2, 1, 3, 3, 2]
+    assert "ANDIRON_DEFAULT_RACK" not in succeeded(run(programs["helm"], "template", CHART, "--set=image=andiron,zonesAsRacks=false"))
 
 
 def test_the_chart_keeps_large_numbers_or_refuses_them(programs):
@@ -251,6 +291,45 @@ def test_the_chart_refuses_what_does_not_fit_the_namespace(programs, tmp_path):
         manifest = {"metadata": {"name": "andiron"}, "spec": {**api.call("GET", f"{STATEFUL_SETS}/n-brokers")["spec"], "replicas": 0}}
         api.call("POST", STATEFUL_SETS, manifest)
         assert "use another namespace" in install(SINGLE).stderr
+
+
+def test_the_pods_of_a_role_get_its_labels_annotations_and_affinity(programs, tmp_path):
+    """No pod runs."""
+    term = {"weight": 50, "podAffinityTerm": {"topologyKey": "row", "labelSelector": {"matchLabels": {"app": "other"}}}}
+    affinity = {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [term]}}
+    values = [SINGLE, JOBS, r"jobs.podLabels.azure\.workload\.identity/use=true",
+              r"jobs.podAnnotations.prometheus\.io/scrape=false,jobs.podAnnotations.cost-center=10000000"]
+    with contextlib.ExitStack() as resources:
+        api = ControlPlane(programs, tmp_path, resources)
+        succeeded(api.helm("install", "n", CHART, f"--set=image=andiron,{','.join(values)}", f"--set-json=jobs.affinity={json.dumps(affinity)}"))
+        wait_for("the pods", lambda: len(api.call("GET", f"{CORE}/pods")["items"]) == 3)
+        broker, job = (api.call("GET", f"{CORE}/pods/n-{role}-0") for role in ("brokers", "jobs"))
+
+    assert [pod["metadata"]["labels"].get("azure.workload.identity/use") for pod in (broker, job)] == [None, "true"]
+    assert [pod["metadata"]["annotations"]["prometheus.io/scrape"] for pod in (broker, job)] == ["true", "false"]
+    assert job["metadata"]["annotations"]["cost-center"] == "10000000"
+    given, of_zones = job["spec"]["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
+    assert given == term and of_zones["podAffinityTerm"]["topologyKey"] == ZONE
+
+
+@pytest.mark.parametrize("machines, expected", [
+    ([("a", 64), ("a", 64), ("a", 64), ("b", 4), ("c", 4)], ["a", "b", "c"]),
+    ([(None, 64), (None, 4), (None, 4)], ["0", "1", "2"])], ids=["zones", "no zones"])
+def test_the_scheduler_spreads_brokers_over_zones_or_else_machines(programs, tmp_path, machines, expected):
+    """A machine has a zone and cores. By free resources alone, the scheduler would choose the large ones. No pod runs."""
+    with contextlib.ExitStack() as resources:
+        api = ControlPlane(programs, tmp_path, resources)
+        for number, (zone, cores) in enumerate(machines):
+            api.add_machine(f"{zone or ''}{number}", zone, cores)
+        api.start_scheduler()
+        succeeded(api.helm("install", "n", CHART, "--set=image=andiron"))
+
+        def chosen_machines():
+            pods = api.call("GET", f"{CORE}/pods?labelSelector=app.kubernetes.io/component=brokers")["items"]
+            return [pod["spec"]["nodeName"] for pod in pods if "nodeName" in pod["spec"]]
+
+        wait_for("the scheduler", lambda: len(chosen_machines()) == 3)
+        assert sorted(name[0] for name in chosen_machines()) == expected
 
 
 @pytest.fixture(scope="module")

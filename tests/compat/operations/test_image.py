@@ -279,7 +279,8 @@ print(json.dumps(resources[-1]["spec"]))
 
 def pod(stateful_set, index):
     [container], name = stateful_set["template"]["spec"]["containers"], f"andiron-{index}"
-    fields = {"metadata.name": name, "metadata.namespace": "shop", "metadata.labels['apps.kubernetes.io/pod-index']": str(index)}
+    fields = {"metadata.name": name, "metadata.namespace": "shop", "metadata.labels['apps.kubernetes.io/pod-index']": str(index),
+              "metadata.labels['topology.kubernetes.io/zone']": f"zone-{index}"}
     variables = {}
     for variable in container["env"]:
         value = variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
@@ -305,6 +306,7 @@ def test_our_stateful_set(network, stateful_set):
     up(network, dict(pod(stateful_set, index) for index in range(1, stateful_set["replicas"])))
     wait_for("readiness", lambda: probes(first) == [200, 200])
     assert round_trip(network, {"bootstrap.servers": "andiron:9092"}) == 1
+    assert "(id: 2 rack: zone-2 " in first.run("kafka-broker-api-versions", "--bootstrap-server", "andiron:9092").stdout
     recreate(network.containers)
     assert round_trip(network, {"bootstrap.servers": "andiron:9092"}) == 2
 
