@@ -1,4 +1,4 @@
-"""Iceberg's reference REST catalog, a proxy that changes the responses of a catalog, and a table for a catalog to serve."""
+"""Iceberg's reference REST catalog, the server of the catalog doubles, a proxy that changes responses, and a table for a catalog to serve."""
 from __future__ import annotations
 
 import http.server
@@ -7,12 +7,13 @@ import pathlib
 import subprocess
 import threading
 import uuid
-from collections.abc import Callable
-from typing import Any, NamedTuple
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple, Self
 
 import java_17
 from peers import HERE, Server, jars
 from readiness import probe_http, wait_until_ready
+from s3_http import NO_HEADERS
 from server import free_port
 from stores import exchange
 
@@ -59,8 +60,15 @@ class Request(NamedTuple):
 
 class Response(NamedTuple):
     status: int
+    # Bytes are sent as they are, and other values as JSON.
     body: Any = None
     tag: str | None = None
+    headers: Mapping[str, str] = NO_HEADERS
+
+    def content(self) -> bytes:
+        if isinstance(self.body, bytes):
+            return self.body
+        return b"" if self.body is None else json.dumps(self.body).encode()
 
 
 def error(status: int, message: str = "injected") -> Response:
@@ -68,7 +76,7 @@ def error(status: int, message: str = "injected") -> Response:
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
-    server: CatalogProxy
+    server: CatalogServer
 
     def do_GET(self) -> None:
         headers = {name.lower(): value for name, value in self.headers.items()}
@@ -76,33 +84,44 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.server.requests.append(request)
         if (response := self.server.answer(request)) is None:
             return
-        body = b"" if response.body is None else json.dumps(response.body).encode()
+        body = response.content()
         self.send_response_only(response.status)
-        for name, value in {"Content-Type": "application/json", "Content-Length": str(len(body)), "ETag": response.tag}.items():
+        for name, value in {"Content-Type": "application/json", "Content-Length": str(len(body)), "ETag": response.tag, **response.headers}.items():
             if value:
                 self.send_header(name, value)
         self.end_headers()
-        self.wfile.write(body)
+        if self.command != "HEAD":
+            self.wfile.write(body)
 
     do_HEAD = do_POST = do_DELETE = do_GET
 
 
-class CatalogProxy(http.server.ThreadingHTTPServer):
-    """Serves inside a `with` block. `answer(request)` may be replaced; None closes the connection, and `forward(request)` asks the catalog."""
+class CatalogServer(http.server.ThreadingHTTPServer):
+    """Serves inside a `with` block. `answer(request)` may be replaced; None closes the connection."""
 
-    def __init__(self, port: int) -> None:
+    answer: Callable[[Request], Response | None]
+
+    def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
-        self.port, self.url = port, f"http://127.0.0.1:{self.server_port}"
+        self.url = f"http://127.0.0.1:{self.server_port}"
         self.requests: list[Request] = []
-        self.answer: Callable[[Request], Response | None] = self.forward
 
-    def __enter__(self) -> CatalogProxy:
+    def __enter__(self) -> Self:
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
         return self
 
     def __exit__(self, *_: object) -> None:
         self.shutdown()
         self.server_close()
+
+
+class CatalogProxy(CatalogServer):
+    """`forward(request)` asks the catalog on `port`."""
+
+    def __init__(self, port: int) -> None:
+        super().__init__()
+        self.port = port
+        self.answer = self.forward
 
     def forward(self, request: Request) -> Response:
         status, headers, body = exchange(self.port, request.method, request.target, request.headers, request.body)

@@ -11,7 +11,7 @@ import pytest
 from aws_account import Account
 from bucket import Bucket, Response
 from confluent_kafka import Producer
-from glue import REGION, Glue, Moto, glue_error
+from glue import REGION, Glue, Moto
 from iceberg_tables import apache_spark
 from msk_listener import Msk
 from nodes import wait_for
@@ -56,7 +56,7 @@ def test_each_order_arrives_once_while_keys_expire(binary, minio, tmp_path, monk
         store.answer = account.guard(lambda request: store.rejection(request) or to_minio(minio, request))
         moto = stack.enter_context(Moto(tmp_path))
         glue = stack.enter_context(Glue(moto))
-        glue.answer = lambda request: glue.serve(request) if account.signer_of("glue", *request) else glue_error("AccessDeniedException")
+        glue.keys = account
         subprocess.run([binary, "kafka-topics", "--bootstrap-server", msk.broker.bootstrap, "--create", "--topic", "orders", "--partitions", "3"],
                        check=True)
 

@@ -125,6 +125,7 @@ def test_the_outcomes_and_entries_are_those_of_apache_spark(spark: Any, original
     ("now", None), ("never", None), ("late", None), ("now", glue_error("InternalServiceException", 500)),
     ("now", glue_error("OperationTimeoutException")), ("now", glue_error("ConcurrentModificationException")),
     ("never", glue_error("ConcurrentModificationException")), ("never", glue_error("com.amazon#ThrottlingException")),
+    ("now", glue_error("FederationSourceException")), ("never", glue_error("FederationSourceRetryableException")),
 ])
 def test_a_commit_is_made_once_whatever_its_answer(spark: Any, glue: Glue, database: str, operation: str, effect: str, response: Any) -> None:
     attempts = []
@@ -187,6 +188,16 @@ def test_a_property_that_cannot_be_honoured_is_refused_before_any_request(spark:
     with pytest.raises(PySparkException, match=message):
         spark.sql("CREATE NAMESPACE glue.refused")
     assert glue.requests == []
+
+
+def test_a_table_with_a_unique_location_has_no_orphans_of_a_renamed_one(spark: Any, database: str, tmp_path: Path) -> None:
+    configured(spark, {"spark.sql.catalog.glue.unique-table-location": "true", "spark.testing": "true"})
+    spark.sql(f"CREATE TABLE glue.{database}.t AS SELECT 1 id")
+    spark.sql(f"ALTER TABLE glue.{database}.t RENAME TO {database}.old")
+    spark.sql(f"CREATE TABLE glue.{database}.t AS SELECT 2 id")
+    assert spark.sql(f"CALL glue.system.remove_orphan_files('{database}.t', TIMESTAMP '2100-01-01')").collect() == []
+    assert ids(spark, f"glue.{database}.old") == [1]
+    assert len(list(tmp_path.glob(f"{database}.db/t-{'[0-9a-f]' * 32}"))) == 2
 
 
 @pytest.mark.parametrize(("rival", "count"), [("spark", 5), pytest.param("original", 30, marks=pytest.mark.wide)])
@@ -369,12 +380,60 @@ def test_statements_outlast_the_loss_of_their_first_answers(spark: Any, glue: Gl
 
 
 def test_comments_are_shortened_only_in_the_entry(spark: Any, glue: Glue, database: str) -> None:
-    comment = "a\n" + "b" * 3000
+    comment = "a\n\f\uffff" + "b" * 3000
     spark.sql(f"CREATE TABLE glue.{database}.t (id INT COMMENT '{comment}') COMMENT '{comment}'")
     entry = glue.table(database, "t")
-    assert entry["Description"] == comment[:2048]
-    assert entry["StorageDescriptor"]["Columns"][0]["Comment"] == "a " + "b" * 253
+    assert entry["Description"] == "a\n  " + "b" * 2042
+    assert entry["StorageDescriptor"]["Columns"][0]["Comment"] == "a   " + "b" * 249
     assert spark.catalog.listColumns(f"glue.{database}.t")[0].description == comment
+
+
+def test_a_column_keeps_one_entry_and_its_comment_in_any_case(spark: Any, glue: Glue, database: str) -> None:
+    spark.sql(f"CREATE TABLE glue.{database}.t (id INT)")
+    entry = {key: glue.table(database, "t")[key] for key in ("Name", "Parameters", "StorageDescriptor")}
+    entry["StorageDescriptor"]["Columns"][0]["Comment"] = "kept"
+    glue.call("UpdateTable", DatabaseName=database, TableInput=entry)
+    spark.sql(f"ALTER TABLE glue.{database}.t RENAME COLUMN id TO ID")
+    assert spark.table(f"glue.{database}.t").columns == ["ID"]
+    assert [(column["Name"], column["Comment"]) for column in glue.table(database, "t")["StorageDescriptor"]["Columns"]] == [("id", "kept")]
+
+
+def test_a_column_that_glue_rejects_leaves_the_table_as_it_was(spark: Any, glue: Glue, database: str, tmp_path: Path) -> None:
+    table = f"glue.{database}.t"
+    long_type = "STRUCT<" + ", ".join(f"{'f' * 1000}{number}: INT" for number in range(140)) + ">"
+    spark.sql(f"CREATE TABLE {table} AS SELECT 1 id")
+    files = set(tmp_path.rglob("*"))
+    for column, limit in (f"{'n' * 256} INT", 255), (f"s {long_type}", 131072):
+        with pytest.raises(PySparkException, match=f"ValidationException.* length less than or equal to {limit}"):
+            spark.sql(f"ALTER TABLE {table} ADD COLUMN {column}")
+    assert (spark.table(table).columns, set(tmp_path.rglob("*"))) == (["id"], files)
+
+
+def test_commits_reach_the_limit_of_versions_only_with_an_archive(spark: Any, glue: Glue, database: str) -> None:
+    glue.versions_max = 1
+    spark.sql(f"CREATE TABLE glue.{database}.t AS SELECT 1 id")
+    spark.sql(f"INSERT INTO glue.{database}.t VALUES (2)")
+    spark.conf.set("spark.sql.catalog.glue.glue.skip-archive", "false")
+    with pytest.raises(PySparkException, match="ResourceNumberLimitExceededException"):
+        spark.sql(f"INSERT INTO glue.{database}.t VALUES (3)")
+    assert ids(spark, f"glue.{database}.t") == [1, 2]
+
+
+def test_a_name_in_upper_case_is_the_table_in_lower_case(spark: Any, database: str, tmp_path: Path) -> None:
+    spark.conf.set("spark.sql.catalog.glue.glue.skip-name-validation", "true")
+    assert differences(spark, tmp_path, [
+        (f"CREATE TABLE glue.{database}.Orders AS SELECT 1 id", []),
+        (f"INSERT INTO glue.{database.upper()}.ORDERS VALUES (2)", []),
+        (f"ALTER TABLE glue.{database}.Orders RENAME TO orders", "ALREADY_EXISTS"),
+        (f"SELECT * FROM glue.{database}.orders", [(1,), (2,)]),
+        (f"SHOW TABLES IN glue.{database}", [(database, "orders", False)]),
+    ]) == []
+
+
+def test_a_request_for_another_region_gets_the_reason_of_glue(spark: Any, database: str) -> None:
+    spark.conf.set("spark.sql.catalog.glue.client.region", "eu-west-1")
+    with pytest.raises(PySparkException, match="InvalidSignatureException: Credential should be scoped"):
+        spark.sql(f"SHOW TABLES IN glue.{database}")
 
 
 def test_only_hadoops_file_io_reads_hadoops_settings(spark: Any, glue: Glue, database: str) -> None:

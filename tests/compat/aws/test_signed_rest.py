@@ -1,19 +1,16 @@
-"""REST catalogs with SigV4, behind a proxy that checks each signature with botocore and refuses what S3 Tables refuses."""
-import json
-from collections.abc import Callable, Iterator
+"""As whom the requests to a REST catalog are signed. iceberg/test_rest_services.py has the other rules of AWS's catalogs."""
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 from aws_account import EXTERNAL_ID, ROLE, Account
-from glue import REGION
-from iceberg_rest import CatalogProxy, ReferenceCatalog, Request, Response, error
+from aws_model import REGION
+from iceberg_rest import CatalogServer, Request, Response, error
 from iceberg_tables import session
 from nodes import wait_for
 from pyspark.errors import PySparkException
-from rest_catalogs import add_rest_catalog, pyiceberg_catalog
-from server import free_port
-from step_scripts import differences
+from rest_catalogs import add_rest_catalog
 
 pytestmark = pytest.mark.spark
 
@@ -38,19 +35,6 @@ def spark(account: Any, start: Any, tmp_path: Path) -> Iterator[Any]:
         yield spark
 
 
-def like_s3_tables(account: Any, serve: Callable[[Request], Response]) -> Callable[[Request], Response]:
-    def answer(request: Request) -> Response:
-        if not account.signer_of("s3tables", *request):
-            return Response(403, {"message": f"The signature does not match: {request.headers}"})
-        if json.loads(request.body or "{}").get("stage-create"):
-            return error(400, "no staging")
-        if request.method == "DELETE" and "purgeRequested=true" not in request.target:
-            return error(400, "only with purge")
-        return serve(request)
-
-    return answer
-
-
 def serve_no_tables(request: Request) -> Response:
     if request.target.startswith("/v1/config"):
         return Response(200, {"defaults": {"prefix": "arn%3Aaws%3As3tables%3Abucket%2Flake"}})
@@ -59,15 +43,22 @@ def serve_no_tables(request: Request) -> Response:
 
 def test_requests_are_signed_as_the_identity_that_the_catalog_names(spark: Any, account: Any) -> None:
     key = account.temporary("bob")
-    with CatalogProxy(free_port()) as proxy:
+
+    def answer(request: Request) -> Response:
+        if account.signer_of("s3tables", *request):
+            return serve_no_tables(request)
+        # AWS repeats the signed headers, with the session token among them.
+        return Response(403, {"message": f"The signature does not match: {request.headers}"})
+
+    with CatalogServer() as catalog:
         def create(properties: dict[str, str]) -> set[str]:
             account.accepted.clear()
-            add_rest_catalog(spark, proxy.server_port, **properties).sql("CREATE TABLE rest.`a b`.`ü+` (n INT)")
+            add_rest_catalog(spark, catalog.server_port, **properties).sql("CREATE TABLE rest.`a b`.`ü+` (n INT)")
             return account.principals("s3tables")
 
-        proxy.answer = like_s3_tables(account, serve_no_tables)
+        catalog.answer = answer
         assert create({**S3_TABLES, "token": "own"}) == {"ann"}
-        assert proxy.requests[-1].headers["original-authorization"] == "Bearer own"
+        assert catalog.requests[-1].headers["original-authorization"] == "Bearer own"
         with pytest.raises(PySparkException, match="AccessDenied"):
             create(AS_ROLE)
         assert not account.used("s3tables")
@@ -85,39 +76,3 @@ def test_requests_are_signed_as_the_identity_that_the_catalog_names(spark: Any, 
         with pytest.raises(PySparkException, match="signature does not match") as raised:
             create({"rest.secret-access-key": "wrong"})
         assert key.token not in str(raised.value)
-
-
-@pytest.mark.wide
-def test_statements_run_against_the_reference_server(spark: Any, account: Any, tmp_path: Path) -> None:
-    with ReferenceCatalog(tmp_path) as reference, CatalogProxy(reference.port) as proxy:
-        proxy.answer = like_s3_tables(account, proxy.forward)
-        add_rest_catalog(spark, proxy.server_port, **S3_TABLES)
-        assert differences(spark, tmp_path, [
-            ("CREATE NAMESPACE rest.db", []),
-            ("CREATE NAMESPACE rest.db.`in ner`", []),
-            ("SHOW NAMESPACES IN rest.db.`in ner`", []),
-            ("CREATE TABLE rest.db.t AS SELECT 1 id", "create it without rows"),
-            ("CREATE TABLE rest.db.t (id INT) PARTITIONED BY (bucket(2, id))", []),
-            ("INSERT INTO rest.db.t VALUES (1)", []),
-            ("> stream(spark.readStream.table('rest.db.t'), lambda writer: writer.toTable('rest.db.u'))", None),
-            ("DROP TABLE rest.db.t", "only with purge"),
-            ("DROP TABLE rest.db.t PURGE", []),
-            ("SHOW TABLES IN rest.db", [("db", "u", False)]),
-        ]) == []
-        assert pyiceberg_catalog(reference.port).load_table("db.u").scan().to_arrow().to_pylist() == [{"id": 1}]
-    assert not account.refused
-
-
-def test_a_table_of_glues_endpoint_gets_the_location_of_its_namespace(spark: Any) -> None:
-    def like_glue(request: Request) -> Response:
-        if request.target.endswith("/namespaces/db"):
-            return Response(200, {"properties": {"location": "s3://lake/db/"}})
-        return error(403) if request.target.endswith("/namespaces") or "%1F" in request.target else serve_no_tables(request)
-
-    with CatalogProxy(free_port()) as proxy:
-        proxy.answer = like_glue
-        add_rest_catalog(spark, proxy.server_port, **{**S3_TABLES, "rest.signing-name": "glue"})
-        spark.sql("CREATE NAMESPACE IF NOT EXISTS rest.db")
-        assert not spark.catalog.tableExists("rest.db.t.snapshots")
-        spark.sql("CREATE TABLE rest.db.t (n INT)")
-        assert json.loads(proxy.requests[-1].body)["location"] == "s3://lake/db/t"
