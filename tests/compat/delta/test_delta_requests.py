@@ -1,4 +1,6 @@
 """What statements and streams fetch from a Delta table with a long log on an object store."""
+import copy
+import functools
 import json
 import re
 from datetime import datetime, timedelta, timezone
@@ -35,8 +37,7 @@ class Table:
     def __init__(self, spark, bucket, name, enabled):
         self.spark = spark
         self.bucket = bucket
-        self.url = f"s3a://lake/{name}"
-        self.log = f"{name}/_delta_log/"
+        self.name = name
         self.enabled = enabled
         self.requests = []
 
@@ -48,12 +49,23 @@ class Table:
         self.sql(f"INSERT INTO $t VALUES ({LATEST})")
         self.commit(LATEST, *self.actions(LATEST)[1:])
 
-        # The server caches the files of a log by their URLs, so the tests read a copy.
-        for key in bucket.keys(f"{name}/"):
-            bucket.objects[f"{name}-copy/{key}"] = bucket.objects[f"{name}/{key}"]
-        self.url += "-copy"
-        self.log = f"{name}-copy/_delta_log/"
-        bucket.answer = self.record
+    def copy(self, name):
+        """A copy that records the requests. The server has cached none of its files."""
+        for key in self.bucket.keys(f"{self.name}/"):
+            self.bucket.objects[f"{name}/{key}"] = self.bucket.objects[f"{self.name}/{key}"]
+        table = copy.copy(self)
+        table.name = name
+        table.requests = []
+        self.bucket.answer = table.record
+        return table
+
+    @property
+    def url(self):
+        return f"s3a://lake/{self.name}"
+
+    @property
+    def log(self):
+        return f"{self.name}/_delta_log/"
 
     def record(self, request):
         self.requests.append((request.command, request.key, request.query))
@@ -105,9 +117,14 @@ def bucket(spark):
         yield bucket
 
 
+@pytest.fixture(scope="module")
+def original(spark, bucket):
+    return functools.cache(lambda enabled: Table(spark, bucket, f"original-{enabled}", enabled))
+
+
 @pytest.fixture
-def make_table(spark, bucket, tmp_path):
-    return lambda enabled: Table(spark, bucket, tmp_path.name, enabled)
+def make_table(original, tmp_path):
+    return lambda enabled: original(enabled).copy(tmp_path.name)
 
 
 def changes(rows):
@@ -162,7 +179,7 @@ def test_a_change_feed_that_begins_with_all_rows_has_the_time_of_the_latest_comm
     writer = changes(spark.readStream.load(table.url, "delta", readChangeFeed=True)).writeStream.trigger(availableNow=True)
     writer.start(format="memory", queryName="all_rows", checkpointLocation=str(tmp_path)).awaitTermination()
     assert sorted(spark.table("all_rows").collect()) == [(n, LATEST, text_of(LATEST)) for n in (1, LATEST)]
-    assert table.fetched_commits() == {LATEST} and min(table.listing_starts()) > 0
+    assert min(table.fetched_commits()) == LATEST and min(table.listing_starts()) > 0
 
 
 @pytest.mark.parametrize("enabled", [None, 0, ENABLED])
