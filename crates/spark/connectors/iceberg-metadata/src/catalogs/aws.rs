@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use andiron_aws::{Credentials, Provider, Role, Source, sigv4};
+use andiron_aws::{Credentials, Provider, Region, Role, Source, sigv4};
 use andiron_security::secret::Secret;
 use andiron_store::{aws_environment, aws_error};
 use andiron_values::SparkError;
@@ -67,17 +67,23 @@ fn source(conf: &Conf, properties: &Properties) -> Result<Source, SparkError> {
     }
 }
 
-/// The region of the properties, or else of the environment. The error names the property `key`.
-fn region(conf: &Conf, properties: &Properties, key: &str) -> Result<String, SparkError> {
+/// The region of the properties, or else of the variables or the profile.
+fn named_region(conf: &Conf, properties: &Properties) -> Result<Option<String>, SparkError> {
     let of_role = role(properties)?.and_then(|role| role.sts_region);
-    if let Some(region) = of_role.or_else(|| given(properties, REGION).map(str::to_owned)) {
-        return Ok(region);
+    match of_role.or_else(|| given(properties, REGION).map(str::to_owned)) {
+        Some(region) => Ok(Some(region)),
+        None => aws_environment(conf).region().map_err(aws_error),
     }
-    aws_environment(conf).region().map_err(aws_error)?.ok_or_else(|| {
-        SparkError::illegal_argument(format!(
-            "The catalog needs a region of AWS. Set the variable AWS_REGION, or `{key}` of an Iceberg catalog."
-        ))
-    })
+}
+
+/// The named region, or else the machine's. The error names the property `key`.
+fn region(conf: &Conf, properties: &Properties, key: &str) -> Result<Region, SparkError> {
+    if let Some(name) = named_region(conf, properties)? {
+        return Ok(Region::Named(name));
+    }
+    let missing =
+        format!("The catalog needs a region of AWS. Set the variable AWS_REGION, or `{key}` of an Iceberg catalog.");
+    Region::of_machine(&aws_environment(conf), missing).map_err(aws_error)
 }
 
 /// Whether the properties of a REST catalog ask for signatures.
@@ -90,21 +96,21 @@ pub(super) fn is_sigv4(properties: &Properties) -> bool {
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Signing {
     source: Source,
-    pub(super) region: String,
+    pub(super) region: Region,
     pub(super) service: String,
 }
 
 impl Signing {
     pub(super) fn of_glue(conf: &Conf, properties: &Properties) -> Result<Self, SparkError> {
         // AWS's examples have `glue.region`, which Apache Iceberg does not read.
-        let region = match (region(conf, properties, REGION), given(properties, "glue.region")) {
-            (Err(_), Some(named)) => named.to_owned(),
-            (Ok(used), Some(named)) if used != named => {
+        let region = match (named_region(conf, properties), given(properties, "glue.region")) {
+            (Err(_) | Ok(None), Some(named)) => Region::Named(named.to_owned()),
+            (Ok(Some(used)), Some(named)) if used != named => {
                 return Err(SparkError::unsupported(format!(
                     "`glue.region`={named} in the region {used} (set `{REGION}` or AWS_REGION)"
                 )));
             }
-            (region, _) => region?,
+            _ => region(conf, properties, REGION)?,
         };
         Ok(Self { source: source(conf, properties)?, region, service: "glue".to_owned() })
     }
@@ -115,7 +121,7 @@ impl Signing {
             return Ok(None);
         }
         let region = match given(properties, REST_REGION) {
-            Some(region) => region.to_owned(),
+            Some(region) => Region::Named(region.to_owned()),
             None => region(conf, properties, REST_REGION)?,
         };
         let source = match (given(properties, "rest.access-key-id"), given(properties, "rest.secret-access-key")) {
@@ -138,6 +144,7 @@ impl Signing {
 
     /// Signs one attempt of a request. Returns the values that no message may repeat.
     pub(super) async fn sign(&self, request: &mut Request, body: &str) -> Result<Vec<Secret>, SparkError> {
+        let region = self.region.name().await.map_err(aws_error)?;
         let credentials = Provider::of(&self.source).credentials().await.map_err(aws_error)?;
         // As in Iceberg, a token for the catalog itself moves to another header.
         if let Some(token) = request.headers_mut().remove(AUTHORIZATION) {
@@ -149,7 +156,7 @@ impl Signing {
         let headers = request.headers().iter().filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)));
         let headers = Vec::from_iter(headers.filter(|(name, _)| name.starts_with("x-amz-") || *name == "content-type"));
         let time = SystemTime::now();
-        let signer = sigv4::Signer { credentials: &credentials, region: &self.region, service: &self.service, time };
+        let signer = sigv4::Signer { credentials: &credentials, region: &region, service: &self.service, time };
         let added = signer.headers(&sigv4::Request {
             method: request.method().as_str(),
             host: &request.url()[Position::BeforeHost..Position::AfterPort],

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::{Method, Url};
 use serde_json::{Value, json};
+use tokio::sync::OnceCell;
 
 use super::entry::Entry;
 use crate::Properties;
@@ -33,7 +34,8 @@ static CONNECTIONS: Mutex<BTreeMap<Properties, Http>> = Mutex::new(BTreeMap::new
 #[derive(Clone)]
 pub struct Client {
     http: Http,
-    endpoint: Url,
+    /// Unless a setting names it, the first request derives it from the region, which may be the machine's.
+    endpoint: OnceCell<Url>,
     signing: Signing,
     /// The account, if it is not the caller's.
     catalog_id: Option<String>,
@@ -85,23 +87,27 @@ impl Client {
     pub fn new(conf: &Conf, properties: &Properties) -> Result<Self, SparkError> {
         let signing = Signing::of_glue(conf, properties)?;
         let endpoint = match given(properties, ENDPOINT) {
-            Some(endpoint) => endpoint.to_owned(),
-            None => match aws_environment(conf).endpoint("glue").map_err(aws_error)? {
-                Some(endpoint) => endpoint,
-                None => andiron_aws::default_endpoint("glue", &signing.region).map_err(aws_error)?,
-            },
+            Some(endpoint) => Some(endpoint.to_owned()),
+            None => aws_environment(conf).endpoint("glue").map_err(aws_error)?,
         };
+        let endpoint = endpoint.map(|endpoint| parse_url(&endpoint, ENDPOINT)).transpose()?;
         Ok(Self {
             http: connection(properties)?,
-            endpoint: parse_url(&endpoint, ENDPOINT)?,
+            endpoint: OnceCell::new_with(endpoint),
             signing,
             catalog_id: given(properties, "glue.id").map(str::to_owned),
             skips_archive: given(properties, "glue.skip-archive").is_none_or(|it| it.eq_ignore_ascii_case("true")),
         })
     }
 
+    async fn default_endpoint(&self) -> Result<Url, SparkError> {
+        let region = self.signing.region.name().await.map_err(aws_error)?;
+        parse_url(&andiron_aws::default_endpoint("glue", &region).map_err(aws_error)?, ENDPOINT)
+    }
+
+    /// For messages about a response.
     fn origin(&self) -> String {
-        self.endpoint.origin().ascii_serialization()
+        self.endpoint.get().map(|url| url.origin().ascii_serialization()).unwrap_or_default()
     }
 
     fn unreadable(&self, operation: &str) -> Fault {
@@ -124,9 +130,10 @@ impl Client {
             headers.insert("x-amz-target", target);
         }
 
+        let endpoint = self.endpoint.get_or_try_init(|| self.default_endpoint()).await;
+        let endpoint = endpoint.map_err(|error| Fault { name: Box::default(), error: CommitError::Failed(error) })?;
         let body = arguments.to_string();
-        let sent =
-            self.http.send((&Method::POST, &self.endpoint), &headers, Some(&body), Some(&self.signing), is_repeatable);
+        let sent = self.http.send((&Method::POST, endpoint), &headers, Some(&body), Some(&self.signing), is_repeatable);
         let response = sent.await.map_err(|failure| Fault { name: Box::default(), error: failure.into() })?;
         if response.is_success() {
             return Ok(serde_json::from_slice(&response.body).unwrap_or_default());
