@@ -1,7 +1,7 @@
 """boto3 for the tests of S3, without the machine's profiles."""
 import os
 
-from glue import add_aws_packages
+from aws_model import add_aws_packages
 
 
 def boto3_client(endpoint, key_id, secret, token=None, region="us-east-1"):
