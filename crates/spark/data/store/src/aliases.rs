@@ -36,6 +36,11 @@ pub fn unaliased(key: &str) -> Cow<'_, str> {
     key.replace(EMPTY_NAME, "").chars().map(original).collect()
 }
 
+/// Whether a listed key is no file, but says that its parent directory exists.
+pub fn is_directory_marker(key: impl AsRef<std::path::Path>) -> bool {
+    key.as_ref().ends_with(EMPTY_NAME)
+}
+
 pub(crate) fn is_alias(key: &str) -> bool {
     unaliased(key) != key
 }

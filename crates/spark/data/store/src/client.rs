@@ -74,7 +74,7 @@ impl Client {
         self.inner.put(&probe, content.clone()).await?;
         let second = self.inner.put_opts(&probe, content, PutMode::Create.into()).await;
         // A probe that stays does no harm: readers skip names that begin with a dot.
-        let _ = self.inner.delete(&probe).await;
+        let _ = self.delete(&probe).await;
 
         match second {
             Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => Ok(()),

@@ -1,5 +1,6 @@
 //! Deletes files that readers would otherwise go on reading, in an order that may be interrupted anywhere.
 
+use std::cmp::Reverse;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -7,7 +8,7 @@ use andiron_values::SparkError;
 use futures::StreamExt;
 
 use crate::durable::io_error;
-use crate::{Listing, Location, Store, blocking, found, local};
+use crate::{Listing, Location, Store, blocking, found, is_directory_marker, local};
 
 /// The file by which Hadoop marks a directory as a complete result.
 pub const SUCCESS_MARKER: &str = "_SUCCESS";
@@ -16,14 +17,23 @@ impl Store {
     /// Deletes files by their relative paths; one that does not exist is no error. Does not sync.
     ///
     /// Nothing else is deleted until the [`SUCCESS_MARKER`]s among them are gone. Logs come next, oldest entry first, so
-    /// that an earlier version of a table does not reappear.
+    /// that an earlier version of a table does not reappear. The markers of directories come last, deepest first,
+    /// because Azure deletes a directory only if it is empty.
     pub async fn delete(&self, files: Vec<PathBuf>) -> Result<(), SparkError> {
+        let (mut directories, files): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| is_directory_marker(file));
         let (markers, mut rest): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| file.ends_with(SUCCESS_MARKER));
         let is_data = |file: &Path| !file.iter().any(|name| name.as_encoded_bytes().starts_with(b"_"));
         rest.sort_by_cached_key(|file| (is_data(file), file.clone()));
 
         self.delete_in_order(markers).await?;
-        self.delete_in_order(rest).await
+        self.delete_in_order(rest).await?;
+
+        directories.sort_by_key(|marker| Reverse(depth(marker)));
+        let levels: Vec<_> = directories.chunk_by(|a, b| depth(a) == depth(b)).map(<[PathBuf]>::to_vec).collect();
+        for level in levels {
+            self.delete_in_order(level).await?;
+        }
+        Ok(())
     }
 
     /// On an object store, reports the first error after it has tried all files.
@@ -51,6 +61,10 @@ impl Store {
         })
         .await
     }
+}
+
+fn depth(path: &Path) -> usize {
+    path.iter().count()
 }
 
 fn remove(file: &Path) -> Result<(), SparkError> {

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::durable::{self, io_error};
 use crate::{
-    Listing, Location, REQUESTS_IN_FLIGHT_MAX, Remote, SUCCESS_MARKER, Store, StoredFile, blocking, catalog, local,
-    remote_error,
+    Listing, Location, REQUESTS_IN_FLIGHT_MAX, Remote, SUCCESS_MARKER, Store, StoredFile, blocking, catalog,
+    is_directory_marker, local, remote_error,
 };
 
 /// Its paths are relative to the folder.
@@ -44,6 +44,7 @@ impl Replacement {
 
     async fn replace_files(&self, folder: &Location, staging: &Store) -> Result<(), SparkError> {
         let mut new = staging.files(Listing::ALL).await?;
+        new.retain(|file| !is_directory_marker(&file.key));
         // Below the staging directory, a lost worker may have left files in one of its own.
         new.retain(|file| file.key.split('/').all(|name| !name.starts_with('_') || name.contains('=')));
         let mut old = self.old.clone();

@@ -2,7 +2,7 @@
 
 use andiron_connector_api::connector::SinkWrite;
 use andiron_store::replacement::Replacement;
-use andiron_store::{SUCCESS_MARKER, Store, catalog, durable};
+use andiron_store::{SUCCESS_MARKER, Store, catalog, durable, is_directory_marker};
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
 use andiron_values::options::location;
@@ -39,7 +39,8 @@ impl StagedOverwrite {
             return Err(error);
         }
 
-        let new = staging.contents().await?;
+        let mut new = staging.contents().await?;
+        new.retain(|file| !is_directory_marker(file));
         if let Some(root) = self.folder.root().local() {
             let paths = Vec::from_iter(new.iter().map(|file| root.join(&self.staging).join(file)));
             durable::sync_all(durable::with_directories(&paths, root)).await?;

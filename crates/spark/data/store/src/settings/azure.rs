@@ -11,12 +11,16 @@ use super::{
 const DOMAINS: [&str; 4] =
     ["core.windows.net", "core.chinacloudapi.cn", "core.usgovcloudapi.net", "fabric.microsoft.com"];
 
+/// Where Kubernetes mounts the token of a workload identity; the default of Hadoop.
+const TOKEN_FILE: &str = "/var/run/secrets/azure/tokens/azure-identity-token";
+
 /// Settings that change who has access, where requests go or how objects are stored, each with the supported values.
 const REFUSED: &[(&str, &[&str])] = &[
     ("abfs.endpoint", &[]),
     ("account.auth.type", &["SharedKey", "SAS", "OAuth"]),
     ("account.keyprovider", &["SimpleKeyProvider"]),
     ("account.oauth.provider.type", &["ClientCredsTokenProvider", "MsiTokenProvider", "WorkloadIdentityTokenProvider"]),
+    ("account.oauth2.client.assertion.provider.type", &[]),
     ("client-provided-encryption-key", &[]),
     ("enable.delegation.token", &["false"]),
     ("encryption.context.provider.type", &[]),
@@ -50,6 +54,22 @@ pub(super) fn config(url: &Url, sources: &Sources<'_>) -> Result<ClientConfig, S
     Ok(config)
 }
 
+/// The address of Entra ID, to which `object_store` appends a path. Kubernetes gives it with a final slash, and Azure's
+/// libraries also take it without a scheme.
+fn authority(text: Option<String>, setting: &str) -> Result<Option<String>, SparkError> {
+    let Some(text) = text else { return Ok(None) };
+    Ok(Some(without_final_slash(&endpoint_url(&text, "https", setting)?)))
+}
+
+/// The account in an endpoint such as `https://account.blob.core.windows.net`; none for any other host.
+fn account_of(endpoint: &str) -> Option<String> {
+    let url = endpoint_url(endpoint, "https", "").ok()?;
+    let (name, domain) = url.host_str()?.split_once(".blob.")?;
+    // The host of OneLake may have a region where others have the account.
+    let has_account = DOMAINS.contains(&domain) && domain.starts_with("core.") && !name.contains('.');
+    has_account.then(|| name.trim_end_matches("-secondary").to_owned())
+}
+
 impl Account<'_> {
     /// The account's own keys, under any of its host names, come before that of all accounts.
     fn keys(&self, setting: &str) -> [String; 5] {
@@ -71,14 +91,25 @@ impl Account<'_> {
 
     /// A variable or else a field of the connection string, unless the environment describes another account.
     fn variable(&self, names: &[&str], field: &str) -> Option<String> {
-        let connection = self.sources.variable(&["AZURE_STORAGE_CONNECTION_STRING"]).unwrap_or_default();
-        let value_of =
-            |field: &str| connection.split(';').find_map(|pair| pair.trim().strip_prefix(field)?.strip_prefix('='));
-        let is_this = |account: Option<&str>| account.is_none_or(|account| account == self.name);
+        let is_this = |account: Option<String>, endpoint: Option<String>| {
+            account.or_else(|| account_of(&endpoint?)).is_none_or(|account| account == self.name)
+        };
 
         let account = self.sources.variable(&["AZURE_STORAGE_ACCOUNT_NAME", "AZURE_STORAGE_ACCOUNT"]);
-        let value = self.sources.variable(names).filter(|_| is_this(account.as_deref()));
-        value.or_else(|| value_of(field).filter(|_| is_this(value_of("AccountName"))).map(str::to_owned))
+        let variables_apply = is_this(account, self.sources.variable(&["AZURE_STORAGE_ENDPOINT"]));
+        // A connection string with a shared access signature names its account only in the endpoint.
+        let connection_applies = is_this(self.connection_field("AccountName"), self.connection_field("BlobEndpoint"));
+
+        let value = self.sources.variable(names).filter(|_| variables_apply);
+        value.or_else(|| self.connection_field(field).filter(|_| connection_applies))
+    }
+
+    /// As in Azure's libraries, the case of a field's name does not matter.
+    fn connection_field(&self, field: &str) -> Option<String> {
+        let connection = self.sources.variable(&["AZURE_STORAGE_CONNECTION_STRING"])?;
+        let mut pairs = connection.split(';').filter_map(|pair| pair.trim().split_once('='));
+        let (_, value) = pairs.find(|(name, _)| name.eq_ignore_ascii_case(field))?;
+        Some(value.to_owned())
     }
 
     fn endpoint(&self) -> Result<Url, SparkError> {
@@ -108,6 +139,12 @@ impl Account<'_> {
         let variable_sas =
             sas(self.variable(&["AZURE_STORAGE_SAS_TOKEN", "AZURE_STORAGE_SAS_KEY"], "SharedAccessSignature"));
 
+        // An Iceberg catalog may give an OAuth token. Hadoop has no setting for one.
+        if let Some(token) = self.setting("account.oauth2.access.token")
+            && self.setting("account.auth.type").is_none()
+        {
+            return Ok(ClientConfig::from([("bearer_token", token)]));
+        }
         match self.setting("account.auth.type").map(|kind| kind.to_ascii_lowercase()).as_deref() {
             Some("oauth") => self.oauth(),
             Some("sas") => set_sas.or(variable_sas).ok_or_else(|| missing(self.url, "fs.azure.sas.fixed.token")),
@@ -118,7 +155,7 @@ impl Account<'_> {
 
     /// [`Self::identity`], unless the machine's would stand in for other credentials or be sent to an emulator.
     fn implied(&self, endpoint: &Url) -> Result<ClientConfig, SparkError> {
-        let config = self.identity();
+        let config = self.identity()?;
         let has = |key: &str| config.contains_key(key);
 
         if has("client_secret") || has("federated_token_file") {
@@ -148,16 +185,16 @@ impl Account<'_> {
     }
 
     /// The service principal or workload identity of the environment; without one, the machine's managed identity.
-    fn identity(&self) -> ClientConfig {
+    fn identity(&self) -> Result<ClientConfig, SparkError> {
         let variable = |name: &str| self.sources.variable(&[name]);
-        present([
+        Ok(present([
             ("client_id", variable("AZURE_CLIENT_ID")),
             ("client_secret", variable("AZURE_CLIENT_SECRET")),
             ("tenant_id", variable("AZURE_TENANT_ID")),
-            ("authority_host", variable("AZURE_AUTHORITY_HOST")),
+            ("authority_host", authority(variable("AZURE_AUTHORITY_HOST"), "AZURE_AUTHORITY_HOST")?),
             ("federated_token_file", variable("AZURE_FEDERATED_TOKEN_FILE")),
             ("msi_endpoint", variable("IDENTITY_ENDPOINT")),
-        ])
+        ]))
     }
 
     fn oauth(&self) -> Result<ClientConfig, SparkError> {
@@ -173,15 +210,17 @@ impl Account<'_> {
                 Ok(present([("client_id", setting("client.id")), ("msi_endpoint", endpoint)]))
             }
             Some("WorkloadIdentityTokenProvider") => {
-                let mut config = self.identity();
+                let mut config = self.identity()?;
                 config.extend(present([
                     ("client_id", setting("client.id")),
                     ("tenant_id", setting("msi.tenant")),
+                    ("authority_host", authority(setting("msi.authority"), "fs.azure.account.oauth2.msi.authority")?),
                     ("federated_token_file", setting("token.file")),
                 ]));
-                let is_complete =
-                    ["client_id", "tenant_id", "federated_token_file"].iter().all(|key| config.contains_key(key));
-                let names = "fs.azure.account.oauth2.client.id, .msi.tenant and .token.file";
+                config.entry("federated_token_file").or_insert_with(|| TOKEN_FILE.to_owned());
+
+                let is_complete = config.contains_key("client_id") && config.contains_key("tenant_id");
+                let names = "fs.azure.account.oauth2.client.id and .msi.tenant";
                 if is_complete { Ok(config) } else { Err(missing(self.url, names)) }
             }
             _ => {

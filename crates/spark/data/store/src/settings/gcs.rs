@@ -20,10 +20,13 @@ pub(super) const ENDPOINT: &str = "fs.gs.storage.root.url";
 
 /// In a configuration: only the metadata service is asked, and `gcloud`'s file is not read.
 pub(super) const COMPUTE_ENGINE: &str = "compute_engine";
+/// In a configuration: an OAuth token that an Iceberg catalog has given. Hadoop has no setting for one.
+pub(super) const ACCESS_TOKEN: &str = "access_token";
 /// The variables that name the metadata service, in the order of their precedence.
 const METADATA_VARIABLES: [&str; 3] = ["GCE_METADATA_HOST", "GCE_METADATA_ROOT", "GCE_METADATA_IP"];
-/// Below the home directory.
-const GCLOUD_FILE: &str = ".config/gcloud/application_default_credentials.json";
+/// Below the home directory, unless `CLOUDSDK_CONFIG` names another.
+const GCLOUD_DIRECTORY: &str = ".config/gcloud";
+const GCLOUD_FILE: &str = "application_default_credentials.json";
 
 /// Settings that change who has access, where requests go or how objects are stored, each with the supported values.
 const REFUSED: &[(&str, &[&str])] = &[
@@ -54,12 +57,18 @@ pub(super) fn config(url: &Url, sources: &Sources<'_>) -> Result<ClientConfig, S
         (None, Some(text)) => Some(endpoint_url(text, "http", "STORAGE_EMULATOR_HOST")?),
         (None, None) => None,
     };
+    if endpoint.is_none() {
+        check_universe(sources)?;
+    }
 
     let mut config = credentials(url, sources, emulator.is_some())?;
     let is_implied = config.is_empty() && sources.setting(keys("auth.type")).is_none();
     if is_implied && endpoint.as_ref().is_some_and(is_emulator) {
         let key = if sources.variable(&METADATA_VARIABLES).is_some() { COMPUTE_ENGINE } else { "skip_signature" };
         config.insert(key, "true".to_owned());
+    }
+    if config.is_empty() {
+        config.extend(credentials_of_moved_gcloud(sources));
     }
     config.insert("bucket", url.authority().to_owned());
     config.extend(endpoint.map(|endpoint| ("base_url", without_final_slash(&endpoint))));
@@ -70,12 +79,37 @@ fn keys(name: &str) -> [String; 2] {
     [format!("fs.gs.{name}"), format!("google.cloud.{name}")]
 }
 
+/// A sovereign cloud has its own buckets, whose names may also exist in Google's public cloud.
+fn check_universe(sources: &Sources<'_>) -> Result<(), SparkError> {
+    let domain =
+        sources.setting(keys("universe.domain")).or_else(|| sources.variable(&["GOOGLE_CLOUD_UNIVERSE_DOMAIN"]));
+    if domain.is_none_or(|domain| domain == "googleapis.com") {
+        return Ok(());
+    }
+    Err(SparkError::unsupported(format!(
+        "`fs.gs.universe.domain` or GOOGLE_CLOUD_UNIVERSE_DOMAIN without an endpoint (set {ENDPOINT} too)"
+    )))
+}
+
+/// With `CLOUDSDK_CONFIG`, the login in the home directory is not the user's present one.
+fn credentials_of_moved_gcloud(sources: &Sources<'_>) -> Option<(&'static str, String)> {
+    let file = PathBuf::from(sources.variable(&["CLOUDSDK_CONFIG"])?).join(GCLOUD_FILE);
+    if file.exists() {
+        Some(("application_credentials", file.display().to_string()))
+    } else {
+        Some((COMPUTE_ENGINE, "true".to_owned()))
+    }
+}
+
 /// Empty for the machine's own: see [`source`].
 fn credentials(url: &Url, sources: &Sources<'_>, is_emulated: bool) -> Result<ClientConfig, SparkError> {
     let setting = |name: &str| sources.setting(keys(&format!("auth.{name}")));
     let kind = setting("type").unwrap_or_default().to_ascii_uppercase();
     let anonymous = ClientConfig::from([("skip_signature", "true".to_owned())]);
 
+    if let Some(token) = setting("access.token") {
+        return Ok(ClientConfig::from([(ACCESS_TOKEN, token)]));
+    }
     if kind == "UNAUTHENTICATED" || setting("null.enable").is_some_and(|value| is_true(&value)) {
         return Ok(anonymous);
     }
@@ -111,12 +145,18 @@ fn key_file(config: &ClientSettings) -> Option<PathBuf> {
         return None;
     }
     let named = value(config, "service_account_path").or(value(config, "application_credentials"));
-    let of_gcloud = || Some(PathBuf::from(std::env::var_os("HOME")?).join(GCLOUD_FILE)).filter(|file| file.exists());
+    let of_gcloud = || {
+        let home = PathBuf::from(std::env::var_os("HOME")?);
+        Some(home.join(GCLOUD_DIRECTORY).join(GCLOUD_FILE)).filter(|file| file.exists())
+    };
     named.map(PathBuf::from).or_else(of_gcloud)
 }
 
 /// None for a key, which `object_store` reads.
 pub(super) fn source(config: &ClientSettings, http: HttpClient) -> Option<Provider<GcpCredential>> {
+    if let Some(token) = value(config, ACCESS_TOKEN) {
+        return Some(Arc::new(StaticCredentialProvider::new(GcpCredential { bearer: token.to_owned() })));
+    }
     // `object_store` asks for a token before a write even if it is told to sign nothing.
     if value(config, "skip_signature").is_some() {
         return Some(Arc::new(StaticCredentialProvider::new(GcpCredential { bearer: String::new() })));

@@ -49,6 +49,9 @@ fn the_address_of_s3_follows_hadoop() {
         &[
             ("", "endpoint=https://b.s3.us-east-1.amazonaws.com "),
             ("AWS_REGION=eu-west-1 fs.s3a.endpoint=s3.amazonaws.com", "endpoint=https://b.s3.eu-west-1.amazonaws.com "),
+            ("fs.s3a.endpoint.region=eusc-de-east-1", ".s3.eusc-de-east-1.amazonaws.eu "),
+            ("AWS_USE_FIPS_ENDPOINT=true", "give the FIPS endpoint in AWS_ENDPOINT_URL_S3"),
+            ("AWS_USE_FIPS_ENDPOINT=true fs.s3a.endpoint=s3-fips.us-west-2.amazonaws.com", "region=us-west-2 "),
             ("fs.s3a.endpoint=s3-eu-west-2.amazonaws.com", "region=eu-west-2 "),
             (
                 "spark.hadoop.fs.s3a.endpoint=minio:9000 fs.s3a.connection.ssl.enabled=false",
@@ -153,6 +156,47 @@ fn azure_takes_keys_tokens_and_principals() {
 }
 
 #[test]
+fn the_variables_of_another_account_of_azure_are_not_used() {
+    let own_endpoint = "container_name=data endpoint=https://acme.blob.core.windows.net ";
+    let connection = |account: &str| {
+        let fields = format!("blobendpoint=https://{account}.blob.core.windows.net/;SharedAccessSignature=sig=x");
+        configured(CONTAINER, &format!("AZURE_STORAGE_CONNECTION_STRING={fields}"))
+    };
+    assert!(connection("acme").ends_with(&format!("{own_endpoint}sas_token=sig=x ")));
+    assert!(connection("other").ends_with(own_endpoint));
+
+    let variables = "AZURE_STORAGE_ENDPOINT=https://other.blob.core.windows.net AZURE_STORAGE_SAS_TOKEN=sig=x";
+    assert!(configured(CONTAINER, variables).ends_with(own_endpoint));
+}
+
+#[test]
+fn a_workload_identity_of_azure_follows_hadoop() {
+    let provider =
+        "fs.azure.account.auth.type=OAuth fs.azure.account.oauth.provider.type=WorkloadIdentityTokenProvider";
+    check(
+        CONTAINER,
+        &format!("{provider} AZURE_CLIENT_ID=i AZURE_TENANT_ID=t"),
+        &[
+            ("", "federated_token_file=/var/run/secrets/azure/tokens/azure-identity-token "),
+            ("AZURE_AUTHORITY_HOST=login.test", "authority_host=https://login.test "),
+            ("fs.azure.account.oauth2.msi.authority=https://login.test/", "authority_host=https://login.test "),
+            ("fs.azure.account.oauth2.client.assertion.provider.type=a.Own", "client.assertion.provider.type`"),
+        ],
+    );
+}
+
+#[test]
+fn gcs_uses_the_login_in_the_directory_of_gcloud() {
+    let directory = tempfile::tempdir().unwrap();
+    let variable = format!("CLOUDSDK_CONFIG={}", directory.path().display());
+    check("gs://b", &variable, &[("", "compute_engine=true ")]);
+
+    let file = directory.path().join("application_default_credentials.json");
+    std::fs::write(&file, "{}").unwrap();
+    check("gs://b", &variable, &[("", &format!("application_credentials={} ", file.display()))]);
+}
+
+#[test]
 fn gcs_takes_a_key_file_and_an_endpoint() {
     check(
         "gs://b",
@@ -161,6 +205,7 @@ fn gcs_takes_a_key_file_and_an_endpoint() {
             ("spark.hadoop.google.cloud.auth.service.account.json.keyfile=/k.json", "service_account_path=/k.json "),
             ("GOOGLE_APPLICATION_CREDENTIALS=/k.json", "application_credentials=/k.json "),
             ("STORAGE_EMULATOR_HOST=127.0.0.1:1", "base_url=http://127.0.0.1:1 bucket=b skip_signature=true "),
+            ("fs.gs.universe.domain=cloud.test", "set fs.gs.storage.root.url"),
             ("fs.gs.auth.impersonation.service.account=a", "`fs.gs.auth.impersonation.service.account`"),
         ],
     );
