@@ -136,7 +136,7 @@ class Entra(Service):
         self.answer = self.serve
 
     def serve(self, request: Request) -> Response:
-        # Python's server removes a second slash at the start of `path`.
+        # No source says that Entra ID tolerates a second slash at the start, which Python's server removes from `path`.
         method, target, _ = request.requestline.split()
         route = (method, target.partition("?")[0])
         if route == ("POST", f"/{self.TENANT}/oauth2/v2.0/token"):
