@@ -96,6 +96,8 @@ class S3Tables(AwsCatalog):
         # Recorded: update_namespace_props.
         del self.routes[f"POST {NAMESPACE}/properties"]
         self.rejected_files: list[str] = []
+        # Source of the suffix: issue 25481 of trinodb/trino.
+        bucket.NAME = "lake--table-s3"
         bucket.answer = self.serve_file
 
     def serve_file(self, request: s3.Request) -> s3.Response:
@@ -244,6 +246,12 @@ class VendingCatalog(RestCatalog):
 
     def has_token(self, request: Request) -> bool:
         return request.headers.get("authorization") == f"Bearer {self.TOKEN}"
+
+    def create_namespace(self, call: Call) -> Response:
+        """Each has a location. Recorded: create_namespace. Source for Lakekeeper: `set_namespace_location_property`."""
+        location = f"s3://{self.bucket.NAME}/{'/'.join(call.body['namespace'])}/"
+        properties = {"location": location, **call.body.get("properties", {})}
+        return super().create_namespace(call._replace(body={**call.body, "properties": properties}))
 
     def access(self, call: Call, table: Table) -> Json:
         """The keys are in both members. Source: `generate_table_config` in Lakekeeper's `storage/s3.rs`."""

@@ -107,7 +107,7 @@ def test_s3_tables_is_not_asked_for_what_it_would_not_do(serve, run):
         ("CREATE TABLE rest.db.Upper (id INT)", "table name isn't valid"),
     )
     assert (list(catalog.namespaces), list(catalog.tables)) == ([("db",)], [ORDERS])
-    assert catalog.tables[ORDERS].metadata.location == "s3://lake"
+    assert catalog.tables[ORDERS].metadata.location == "s3://lake--table-s3"
 
 
 def test_glue_loses_no_table_of_another_format(serve, run):

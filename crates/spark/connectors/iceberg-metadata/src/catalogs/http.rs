@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use andiron_security::secret::{HIDDEN, Secret};
 use andiron_security::tls::{Tls, TlsSettings};
+use andiron_store::Cause;
 use andiron_values::{Exception, SparkError};
 use reqwest::header::{ETAG, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use reqwest::redirect::Policy;
@@ -17,10 +18,8 @@ use crate::catalogs::aws::Signing;
 use crate::catalogs::limits::{
     BACKOFF, CONNECT_TIMEOUT, IDLE_MAX, MESSAGE_CHARS_MAX, RETRIES_MAX, RETRY_AFTER_MAX, SILENCE_MAX, THROTTLED_BACKOFF,
 };
+use crate::catalogs::property_table::{self, Scope};
 use crate::limits::METADATA_BYTES_MAX;
-
-/// Properties that change where requests go or whom they trust.
-const REFUSED: [&str; 2] = ["rest.client.proxy.hostname", "rest.client.tls.configurer-impl"];
 
 /// Shorter values could be a part of any message.
 const SECRET_BYTES_MIN: usize = 4;
@@ -29,9 +28,27 @@ const SECRET_BYTES_MIN: usize = 4;
 const THROTTLED: [&str; 4] = ["ThrottlingException", "Throttling", "TooManyRequestsException", "RequestLimitExceeded"];
 /// The errors by which AWS refuses credentials with the status 400.
 const DENIED: [&str; 3] = ["AccessDeniedException", "ExpiredTokenException", "UnrecognizedClientException"];
+/// The errors by which AWS and OAuth servers reject the credentials themselves.
+const INVALID_CREDENTIALS: [&str; 5] = [
+    "ExpiredTokenException",
+    "InvalidSignatureException",
+    "UnrecognizedClientException",
+    "invalid_client",
+    "unauthorized_client",
+];
 /// The errors of AWS that pass, and after which a change may have been made, whatever their status.
-pub(super) const PASSING_FAULTS: [&str; 3] =
-    ["InternalServiceException", "OperationTimeoutException", "RequestTimeoutException"];
+const PASSING_FAULTS: [&str; 4] = [
+    "FederationSourceRetryableException",
+    "InternalServiceException",
+    "OperationTimeoutException",
+    "RequestTimeoutException",
+];
+/// The other errors after which a change may have been made. Polaris before 1.8 gives the first the status 400, and Glue
+/// gives the second for any failure of a catalog behind it, such as S3 Tables.
+const UNKNOWN_OUTCOMES: [&str; 2] = ["CommitStateUnknownException", "FederationSourceException"];
+/// How AWS begins the response to an operation that it does not have. The second comes with the status 200.
+const UNKNOWN_OPERATIONS: [&str; 2] =
+    ["<UnknownOperationException", r#"{"Output":{"__type":"com.amazon.coral.service#UnknownOperationException""#];
 
 #[derive(Clone)]
 pub(super) struct Http {
@@ -124,9 +141,7 @@ pub(super) fn headers(properties: &Properties) -> Result<HeaderMap, SparkError> 
 
 impl Http {
     pub(super) fn new(server: &'static str, properties: &Properties) -> Result<Self, SparkError> {
-        if let Some(key) = REFUSED.iter().find(|key| properties.contains_key(**key)) {
-            return Err(SparkError::unsupported(format!("the property `{key}` of an Iceberg catalog")));
-        }
+        property_table::check(properties, Scope::CatalogRequests)?;
         let time = |key, default| -> Result<Duration, SparkError> {
             Ok(number(properties, key)?.filter(|ms| *ms > 0).map_or(default, |ms| Duration::from_millis(ms.into())))
         };
@@ -207,7 +222,8 @@ async fn exchange(server: &str, client: &Client, request: Request) -> Result<Res
         let (was_sent, error) = (!error.is_connect(), error.without_url());
         let cause = std::iter::successors(Some(&error as &dyn Error), |&error| error.source()).last();
         let (start, cause) = (if was_sent { "No answer from" } else { "Cannot reach" }, cause.unwrap_or(&error));
-        Failure { error: failure(format!("{start} {server} at {origin} ({cause}).")), was_sent }
+        let error = Cause::Endpoint.mark(failure(format!("{start} {server} at {origin} ({cause}).")));
+        Failure { error, was_sent }
     };
 
     let mut response = client.execute(request).await.map_err(broken)?;
@@ -230,13 +246,47 @@ impl Response {
         (200..300).contains(&self.status)
     }
 
-    /// Whether the status says that a change was not made. Proxies give 408 and 499 when they stop waiting.
+    /// Whether the response says that a change was not made.
     pub(super) fn is_refusal(&self) -> bool {
-        (400..500).contains(&self.status) && !matches!(self.status, 408 | 499)
+        // Proxies give 408 and 499 when they stop waiting.
+        let is_client_error = (400..500).contains(&self.status) && !matches!(self.status, 408 | 499);
+        is_client_error && !self.is_among(&PASSING_FAULTS) && !self.is_among(&UNKNOWN_OUTCOMES)
     }
 
-    fn is_among(&self, errors: &[&str]) -> bool {
+    pub(super) fn is_unknown_operation(&self) -> bool {
+        UNKNOWN_OPERATIONS.iter().any(|start| {
+            let without_spaces = self.body.iter().copied().filter(|byte| !byte.is_ascii_whitespace());
+            without_spaces.take(start.len()).eq(start.bytes())
+        })
+    }
+
+    /// Whether the response is an error of one of these types.
+    pub(super) fn is_among(&self, errors: &[&str]) -> bool {
         !self.is_success() && errors.contains(&self.error_type().as_str())
+    }
+
+    /// The error for this response, with its cause if that is in the user's set-up.
+    pub(super) fn error(&self, message: String) -> SparkError {
+        match self.cause() {
+            Some(cause) => cause.mark(failure(message)),
+            None => failure(message),
+        }
+    }
+
+    fn cause(&self) -> Option<Cause> {
+        // AWS tells these apart from a wrong key only in its message.
+        let reason = self.reason();
+        if reason.contains("Signature expired") || reason.contains("Signature not yet current") {
+            return Some(Cause::Clock);
+        }
+        if reason.contains("Credential should be scoped to a valid region") {
+            return Some(Cause::Region);
+        }
+
+        if matches!(self.status, 401 | 419) || self.is_among(&INVALID_CREDENTIALS) {
+            return Some(Cause::Credentials);
+        }
+        (self.status == 403 || self.is_among(&DENIED)).then_some(Cause::Permission)
     }
 
     /// False for the error page of a proxy or of another service.
@@ -263,8 +313,19 @@ impl Response {
 
         let secrets = self.secrets.iter().map(Secret::expose).filter(|secret| secret.len() >= SECRET_BYTES_MIN);
         let text = secrets.fold(text, |text, secret| text.replace(secret, HIDDEN));
-        text.chars().take(MESSAGE_CHARS_MAX).collect()
+        abridged(text)
     }
+}
+
+/// Leaves out the middle of a long message, because AWS names the broken constraint after the whole invalid value.
+fn abridged(message: String) -> String {
+    let length = message.chars().count();
+    if length <= MESSAGE_CHARS_MAX {
+        return message;
+    }
+    let start: String = message.chars().take(MESSAGE_CHARS_MAX / 2).collect();
+    let end: String = message.chars().skip(length - MESSAGE_CHARS_MAX / 2).collect();
+    format!("{start} ... {end}")
 }
 
 /// An endpoint that may be relative to the catalog's URI.

@@ -1,6 +1,7 @@
 //! The client of a REST catalog.
 
 mod auth;
+mod aws_service;
 mod client;
 mod credentials;
 
@@ -17,6 +18,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use self::aws_service::AwsService;
 use self::client::{Access, Call, Client};
 use self::credentials::{Issuer, StorageCredential};
 use crate::Properties;
@@ -27,12 +29,14 @@ use crate::catalogs::limits::TABLE_CONFIG_AGE_MAX;
 use crate::catalogs::properties::{self, is_true};
 use crate::catalogs::{routes, storage};
 use crate::draft::Draft;
-use crate::errors::table_exists;
+use crate::errors::{exception, table_exists};
 use crate::maintenance::reachable_files;
 use crate::metadata::TableMetadata;
 
-const GLUE: &str = "glue";
-const S3_TABLES: &str = "s3tables";
+/// The error for a table whose metadata file is missing. It has the status of a missing table.
+const MISSING_FILE: &str = "NotFoundException";
+/// Lakekeeper's error for a table property that it does not support. It has the status of a conflict.
+const INVALID_PROPERTY: &str = "FailedToSetProperties";
 
 pub(crate) struct Rest {
     name: String,
@@ -100,9 +104,29 @@ impl Rest {
         Ok(Self { name: name.to_owned(), conf, access, grants: Mutex::default() })
     }
 
-    /// Whether the catalog is the service of AWS with this signing name.
-    fn is_service(&self, name: &str) -> bool {
-        self.access.signing.as_ref().is_some_and(|signing| signing.service == name)
+    fn aws_service(&self) -> Option<AwsService> {
+        AwsService::of(&self.access)
+    }
+
+    /// False without a request, which AWS would answer with an error for a nested namespace.
+    fn may_have(&self, namespace: &[String]) -> bool {
+        namespace.len() == 1 || namespace.len() > 1 && self.aws_service().is_none()
+    }
+
+    /// The location in the request for a new table. If it is empty, the catalog chooses one.
+    async fn new_location(&self, identifier: &Identifier, given: String) -> Result<String, SparkError> {
+        let Some(service) = self.aws_service() else { return Ok(given) };
+        if !given.is_empty() {
+            return service.table_location(&given);
+        }
+        if service == AwsService::Glue
+            && let Some(namespace) = self.namespace(&identifier.namespace).await?
+            && let Some(folder) = properties::given(&namespace, "location")
+        {
+            let location = properties::table_location(&self.access.properties, folder, &identifier.name);
+            return service.table_location(&location);
+        }
+        Ok(given)
     }
 
     fn client(&self) -> Pending<'_, Arc<Client>> {
@@ -113,8 +137,9 @@ impl Rest {
     async fn unless(&self, expected: u16, call: Call<'_>) -> Result<Option<(Arc<Client>, Response)>, SparkError> {
         let client = self.client().await?;
         let response = client.send(&call).await?;
+        let is_damaged_table = !call.table.is_empty() && response.is_among(&[MISSING_FILE]);
         match response.status {
-            status if status == expected && response.is_of_catalog() => Ok(None),
+            status if status == expected && response.is_of_catalog() && !is_damaged_table => Ok(None),
             status if response.is_success() || status == 304 && call.headers.contains_key(IF_NONE_MATCH) => {
                 Ok(Some((client, response)))
             }
@@ -142,10 +167,6 @@ impl Rest {
 
         let config = config.unwrap_or_default();
         let authorization = config.get(auth::TOKEN).map(|token| auth::bearer(token)).transpose()?;
-        let planning = [&config, &client.properties].into_iter().find_map(|it| it.get("scan-planning-mode"));
-        if planning.is_some_and(|mode| mode.eq_ignore_ascii_case("server")) {
-            return Err(SparkError::unsupported("the planning of scans by an Iceberg catalog (`scan-planning-mode`)"));
-        }
 
         let issuer = Issuer {
             session: self.conf.clone(),
@@ -169,9 +190,7 @@ impl Rest {
         identifier: &Identifier,
         known: Option<&Table>,
     ) -> Result<Option<Table>, SparkError> {
-        // AWS has no nested namespaces, and answers the question for one with an error.
-        let is_flat = self.is_service(GLUE) || self.is_service(S3_TABLES);
-        if identifier.namespace.is_empty() || is_flat && identifier.namespace.len() > 1 {
+        if !self.may_have(&identifier.namespace) {
             return Ok(None);
         }
         let mut call = of_table(routes::LOAD_TABLE, identifier);
@@ -192,6 +211,13 @@ impl Rest {
     }
 
     async fn send_commit(&self, base: &Table, draft: &Draft) -> Result<Table, CommitError> {
+        let location = &draft.metadata().location;
+        if let Some(service) = self.aws_service()
+            && *location != base.metadata.location
+        {
+            service.table_location(location).map_err(CommitError::Failed)?;
+        }
+
         let client = self.client().await.map_err(CommitError::Failed)?;
         let mut body = draft.request();
         body["identifier"] = identifier_json(&base.identifier);
@@ -202,7 +228,9 @@ impl Rest {
         let response = client.send(&call).await?;
         match response.status {
             200..300 => {}
-            409 => return Err(CommitError::Conflict(client.refused(&call, &response))),
+            409 if !response.is_among(&[INVALID_PROPERTY]) => {
+                return Err(CommitError::Conflict(client.refused(&call, &response)));
+            }
             _ if response.is_refusal() => {
                 return Err(CommitError::Failed(client.refused(&call, &response)));
             }
@@ -228,6 +256,9 @@ impl Catalog for Rest {
 
     fn namespaces<'a>(&'a self, parent: &'a [String]) -> Pending<'a, Option<Vec<String>>> {
         Box::pin(async move {
+            if !parent.is_empty() && self.aws_service().is_some() {
+                return Ok(self.namespace(parent).await?.map(|_| Vec::new()));
+            }
             let (client, mut call) = (self.client().await?, Call::new(routes::LIST_NAMESPACES, &[], ""));
             call.query.extend((!parent.is_empty()).then(|| ("parent", client.joined(parent))));
             let last_level = |levels: &Value| Some(levels.as_array()?.last()?.as_str()?.to_owned());
@@ -241,7 +272,7 @@ impl Catalog for Rest {
             properties: Option<Properties>,
         }
         Box::pin(async move {
-            if namespace.is_empty() {
+            if !self.may_have(namespace) {
                 return Ok(None);
             }
             let found = self.unless(404, Call::new(routes::LOAD_NAMESPACE, namespace, "")).await?;
@@ -254,6 +285,9 @@ impl Catalog for Rest {
     fn create_namespace<'a>(&'a self, namespace: &'a [String], properties: &'a Properties) -> Pending<'a, bool> {
         let body = json!({"namespace": namespace, "properties": properties});
         Box::pin(async move {
+            if let Some(service) = self.aws_service() {
+                service.check_namespace(properties)?;
+            }
             Ok(self.unless(409, Call::new(routes::CREATE_NAMESPACE, &[], "").with_body(&body)).await?.is_some())
         })
     }
@@ -270,12 +304,22 @@ impl Catalog for Rest {
     }
 
     fn drop_namespace<'a>(&'a self, namespace: &'a [String]) -> Pending<'a, bool> {
-        Box::pin(async move { Ok(self.unless(404, Call::new(routes::DROP_NAMESPACE, namespace, "")).await?.is_some()) })
+        Box::pin(async move {
+            // Glue would drop the tables too, whatever their format.
+            if self.aws_service().is_some()
+                && let Some(tables) = self.tables(namespace).await?
+                && let Some(table) = tables.first()
+            {
+                let message = format!("Namespace {} is not empty: it has the table {table}", namespace.join("."));
+                return Err(exception("NamespaceNotEmptyException", message));
+            }
+            Ok(self.unless(404, Call::new(routes::DROP_NAMESPACE, namespace, "")).await?.is_some())
+        })
     }
 
     fn tables<'a>(&'a self, namespace: &'a [String]) -> Pending<'a, Option<Vec<String>>> {
         Box::pin(async move {
-            if namespace.is_empty() {
+            if !self.may_have(namespace) {
                 return Ok(None);
             }
             let found = self.client().await?.list(Call::new(routes::LIST_TABLES, namespace, ""), "identifiers").await?;
@@ -284,7 +328,7 @@ impl Catalog for Rest {
     }
 
     fn table_properties(&self, given: Properties) -> Pending<'_, Properties> {
-        Box::pin(async move { Ok(properties::of_new_table(&self.client().await?.properties, given)) })
+        Box::pin(async move { properties::of_new_table(&self.client().await?.properties, given) })
     }
 
     fn load(self: Arc<Self>, identifier: &Identifier) -> Pending<'_, Option<Table>> {
@@ -295,8 +339,9 @@ impl Catalog for Rest {
         Box::pin(self.fetch(Arc::clone(&table.catalog), &table.identifier, Some(table)))
     }
 
-    fn stage(self: Arc<Self>, identifier: &Identifier, metadata: TableMetadata) -> Pending<'_, Table> {
+    fn stage(self: Arc<Self>, identifier: &Identifier, mut metadata: TableMetadata) -> Pending<'_, Table> {
         Box::pin(async move {
+            metadata.location = self.new_location(identifier, metadata.location).await?;
             let client = self.client().await?;
             let call = creation(identifier, metadata, true);
             let response = client.send(&call).await?;
@@ -319,14 +364,7 @@ impl Catalog for Rest {
                 return Ok(false);
             }
             crate::evolution::check_readable(None, &metadata)?;
-            // Glue does not choose a location.
-            if metadata.location.is_empty()
-                && self.is_service(GLUE)
-                && let Some(namespace) = self.namespace(&identifier.namespace).await?
-                && let Some(folder) = properties::given(&namespace, "location")
-            {
-                metadata.location = format!("{}/{}", folder.trim_end_matches('/'), identifier.name);
-            }
+            metadata.location = self.new_location(identifier, metadata.location).await?;
             self.conf.check_lease().await?;
             let created = self.unless(409, creation(identifier, metadata, false)).await?;
             created.map(|_| true).ok_or_else(|| table_exists(identifier))
@@ -345,11 +383,17 @@ impl Catalog for Rest {
                 let Some(table) = catalog.load(identifier).await? else { return Ok(false) };
                 properties::check_purgeable(&table.metadata)?;
                 // As in Spark, the client deletes the files unless it is told otherwise. S3 Tables always deletes them itself.
-                if self.is_service(S3_TABLES) || is_true(&self.access.properties, "rest-catalog-purge") {
+                if self.aws_service() == Some(AwsService::S3Tables)
+                    || is_true(&self.access.properties, "rest-catalog-purge")
+                {
                     call.query.push(("purgeRequested", "true".to_owned()));
                 } else {
+                    table.io.check_write(&table.metadata.location)?;
                     own_purge = Some((reachable_files(&table).await?, table.io));
                 }
+            } else {
+                // Without the parameter Lakekeeper deletes the files, although the specification's default is false.
+                call.query.push(("purgeRequested", "false".to_owned()));
             }
             if identifier.namespace.is_empty() || self.unless(404, call).await?.is_none() {
                 return Ok(false);

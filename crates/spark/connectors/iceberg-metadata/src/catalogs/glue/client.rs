@@ -15,7 +15,7 @@ use super::entry::Entry;
 use crate::Properties;
 use crate::catalog::CommitError;
 use crate::catalogs::aws::Signing;
-use crate::catalogs::http::{Http, PASSING_FAULTS, failure, parse_url};
+use crate::catalogs::http::{Http, failure, parse_url};
 use crate::catalogs::limits::{CACHED_CLIENTS_MAX, PAGES_MAX};
 use crate::catalogs::properties::given;
 use crate::errors::table_exists;
@@ -140,10 +140,10 @@ impl Client {
         }
 
         let name = response.error_type();
-        let error = failure(format!("Glue at {} refused {operation} ({}).", self.origin(), response.reason()));
+        let error = response.error(format!("Glue at {} refused {operation} ({}).", self.origin(), response.reason()));
         let error = if name == "ConcurrentModificationException" || name == EXISTS {
             CommitError::Conflict(error)
-        } else if response.is_refusal() && !PASSING_FAULTS.contains(&name.as_str()) {
+        } else if response.is_refusal() {
             CommitError::Failed(error)
         } else {
             CommitError::Unknown(error)

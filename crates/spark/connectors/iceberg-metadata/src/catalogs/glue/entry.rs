@@ -1,6 +1,6 @@
 //! The entry of a table in Glue, as Iceberg and Spark write it.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use serde_json::{Value, json};
 
@@ -138,7 +138,8 @@ impl Entry {
             input[PARAMETERS]["previous_metadata_location"] = previous.into();
         }
         if let Some(comment) = metadata.properties.get("comment") {
-            input["Description"] = shortened(comment, GLUE_DESCRIPTION_BYTES_MAX).into();
+            let is_rejected = |letter| is_unprintable(letter) && !matches!(letter, '\r' | '\n');
+            input["Description"] = shortened(comment, GLUE_DESCRIPTION_BYTES_MAX).replace(is_rejected, " ").into();
         }
         let folders = BTreeSet::from_iter(FOLDERS.iter().filter_map(|key| metadata.properties.get(*key)));
         input[STORAGE] =
@@ -146,9 +147,20 @@ impl Entry {
         Self(input)
     }
 
-    fn comment_of(&self, column: &str) -> Option<&str> {
-        self.0[STORAGE]["Columns"].as_array()?.iter().find(|it| it["Name"] == column)?["Comment"].as_str()
+    /// The comments by the names of their columns, in lower case as Glue stores them.
+    fn comments(&self) -> HashMap<String, &str> {
+        let columns = self.0[STORAGE]["Columns"].as_array().into_iter().flatten();
+        // Of two columns with one name, the first is the current one.
+        columns
+            .rev()
+            .filter_map(|column| Some((column["Name"].as_str()?.to_lowercase(), column["Comment"].as_str()?)))
+            .collect()
     }
+}
+
+/// Whether Glue rejects the character in a text of one line.
+fn is_unprintable(letter: char) -> bool {
+    letter < ' ' && letter != '\t' || matches!(letter, '\u{FFFE}' | '\u{FFFF}')
 }
 
 /// The table's metadata file keeps the whole text.
@@ -158,10 +170,16 @@ fn shortened(text: &str, bytes_max: usize) -> &str {
 
 /// The current columns, and then those that only earlier schemas have.
 fn columns(metadata: &TableMetadata, old: &Entry) -> Vec<Value> {
+    let old_comments = old.comments();
     let mut names = HashSet::new();
     let mut columns = Vec::new();
     for schema in std::iter::once(metadata.schema()).chain(&metadata.schemas) {
-        for field in schema.fields.iter().filter(|field| names.insert(field.name.clone())) {
+        for field in &schema.fields {
+            // Glue folds names to lower case, and Iceberg's older writers erase the columns of an entry that has one twice.
+            let stored_name = field.name.to_lowercase();
+            if !names.insert(stored_name.clone()) {
+                continue;
+            }
             let parameters = json!({
                 "iceberg.field.id": field.id.to_string(),
                 "iceberg.field.optional": (!field.required).to_string(),
@@ -169,8 +187,8 @@ fn columns(metadata: &TableMetadata, old: &Entry) -> Vec<Value> {
             });
             let mut column = json!({"Name": field.name, "Type": hive_type(field), PARAMETERS: parameters});
             let own = field.doc.as_deref().filter(|doc| !doc.is_empty());
-            let own = own.map(|doc| shortened(doc, GLUE_COMMENT_BYTES_MAX).replace(char::is_control, " "));
-            if let Some(comment) = own.as_deref().or_else(|| old.comment_of(&field.name)) {
+            let own = own.map(|doc| shortened(doc, GLUE_COMMENT_BYTES_MAX).replace(is_unprintable, " "));
+            if let Some(comment) = own.as_deref().or(old_comments.get(&stored_name).copied()) {
                 column["Comment"] = comment.into();
             }
             columns.push(column);

@@ -12,7 +12,7 @@ use tokio::time::{Duration, Instant};
 
 use crate::Properties;
 use crate::catalogs::aws::is_sigv4;
-use crate::catalogs::http::{Http, failure, header_value, parse_url, resolved};
+use crate::catalogs::http::{Http, header_value, parse_url, resolved};
 use crate::catalogs::limits::TOKEN_LIFETIME;
 
 const TYPE: &str = "rest.auth.type";
@@ -115,7 +115,7 @@ impl OAuthClient {
         let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         let Some(token) = body["access_token"].as_str().filter(|_| response.is_success()) else {
             let (origin, reason) = (self.server.origin().ascii_serialization(), response.reason());
-            return Err(failure(format!(
+            return Err(response.error(format!(
                 "{origin} gives no token for the `{CREDENTIAL}` of an Iceberg catalog ({reason})."
             )));
         };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use andiron_security::secret::Secret;
+use andiron_store::aws_error;
 use andiron_values::SparkError;
 use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -15,6 +16,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::auth::{self, Auth};
+use super::aws_service::AwsService;
 use crate::Properties;
 use crate::catalogs::aws::{Signing, is_sigv4};
 use crate::catalogs::http::{self, Failure, Http, Response, failure, parse_url};
@@ -112,13 +114,21 @@ impl Client {
         Ok(Self { properties, uri, http, headers, auth, signing, endpoints: Vec::new() })
     }
 
-    async fn connect(Access { properties: given, signing }: &Access) -> Result<Self, SparkError> {
+    async fn connect(access: &Access) -> Result<Self, SparkError> {
+        let Access { properties: given, signing } = access;
         let first = Self::new(given.clone(), signing.clone())?;
         let mut call = Call::new(crate::catalogs::routes::CONFIG, &[], "");
         call.query.extend(given.get("warehouse").map(|warehouse| ("warehouse", warehouse.clone())));
         let Configuration { defaults, overrides, endpoints } = first.parse(&first.succeed(&call).await?)?;
 
         let mut merged = defaults.unwrap_or_default();
+        // S3 Tables keeps the files in its region, but does not say so.
+        if let Some(signing) = signing
+            && AwsService::of(access) == Some(AwsService::S3Tables)
+        {
+            let region = signing.region.name().await.map_err(aws_error)?;
+            merged.entry("s3.region".to_owned()).or_insert(Some(region));
+        }
         merged.extend(given.iter().map(|(key, value)| (key.clone(), Some(value.clone()))));
         merged.extend(overrides.unwrap_or_default());
         let merged = merged.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
@@ -171,11 +181,15 @@ impl Client {
         if self.endpoints.is_empty() || self.endpoints.iter().any(|listed| listed == route) {
             return Ok(());
         }
-        let is_read_only =
-            self.endpoints.iter().all(|listed| listed.starts_with("GET ") || listed.starts_with("HEAD "));
-        let (uri, state) = (&self.uri, if is_read_only { "is read-only and " } else { "" });
-        let message = format!("The Iceberg catalog at {uri} {state}does not serve {route}.");
-        Err(SparkError::plain(andiron_values::Exception::Unsupported, message))
+        Err(self.unknown_route(route))
+    }
+
+    fn unknown_route(&self, route: &str) -> SparkError {
+        let is_read = |listed: &String| listed.starts_with("GET ") || listed.starts_with("HEAD ");
+        let is_read_only = !self.endpoints.is_empty() && self.endpoints.iter().all(is_read);
+        let state = if is_read_only { "is read-only and " } else { "" };
+        let message = format!("The Iceberg catalog at {} {state}does not serve {route}.", self.uri);
+        SparkError::plain(andiron_values::Exception::Unsupported, message)
     }
 
     /// A request whose token is refused has changed nothing, and is sent once more with a new one.
@@ -186,12 +200,15 @@ impl Client {
         let (method, url) = self.target(call)?;
         let mut is_renewed = false;
         loop {
-            let (mut headers, json) = (HeaderMap::new(), HeaderValue::from_static("application/json"));
-            headers.extend([(ACCEPT, json.clone()), (CONTENT_TYPE, json)]);
+            let mut headers = HeaderMap::new();
             let authorization = self.auth.header(&self.http, &self.headers).await?;
             headers.extend(authorization.clone().map(|value| (AUTHORIZATION, value)));
             headers.extend(self.headers.clone());
             headers.extend(call.headers.clone());
+            // As in Iceberg, `header.*` cannot replace these. Glue has another Content-Type among its defaults.
+            let json = HeaderValue::from_static("application/json");
+            headers.insert(ACCEPT, json.clone());
+            headers.insert(CONTENT_TYPE, json);
 
             let mut response = self
                 .http
@@ -200,6 +217,9 @@ impl Client {
             if matches!(response.status, 401 | 419) && !is_renewed && self.auth.forget(authorization.as_ref()).await {
                 is_renewed = true;
                 continue;
+            }
+            if response.is_unknown_operation() {
+                return Err(self.unknown_route(call.route).into());
             }
             let secrets = headers.values().filter(|value| value.is_sensitive());
             response
@@ -216,7 +236,7 @@ impl Client {
 
     pub(super) fn refused(&self, call: &Call<'_>, response: &Response) -> SparkError {
         let path = self.target(call).map(|(method, url)| format!("{method} {}", url.path())).unwrap_or_default();
-        failure(format!("The Iceberg catalog at {} refused {path} ({}).", self.uri, response.reason()))
+        response.error(format!("The Iceberg catalog at {} refused {path} ({}).", self.uri, response.reason()))
     }
 
     /// The message has no value from the body, which may hold credentials.
