@@ -127,9 +127,9 @@ def test_the_table_of_properties_agrees_with_the_code():
 
 @pytest.mark.parametrize(("properties", "message"), [
     ({"s3.endpiont": "x"}, r"`spark.sql.catalog.ice.s3.endpiont` is not a property .* Did you mean `s3.endpoint`\?"),
-    ({"s3.write.namespace-tag-enabled": "true"}, "`s3.write.namespace-tag-enabled` .* for writes to S3"),
-    ({"lock-impl": "org.apache.iceberg.aws.dynamodb.DynamoDbLockManager"}, "`lock-impl` .* for commits to hadoop catalogs"),
-    ({"use-nullable-query-schema": "false"}, "`use-nullable-query-schema` .* for new tables"),
+    ({"s3.write.namespace-tag-enabled": "true"}, "`s3.write.namespace-tag-enabled`.* for writes to S3"),
+    ({"lock-impl": "org.apache.iceberg.aws.dynamodb.DynamoDbLockManager"}, "`lock-impl`.* for commits to hadoop catalogs"),
+    ({"use-nullable-query-schema": "false"}, "`use-nullable-query-schema`.* for new tables"),
     ({"parquet-enabled": "true"}, "`parquet-enabled`"),
 ])
 def test_a_property_that_would_be_lost_is_rejected_and_leaves_no_table(spark, lake, properties, message):
@@ -243,21 +243,26 @@ def test_a_mirror_expires_snapshots_without_deleting_files(andiron, spark, lake,
     properties = {**lake.properties, **NO_DELETION, **{f"table-override.andiron.mirror.{key}": value for key, value in eager.items()},
                   "table-override.write.metadata.previous-versions-max": 1}
     settings = catalog_settings(WAREHOUSE) | {f"spark.sql.catalog.ice.{key}": value for key, value in properties.items()}
-
-    def mirror(topic, records, timestamp):
-        topic.send(records, timestamp=timestamp)
-        topic.run("mirror", topic.name, "ice.db.m", "--format", "iceberg", "--available-now", "--checkpoint", str(tmp_path / topic.name),
-                  *(f"--conf={key}={value}" for key, value in settings.items()))
-        return sorted(tuple(row) for row in spark.table("ice.db.m").select("key", "value").collect())
-
     topic = Topic(andiron, 2, "compact")
-    mirror(topic, [("a", b"1"), ("b", b"2")], 2000)
-    assert mirror(topic, [("a", None), ("b", b"3")], 3000) == [("b", "3")]
-    assert spark.table("ice.db.m.snapshots").count() == 1
 
-    # A new table in the folder must not inherit the deleted key, although its files stay.
-    assert lake.keys("w/db/m/_deleted_keys/data/")
-    for key in lake.keys("w/db/m/metadata/"):
+    def mirror():
+        topic.run("mirror", topic.name, "ice.db.m", "--format", "iceberg", "--available-now", "--checkpoint", str(tmp_path),
+                  *(f"--conf={key}={value}" for key, value in settings.items()))
+        return [tuple(row) for row in spark.table("ice.db.m").select("key", "value").collect()]
+
+    topic.send([("a", None), ("b", b"1")])
+    assert mirror() == [("b", "1")]
+
+    # As after a kill before the first commit. The next attempt cannot drop the table of deleted keys, and so empties it.
+    (tmp_path / "commits/0").unlink()
+    for key in set(lake.keys("w/db/m/metadata/")) - {"v1.metadata.json"}:
         del lake.objects[f"w/db/m/metadata/{key}"]
-    assert mirror(Topic(andiron, 2, "compact"), [("a", b"older")], 1000) == [("a", "older")]
+    topic.send([("b", b"2")])
+    assert mirror() == [("b", "2")]
+    deleted_keys = json.loads(lake.objects["w/db/m/_deleted_keys/metadata/v3.metadata.json"].content)
+    assert [snapshot["summary"]["total-records"] for snapshot in deleted_keys["snapshots"]] == ["1", "0", "1"]
+
+    topic.send([("b", b"3")])
+    assert mirror() == [("b", "3")]
+    assert spark.table("ice.db.m.snapshots").count() == 1
     assert (lake.deleted, lake.keys("w/db/m/_upkeep")) == ([], [])

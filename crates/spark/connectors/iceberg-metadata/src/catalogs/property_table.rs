@@ -137,7 +137,7 @@ impl Definition {
             _ => format!("`{}`", values.replace('|', "` or `")),
         };
         Err(SparkError::unsupported(format!(
-            "the property `{key}` of an Iceberg catalog for {scope_name} (it can only be {allowed}: {})",
+            "the Iceberg property `{key}` for {scope_name} (it can only be {allowed}: {})",
             self.note
         )))
     }
