@@ -7,6 +7,7 @@ use crate::Error;
 use crate::profiles::{DEFAULT_PROFILE, ProfileFiles};
 
 pub(crate) const PROFILE: &str = "AWS_PROFILE";
+const USE_FIPS: &str = "AWS_USE_FIPS_ENDPOINT";
 pub(crate) const CONFIG_FILE: &str = "AWS_CONFIG_FILE";
 pub(crate) const CREDENTIALS_FILE: &str = "AWS_SHARED_CREDENTIALS_FILE";
 pub(crate) const TOKEN_FILE: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
@@ -152,8 +153,21 @@ impl<'a> Environment<'a> {
         self.is_true("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS")
     }
 
-    /// The endpoint that the variables or the profile give a service such as `sts`.
+    /// The endpoint that the variables or the profile give a service such as `sts`. None if its public endpoint is to be used.
     pub fn endpoint(&self, service: &str) -> Result<Option<String>, Error> {
+        let named = self.named_endpoint(service)?;
+        if named.is_none() {
+            reject_fips(self.setting(&[USE_FIPS], "use_fips_endpoint")?, service)?;
+        }
+        Ok(named)
+    }
+
+    /// For a client that reads no profile: fails if the variables forbid the public endpoint of a service.
+    pub fn check_public_endpoint(&self, service: &str) -> Result<(), Error> {
+        reject_fips(self.variable(USE_FIPS), service)
+    }
+
+    fn named_endpoint(&self, service: &str) -> Result<Option<String>, Error> {
         if self.ignores_endpoints() {
             return Ok(None);
         }
@@ -163,6 +177,15 @@ impl<'a> Environment<'a> {
             None => Ok(self.profile_files().read()?.endpoint(&self.profile_name(), service)),
         }
     }
+}
+
+/// Requests that must go to an endpoint with FIPS must not go to the ordinary one.
+fn reject_fips(use_fips: Option<String>, service: &str) -> Result<(), Error> {
+    if !use_fips.is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+        return Ok(());
+    }
+    let variable = format!("AWS_ENDPOINT_URL_{}", service.to_ascii_uppercase());
+    Err(Error::Unsupported(format!("{USE_FIPS} or use_fips_endpoint (give the FIPS endpoint in {variable})")))
 }
 
 /// The variables that the options of a JVM stand for, as `-Daws.accessKeyId` does for `AWS_ACCESS_KEY_ID`. The last option prevails.

@@ -259,6 +259,15 @@ fn the_machine_is_at_the_address_of_its_mode_unless_an_endpoint_is_named() {
 }
 
 #[test]
+fn fips_needs_a_named_endpoint() {
+    let endpoint = |words: &str| Environment::new(variables(words)).endpoint("sts");
+    assert!(matches!(endpoint("AWS_USE_FIPS_ENDPOINT=True"), Err(Error::Unsupported(_))));
+    assert_eq!(endpoint("AWS_USE_FIPS_ENDPOINT=false"), Ok(None));
+    let named = endpoint("AWS_USE_FIPS_ENDPOINT=true AWS_ENDPOINT_URL_STS=https://fips");
+    assert_eq!(named, Ok(Some("https://fips".to_owned())));
+}
+
+#[test]
 fn the_lifetime_is_read_from_each_form_of_answer() {
     let json = |end: Value| json!({"AccessKeyId": "a", "SecretAccessKey": "s", "Expiration": end}).to_string();
     let keys = "<AccessKeyId>a</AccessKeyId><SecretAccessKey>s</SecretAccessKey>";

@@ -190,6 +190,9 @@ impl Bucket<'_> {
         if given.is_none() && uses_profile {
             given = self.sources.environment.endpoint("s3").map_err(aws_error)?;
         }
+        if given.is_none() {
+            self.sources.environment.check_public_endpoint("s3").map_err(aws_error)?;
+        }
         let given = given.map(|text| endpoint_url(&text, scheme, "fs.s3a.endpoint")).transpose()?;
 
         let mut region = (self.setting("endpoint.region"))
