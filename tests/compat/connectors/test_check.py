@@ -161,7 +161,7 @@ def test_azure_and_cloud_storage_pass_and_their_faults_are_named(check, service)
             return checked.marked("FAIL")
 
         assert failed() == []
-        assert not (store.blobs if service is AzureBlobs else store.objects)
+        assert not (store.blobs if service is AzureBlobs else store.objects), "the check leaves no directory"
         assert failed(may_list=False) == ["list"]
         assert failed(honours_conditions=False) == ["conditional write"]
         assert failed(clock_offset=7200) == ["clock"]

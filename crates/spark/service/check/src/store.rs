@@ -1,6 +1,6 @@
 //! The steps for a folder of an object store. They create objects only below a new folder, and delete only those.
 
-use andiron_store::{Cause, Remote, Store, remote_error};
+use andiron_store::{Cause, Remote, Store, is_directory_marker, remote_error};
 use andiron_values::SparkError;
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::{Error, ObjectStoreExt, PutPayload};
@@ -49,6 +49,7 @@ pub(crate) async fn check(folder: &Remote, purpose: Purpose, report: &mut Report
         return;
     }
 
+    let had_folder = trial.has_folder().await;
     let written = trial.write(report).await;
     if written.is_some() {
         trial.write_conditionally(report).await;
@@ -62,7 +63,10 @@ pub(crate) async fn check(folder: &Remote, purpose: Purpose, report: &mut Report
 
     let listed = trial.list(written.as_ref(), report).await;
     trial.read(written, listed, report).await;
-    trial.delete(report).await;
+    if trial.delete(report).await {
+        // A folder that stays is no reason to fail, and the credentials may not allow its removal.
+        let _ = within(STEP_TIMEOUT, Box::pin(trial.remove_folders(had_folder))).await;
+    }
 }
 
 impl Trial<'_> {
@@ -195,14 +199,15 @@ impl Trial<'_> {
         };
     }
 
-    async fn delete(&self, report: &mut Report<'_>) {
+    /// True if the created objects are gone.
+    async fn delete(&self, report: &mut Report<'_>) -> bool {
         if self.created.is_empty() {
             report.skip("delete", "needs write");
-            return;
+            return false;
         }
         if self.purpose == (Purpose::CatalogTable { may_delete: false }) {
             report.skip("delete", "the catalog deletes files itself (s3.delete-enabled=false)");
-            return;
+            return false;
         }
 
         let keys: Vec<_> = self.created.iter().map(|object| Ok(object.key().clone())).collect();
@@ -211,13 +216,28 @@ impl Trial<'_> {
         if report.run(self.step("delete", Access::Delete), Box::pin(deletion)).await.is_none() {
             let detail = format!("The objects of this check are still in {}.", self.scratch);
             report.add("clean-up", Outcome::Warning, detail, Some("Delete that folder.".to_owned()));
-            return;
+            return false;
         }
-
-        // With a hierarchical namespace the folder itself remains. That does no harm, and needs the permission to list.
-        let store = Store::new(self.scratch.clone().into());
-        let _ = within(STEP_TIMEOUT, Box::pin(async { Ok(store.discard_all().await) })).await;
+        true
     }
+
+    /// True also if that cannot be determined.
+    async fn has_folder(&self) -> bool {
+        let folder = Store::new(self.folder.clone().into());
+        within(STEP_TIMEOUT, Box::pin(folder.try_exists(""))).await.unwrap_or(true)
+    }
+
+    /// In a hierarchical namespace, folders stay when their files are deleted. A new one would fail a pipeline's first write.
+    async fn remove_folders(&self, had_folder: bool) -> Result<(), SparkError> {
+        remove_if_empty(&self.scratch).await?;
+        if had_folder { Ok(()) } else { remove_if_empty(self.folder).await }
+    }
+}
+
+async fn remove_if_empty(folder: &Remote) -> Result<(), SparkError> {
+    let store = Store::new(folder.clone().into());
+    let contents = store.contents().await?;
+    if contents.iter().all(is_directory_marker) { store.delete(contents).await } else { Ok(()) }
 }
 
 async fn upload_in_two_parts(object: &Remote) -> Result<(), Error> {
