@@ -115,9 +115,8 @@ impl OAuthClient {
         let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         let Some(token) = body["access_token"].as_str().filter(|_| response.is_success()) else {
             let (origin, reason) = (self.server.origin().ascii_serialization(), response.reason());
-            return Err(response.error(format!(
-                "{origin} gives no token for the `{CREDENTIAL}` of an Iceberg catalog ({reason})."
-            )));
+            let message = format!("{origin} gives no token for the `{CREDENTIAL}` of an Iceberg catalog ({reason}).");
+            return Err(response.error(message));
         };
         let seconds = body["expires_in"].as_u64().or_else(|| body["expires_in"].as_str()?.parse().ok());
         let lifetime = seconds.map_or(TOKEN_LIFETIME, Duration::from_secs).min(TOKEN_LIFETIME);
