@@ -200,6 +200,17 @@ def test_a_table_with_a_unique_location_has_no_orphans_of_a_renamed_one(spark: A
     assert len(list(tmp_path.glob(f"{database}.db/t-{'[0-9a-f]' * 32}"))) == 2
 
 
+def test_orphans_are_not_removed_from_a_folder_that_a_renamed_table_shares(spark: Any, database: str) -> None:
+    configured(spark, {"spark.testing": "true"})
+    spark.sql(f"CREATE TABLE glue.{database}.t AS SELECT 1 id")
+    spark.sql(f"ALTER TABLE glue.{database}.t RENAME TO {database}.old")
+    spark.sql(f"CREATE TABLE glue.{database}.t AS SELECT 2 id")
+    for name in "t", "old":
+        with pytest.raises(PySparkException, match="belongs to another table"):
+            spark.sql(f"CALL glue.system.remove_orphan_files('{database}.{name}', TIMESTAMP '2100-01-01')").collect()
+    assert (ids(spark, f"glue.{database}.old"), ids(spark, f"glue.{database}.t")) == ([1], [2])
+
+
 @pytest.mark.parametrize(("rival", "count"), [("spark", 5), pytest.param("original", 30, marks=pytest.mark.wide)])
 def test_two_writers_lose_and_double_no_commit(spark: Any, glue: Glue, database: str, tmp_path: Path, request: Any, rival: str, count: int) -> None:
     other = request.getfixturevalue(rival)

@@ -1,5 +1,7 @@
 //! Expiry of snapshots, removal of orphan files, and rollback.
 
+mod shared_folder;
+
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -9,6 +11,7 @@ use andiron_values::SparkError;
 use andiron_values::datetime::now_ms;
 use futures::TryStreamExt as _;
 
+pub use self::shared_folder::check_only_table;
 use crate::catalog::{Pending, Table};
 use crate::commit::{record_epochs, update};
 use crate::draft::Draft;
