@@ -134,8 +134,7 @@ pub fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
 /// Whether the root of the document is an error. A completion or a copy can fail after its status 200 was sent.
 pub fn is_error_document(xml: &str) -> bool {
     let root = xml.split('<').skip(1).find(|tag| !tag.starts_with(['?', '!']));
-    // Azure's response to a batch is no document, but has one for each key that failed.
-    !xml.trim_start().starts_with("--") && root.is_some_and(|tag| tag.split(['>', ' ']).next() == Some("Error"))
+    root.is_some_and(|tag| tag.split(['>', ' ']).next() == Some("Error"))
 }
 
 #[cfg(test)]
@@ -172,7 +171,6 @@ mod tests {
     fn only_the_root_makes_a_document_an_error() {
         assert!(is_error_document("<?xml version=\"1.0\"?>\n \n<Error><Code>InternalError</Code></Error>"));
         assert!(!is_error_document("<DeleteResult><Error><Code>InternalError</Code></Error></DeleteResult>"));
-        assert!(!is_error_document("--batch\r\n\r\nHTTP/1.1 404\r\n\r\n<Error><Code>BlobNotFound</Code></Error>"));
         assert!(!is_error_document(""));
     }
 }
