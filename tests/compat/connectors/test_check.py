@@ -144,7 +144,11 @@ def test_settings_come_from_a_servers_properties(check, bucket, tmp_path):
     assert check(URL, {}, "--properties-file", tmp_path / "server.properties").marked("ok") == STORE_STEPS
 
 
-@pytest.mark.parametrize("url, message", [("lake/orders", "Give a folder of a store"), ("hdfs://node/a", "hdfs://"), ("s3a://id:secret@lake", "must have the form")])
+@pytest.mark.parametrize("url, message", [
+    ("lake/orders", "Give a folder of a store"),
+    ("hdfs://node/a", "hdfs://"),
+    ("s3a://id:secret@lake", "must have the form"),
+])
 def test_another_kind_of_url_is_rejected(check, url, message):
     checked = check(url, {})
     assert (checked.code, checked.steps) == (1, {}) and message in checked.output and "secret@" not in checked.output

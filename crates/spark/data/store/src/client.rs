@@ -7,7 +7,6 @@ mod diagnosis;
 pub(crate) mod gcs;
 mod http;
 mod pace;
-pub(crate) mod region;
 #[cfg(test)]
 mod tests;
 mod transport;
@@ -33,7 +32,6 @@ use self::diagnosis::unconditional;
 pub use self::diagnosis::{Cause, is_denied};
 pub use self::transport::with_retry_period;
 pub(crate) use self::transport::{Connector, Peer};
-use crate::settings::Service;
 
 /// The metadata that identifies the put which created an object. Azure allows no hyphen in the name, and some proxies
 /// drop headers with an underscore.
@@ -47,7 +45,8 @@ pub(crate) struct Client {
     inner: Arc<dyn ObjectStore>,
     /// The bucket's URL.
     bucket: String,
-    service: Service,
+    /// Whether one request can delete many objects.
+    deletes_in_bulk: bool,
     /// Set once the store has refused to create an object that exists.
     is_verified: OnceCell<()>,
 }
@@ -61,8 +60,8 @@ enum Creator {
 }
 
 impl Client {
-    pub(crate) fn new(inner: Arc<dyn ObjectStore>, bucket: String, service: Service) -> Self {
-        Self { inner, bucket, service, is_verified: OnceCell::new() }
+    pub(crate) fn new(inner: Arc<dyn ObjectStore>, bucket: String, deletes_in_bulk: bool) -> Self {
+        Self { inner, bucket, deletes_in_bulk, is_verified: OnceCell::new() }
     }
 
     /// Creates an object twice, which must fail. It is beside `key` because permissions are often limited to a prefix.
@@ -152,7 +151,7 @@ impl ObjectStore for Client {
     }
 
     fn delete_stream(&self, keys: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
-        deletion::delete(Arc::clone(&self.inner), self.bucket.clone(), self.service, keys)
+        deletion::delete(Arc::clone(&self.inner), self.bucket.clone(), self.deletes_in_bulk, keys)
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {

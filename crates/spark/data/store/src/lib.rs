@@ -12,6 +12,7 @@ mod listing;
 pub mod local;
 mod location;
 mod overlap;
+mod region;
 mod remote;
 mod removal;
 pub mod replacement;

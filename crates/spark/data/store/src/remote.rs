@@ -14,7 +14,7 @@ use url::Url;
 use self::routed::Routed;
 pub use self::routed::Router;
 use crate::aliases::unaliased;
-use crate::client::region::BucketRegion;
+use crate::region::BucketRegion;
 use crate::settings::{self, ClientSettings, Service};
 
 /// Returns the client for the URL of a bucket; none for the real client.

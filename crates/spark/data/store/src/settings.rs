@@ -179,7 +179,9 @@ pub(crate) fn client(
     }
     let explained = |_| (service == Service::Gcs).then(|| gcs::key_file_error(config)).flatten().unwrap_or(malformed);
     let inner = service.build(config, connector).map_err(explained)?;
-    let client = Arc::new(Client::new(inner, name.clone(), service));
+    // Azure's Blob Batch does not exist on OneLake, and a signature for one directory does not cover it.
+    let deletes_in_bulk = service != Service::Azure;
+    let client = Arc::new(Client::new(inner, name.clone(), deletes_in_bulk));
 
     let mut clients = CLIENTS.lock();
     if clients.len() >= CLIENTS_MAX {

@@ -17,7 +17,7 @@ use reqwest::header::AUTHORIZATION;
 use reqwest::{Method, StatusCode};
 
 use super::{EMPTY_NAME, alias, substitutes};
-use crate::client::region::BucketRegion;
+use crate::region::BucketRegion;
 
 /// The elements for the entries of a listing, each with the element for its key and the suffix that a key has there.
 const ENTRIES: [(&str, &str, &str); 4] =

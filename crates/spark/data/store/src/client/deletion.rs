@@ -12,7 +12,6 @@ use super::diagnosis::denied;
 use super::{failure, generic, shortened, transport_error};
 use crate::aliases::{self, is_alias, unaliased};
 use crate::limits::{BACKOFF, DELETION_KEYS_MAX, REQUESTS_IN_FLIGHT_MAX, RETRY_PERIOD};
-use crate::settings::Service;
 
 /// How the codes of a key begin that may be deleted by another attempt.
 const TRANSIENT_CODES: [&str; 6] =
@@ -22,20 +21,19 @@ const TRANSIENT_CODES: [&str; 6] =
 pub(super) fn delete(
     store: Arc<dyn ObjectStore>,
     bucket: String,
-    service: Service,
+    in_bulk: bool,
     keys: BoxStream<'static, Result<Path>>,
 ) -> BoxStream<'static, Result<Path>> {
     let groups = keys.try_chunks(DELETION_KEYS_MAX).map_err(|error| error.1);
     let results = groups.and_then(move |keys| {
         let (store, bucket) = (Arc::clone(&store), bucket.clone());
-        async move { Ok(stream::iter(delete_group(&*store, &bucket, service, keys).await)) }
+        async move { Ok(stream::iter(delete_group(&*store, &bucket, in_bulk, keys).await)) }
     });
     results.try_flatten().boxed()
 }
 
-async fn delete_group(store: &dyn ObjectStore, bucket: &str, service: Service, keys: Vec<Path>) -> Vec<Result<Path>> {
-    // Azure's Blob Batch does not exist on OneLake, and a signature for one directory does not cover it.
-    let fits_in_bulk = |key: &Path| service != Service::Azure && fits_in_xml(key.as_ref());
+async fn delete_group(store: &dyn ObjectStore, bucket: &str, in_bulk: bool, keys: Vec<Path>) -> Vec<Result<Path>> {
+    let fits_in_bulk = |key: &Path| in_bulk && fits_in_xml(key.as_ref());
     let (mut pending, unfit): (Vec<_>, Vec<_>) = keys.into_iter().partition(fits_in_bulk);
     let (mut results, mut failures, deadline) = (Vec::new(), 0, Instant::now() + RETRY_PERIOD);
     while !pending.is_empty() {

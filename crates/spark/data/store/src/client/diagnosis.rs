@@ -10,8 +10,8 @@ use hyper::header::{AUTHORIZATION, DATE, IF_NONE_MATCH};
 use object_store::client::HttpRequest;
 
 use super::failure;
-use super::region::is_misdirected;
 use super::transport::{Connector, Peer};
+use crate::region::is_misdirected;
 
 /// The hosts that give a cloud machine its credentials.
 const METADATA_HOSTS: [&str; 2] = ["169.254.169.254", "metadata.google.internal"];

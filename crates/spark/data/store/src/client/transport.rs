@@ -25,13 +25,13 @@ use super::credentials::Expiry;
 use super::diagnosis::{clock_skew, is_for_metadata, is_signature_stale};
 use super::http::{Http, root_cause};
 use super::pace::Pace;
-use super::region::{BucketRegion, is_misdirected};
 use super::{failure, generic, remote_error};
 use crate::aliases::http::{Signer, is_listing};
 use crate::limits::{
     BACKOFF, FIRST_CONTACT_RETRY_PERIOD, FIRST_CONTACT_TIMEOUT, RETRIES_MIN, RETRY_PERIOD, SILENCE_MAX,
     SMALL_BODY_BYTES, THROTTLING_RETRY_PERIOD, UPLOAD_SILENCE_MAX,
 };
+use crate::region::{BucketRegion, is_misdirected};
 
 tokio::task_local! {
     /// Shortens the periods of retries for the requests of one task.

@@ -10,8 +10,8 @@ use self::identity::Identity;
 use super::{
     ClientConfig, ClientSettings, Sources, endpoint_url, hadoop_value, is_true, present, value, without_final_slash,
 };
-use crate::client::region::{BucketRegion, regional_host};
 use crate::client::{aws_error, generic};
+use crate::region::{BucketRegion, regional_host};
 
 pub(super) const CREDENTIAL_SETTINGS: &str = "fs.s3a.access.key and fs.s3a.secret.key";
 

@@ -1,3 +1,5 @@
+//! From the properties of a catalog to the settings of its stores. Nothing here sends a request.
+
 use std::sync::Arc;
 
 use andiron_values::conf::Conf;

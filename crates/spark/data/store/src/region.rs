@@ -76,7 +76,7 @@ impl BucketRegion {
 }
 
 /// Whether a response says that the bucket is in another region. These are the cases of botocore's `S3RegionRedirectorv2`.
-pub(super) fn is_misdirected(reason: &Reason) -> bool {
+pub(crate) fn is_misdirected(reason: &Reason) -> bool {
     match reason.code.as_str() {
         "PermanentRedirect" | "IllegalLocationConstraintException" => true,
         "AuthorizationHeaderMalformed" => reason.region.is_some(),
