@@ -181,7 +181,8 @@ def test_a_query_spills_to_the_claim_and_a_rack_in_the_settings_takes_precedence
     claim = pod.volume("/var/lib/kafka/data")
     names = sorted(claim.iterdir())
     pod.copy_script("/tmp/spill.py", SPILL)
-    remote = f"SPARK_REMOTE=sc://andiron-jobs.shop.svc:15002/;authorization=Bearer%20{TOKEN}"
+    # PySpark sends the token of the pod's environment, which it does without TLS only to localhost.
+    remote = "SPARK_REMOTE=sc://localhost:15002"
     assert set(succeeded(pod.run("env", remote, "python", "/tmp/spill.py")).split()) == {"/var/lib/kafka/data"}
     pod.stop(signal.SIGKILL)
     assert sorted(claim.iterdir()) == names
