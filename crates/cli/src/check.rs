@@ -1,15 +1,21 @@
 //! `andiron check`: tries an object store or a catalog, and prints each result with its remedy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use andiron_check::{Finding, Outcome, Request};
+use andiron_server::Providers;
 use andiron_tools::print::print_line;
-use anyhow::anyhow;
+use anyhow::{Context as _, anyhow};
 use clap::Args;
 
 use crate::spark_submit::{parse_pairs, read_properties};
+
+const HADOOP_PREFIX: &str = "spark.hadoop.";
+
+const INTERRUPTED: &str = "interrupted; a folder, multipart upload, table or namespace with `andiron_check_` in its name may \
+                           remain, and can be deleted";
 
 /// The length of the longest name of a step.
 const STEP_WIDTH: usize = "conditional write".len();
@@ -39,11 +45,7 @@ pub(crate) struct Check {
 
 impl Check {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
-        let mut settings = BTreeMap::new();
-        if let Some(file) = &self.properties_file {
-            settings = read_properties("--properties-file", file)?;
-        }
-        settings.extend(parse_pairs("--conf", &self.conf)?);
+        let settings = self.settings()?;
         let properties = parse_pairs("--property", &self.property)?;
         let request = Request { target: self.target, settings, properties, namespace: self.namespace };
 
@@ -55,7 +57,14 @@ impl Check {
             }
         };
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-        let checked = runtime.block_on(andiron_check::check(&request, &mut on_finding));
+        let checked = runtime.block_on(async {
+            tokio::select! {
+                biased;
+                _ = tokio::signal::ctrl_c() => None,
+                checked = andiron_check::check(&request, &mut on_finding) => Some(checked),
+            }
+        });
+        let checked = checked.context(INTERRUPTED)?;
         checked.map_err(|error| anyhow!("{}", error.message()))?;
 
         if failed_steps.is_empty() {
@@ -65,6 +74,27 @@ impl Check {
         print_line(format_args!("\nFailed: {}.", failed_steps.join(", ")));
         print_line("If other programs work with these settings, report this output with that of `andiron --version`.");
         Ok(ExitCode::FAILURE)
+    }
+
+    /// The settings of the options, and then the file's.
+    fn settings(&self) -> anyhow::Result<BTreeMap<String, String>> {
+        let mut settings = parse_pairs("--conf", &self.conf)?;
+        let Some(file) = &self.properties_file else { return Ok(settings) };
+
+        // Hadoop's keys are the same with and without the prefix.
+        let without_prefix = |key: &str| key.trim_start_matches(HADOOP_PREFIX).to_owned();
+        let overridden: BTreeSet<String> = settings.keys().map(|key| without_prefix(key)).collect();
+
+        let in_file = Vec::from_iter(read_properties("--properties-file", file)?);
+        let mut providers = Providers::new(in_file.iter());
+        for (key, value) in &in_file {
+            // A server's other settings may refer to secrets that this user cannot read.
+            let is_used = ["spark.", "fs.", "google.cloud.", "hadoop."].iter().any(|prefix| key.starts_with(prefix));
+            if is_used && !overridden.contains(&without_prefix(key)) {
+                settings.insert(key.clone(), providers.resolve(key, value).map_err(anyhow::Error::msg)?);
+            }
+        }
+        Ok(settings)
     }
 }
 

@@ -197,7 +197,11 @@ pub(crate) fn read_properties(option: &str, file: &Path) -> anyhow::Result<BTree
 pub(crate) fn parse_pairs(option: &str, pairs: &[String]) -> anyhow::Result<BTreeMap<String, String>> {
     let mut parsed = BTreeMap::new();
     for pair in pairs {
-        let (key, value) = pair.split_once('=').with_context(|| format!("{option} {pair}: expected KEY=VALUE"))?;
+        let Some((key, value)) = pair.split_once('=') else {
+            // What follows a mistyped separator may be a secret.
+            let key = pair.split(|c: char| !c.is_alphanumeric() && !"._-".contains(c)).next().unwrap_or_default();
+            bail!("{option} {key}: expected KEY=VALUE");
+        };
         parsed.insert(key.to_owned(), value.to_owned());
     }
     Ok(parsed)

@@ -26,7 +26,7 @@ mod worker_node;
 mod workers;
 
 pub use andiron_broker::RealDisk;
-pub use andiron_broker::config::{BrokerConfig, ConfigError};
+pub use andiron_broker::config::{BrokerConfig, ConfigError, Providers};
 pub use andiron_broker::{Level, Loggers, ROOT_LOGGER};
 pub use andiron_console::without_formula;
 #[cfg(feature = "spark")]

@@ -41,7 +41,7 @@ config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConf
 {{- if eq .role "jobs" }}
   {{- include "andiron.jobSettings" . }}
 {{- end }}
-{{- $inherited := ternary (omit (.Values.brokers.config | default dict) "log.dirs" "cordoned.log.dirs" "metadata.log.dir") dict (eq .role "jobs") }}
+{{- $inherited := ternary (omit (.Values.brokers.config | default dict) "log.dirs" "cordoned.log.dirs" "metadata.log.dir" "spark.local.dir") dict (eq .role "jobs") }}
 {{- range list .Values.config $inherited (get .Values .role).config }}
 {{- range $key, $value := . }}
 {{- /* Helm would print a large number with an exponent. */}}

@@ -1,6 +1,8 @@
 """`andiron check` passes on stores and catalogs that work, names the cause of each planted fault, and leaves nothing behind."""
 import re
+import signal
 import subprocess
+import threading
 import time
 from typing import NamedTuple
 
@@ -32,11 +34,15 @@ class Checked(NamedTuple):
         return self.steps[step][1]
 
 
+def options_of(option, pairs):
+    return [word for key, value in pairs.items() for word in (option, f"{key}={value}")]
+
+
 @pytest.fixture
 def check(binary):
     def run(url, settings, *options):
-        pairs = [word for key, value in settings.items() for word in ("--conf", f"{key}={value}")]
-        done = subprocess.run([binary, "check", url, *pairs, *options], capture_output=True, text=True, timeout=120)
+        command = [binary, "check", url, *options_of("--conf", settings), *options]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=120)
         found = re.findall(r"^(ok|warn|FAIL|skip) +(\S.*?)  +(.*(?:\n {8}.*)*)", done.stdout, re.MULTILINE)
         steps = {name: (mark, " ".join(text.split())) for mark, name, text in found}
         return Checked(done.returncode, done.stdout + done.stderr, steps)
@@ -112,6 +118,36 @@ def test_credentials_that_only_read_pass_the_steps_of_a_source(check, bucket):
     assert "Allow s3:PutObject on lake/orders/*" in checked.text("write")
 
 
+def test_permissions_that_end_below_the_folder_fail_the_lookup_of_a_first_write(check, bucket):
+    deny(bucket, lambda request: request.key == "orders")
+    checked = check(URL, bucket.hadoop_keys())
+    assert (checked.code, checked.marked("FAIL")) == (1, ["path lookup"]), checked.output
+    assert check(f"{URL}/daily", bucket.hadoop_keys()).code == 0
+
+
+def test_an_upload_that_cannot_be_aborted_is_named(check, bucket):
+    deny(bucket, lambda request: request.command == "DELETE" and "uploadId" in request.query)
+    checked = check(URL, bucket.hadoop_keys())
+    assert (checked.marked("FAIL"), len(bucket.uploads)) == (["multipart upload"], 1), checked.output
+    assert "is still open" in checked.text("clean-up")
+
+
+def test_an_interrupted_check_says_what_may_remain(binary, bucket):
+    has_asked, may_answer = threading.Event(), threading.Event()
+
+    def answer(request):
+        has_asked.set()
+        may_answer.wait()
+
+    bucket.answer = answer
+    command = [binary, "check", URL, *options_of("--conf", bucket.hadoop_keys())]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
+        assert has_asked.wait(60)
+        process.send_signal(signal.SIGINT)
+        assert "`andiron_check_` in its name may remain" in process.stderr.read()
+    may_answer.set()
+
+
 def test_objects_that_cannot_be_deleted_are_named(check, bucket):
     bucket.refusal = lambda key: "AccessDenied"
     checked = check(URL, bucket.hadoop_keys())
@@ -138,10 +174,21 @@ def test_a_missing_bucket_a_failing_store_and_a_closed_port_are_named_without_a_
     assert time.monotonic() - started < 50
 
 
-def test_settings_come_from_a_servers_properties(check, bucket, tmp_path):
-    lines = ["log.dirs=/data", *(f"spark.hadoop.{key}={value}" for key, value in bucket.hadoop_keys().items())]
-    (tmp_path / "server.properties").write_text("\ufeff" + "\r\n".join(lines))
-    assert check(URL, {}, "--properties-file", tmp_path / "server.properties").marked("ok") == STORE_STEPS
+def test_settings_come_from_a_servers_properties_unless_an_option_gives_them(check, bucket, tmp_path):
+    keys = bucket.hadoop_keys()
+    (tmp_path / "secret").write_text(keys.pop("fs.s3a.secret.key"))
+    lines = ["config.providers=dir", "config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider",
+             "ssl.key.password=${dir:/missing:password}", f"fs.s3a.secret.key=${{dir:{tmp_path}:secret}}",
+             *(f"spark.hadoop.{key}={value}" for key, value in keys.items())]
+    (file := tmp_path / "server.properties").write_text("\ufeff" + "\r\n".join(lines))
+
+    assert check(URL, {}, "--properties-file", file).marked("ok") == STORE_STEPS
+    assert check(URL, {"spark.hadoop.fs.s3a.secret.key": "other"}, "--properties-file", file).marked("FAIL") == ["credentials"]
+
+
+def test_a_mistyped_setting_is_not_repeated(check):
+    checked = check(URL, {}, "--conf", "fs.s3a.secret.key:hidden")
+    assert (checked.code, checked.output) == (1, "andiron: --conf fs.s3a.secret.key: expected KEY=VALUE\n")
 
 
 @pytest.mark.parametrize("url, message", [
@@ -160,7 +207,7 @@ def test_azure_and_cloud_storage_pass_and_their_faults_are_named(check, service)
         def failed(**faults):
             usual = {name: getattr(store, name) for name in faults}
             vars(store).update(faults)
-            checked = check(f"{store.url}/orders", store.hadoop_keys())
+            checked = check(f"{store.url}/shop/orders", store.hadoop_keys())
             vars(store).update(usual)
             return checked.marked("FAIL")
 
@@ -171,13 +218,16 @@ def test_azure_and_cloud_storage_pass_and_their_faults_are_named(check, service)
         assert failed(clock_offset=7200) == ["clock"]
 
 
-def options_of(properties):
-    return [word for key, value in properties.items() for word in ("--property", f"{key}={value}")]
+def test_directories_that_cannot_be_removed_are_named(check):
+    with AzureBlobs() as store:
+        store.may_list = False
+        checked = check(f"{store.url}/orders", store.hadoop_keys())
+        assert f"{store.url}/orders/_andiron_check_" in checked.text("clean-up"), checked.output
 
 
 def check_rest(check, catalog, *options, **properties):
     properties = {**catalog.properties(), **properties}
-    return check(properties.pop("uri"), {}, *options_of(properties), *options)
+    return check(properties.pop("uri"), {}, *options_of("--property", properties), *options)
 
 
 @pytest.mark.parametrize("service", [Lakekeeper, Polaris])

@@ -251,10 +251,12 @@ def test_the_chart_refuses_values(programs, values, message):
 
 def test_the_chart_gives_pods_for_jobs_the_settings_of_brokers_and_has_defaults_for_reused_values(programs):
     values = [JOBS, r"brokers.config.auto\.create\.topics\.enable=false,brokers.config.log\.dirs=/disk",
+              r"brokers.config.spark\.local\.dir=/spills",
               "dnsCacheSeconds=null,podSecurityContext=null,zonesAsRacks=null"]
     text = succeeded(run(programs["helm"], "template", CHART, f"--set=image=andiron,{','.join(values)}"))
     lines = ["auto.create.topics.enable=false", "log.dirs=/disk", "initialDelaySeconds: 35", '"fsGroup":1000', "ANDIRON_DEFAULT_RACK"]
     assert [text.count(line) for line in lines] == [2, 1, 3, 3, 2]
+    assert text.count("spark.local.dir=/spills") == 1
     assert "ANDIRON_DEFAULT_RACK" not in succeeded(run(programs["helm"], "template", CHART, "--set=image=andiron,zonesAsRacks=false"))
 
 

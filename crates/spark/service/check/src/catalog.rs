@@ -87,7 +87,7 @@ async fn check_in_new_namespace(catalog: Arc<dyn Catalog>, report: &mut Report<'
     let step =
         Step::optional("drop namespace", "Allow the principal to drop namespaces (glue:DeleteDatabase in Glue).");
     if report.run(step, catalog.drop_namespace(&namespace)).await.is_none() {
-        report_leftover(report, &format!("namespace {}", namespace.join(".")));
+        report.leftover(format!("The namespace {} of this check still exists.", namespace.join(".")), "Drop it.");
     }
 }
 
@@ -110,7 +110,7 @@ async fn check_table(catalog: Arc<dyn Catalog>, namespace: Vec<String>, report: 
 
     let step = Step::optional("drop table", "Only DROP TABLE needs it (glue:DeleteTable in Glue).");
     if report.run(step, catalog.drop_table(&identifier, true)).await.is_none() {
-        report_leftover(report, &format!("table {identifier}"));
+        report.leftover(format!("The table {identifier} of this check still exists."), "Drop it.");
     }
 }
 
@@ -158,9 +158,4 @@ async fn check_files(table: &Table, report: &mut Report<'_>) {
     report.add("table files", Outcome::Passed, folder.to_string(), None);
     let purpose = Purpose::CatalogTable { may_delete: table.io.deletes(path) };
     store::check(folder, purpose, report).await;
-}
-
-fn report_leftover(report: &mut Report<'_>, what: &str) {
-    let detail = format!("The {what} of this check still exists.");
-    report.add("clean-up", Outcome::Warning, detail, Some("Drop it.".to_owned()));
 }

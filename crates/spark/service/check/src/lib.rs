@@ -1,6 +1,7 @@
 //! `andiron check`: tries what a pipeline needs from an object store or an Iceberg catalog, with the clients that pipelines use.
 
 mod catalog;
+mod directories;
 mod limits;
 mod permissions;
 mod report;

@@ -76,6 +76,11 @@ impl<'a> Report<'a> {
         self.add(step, Outcome::Skipped, reason, None);
     }
 
+    /// Reports something that the check has created and could not remove.
+    pub(crate) fn leftover(&mut self, detail: String, remedy: &str) {
+        self.add("clean-up", Outcome::Warning, detail, Some(remedy.to_owned()));
+    }
+
     /// Runs a step, and reports its time or its error. None if it has failed.
     pub(crate) async fn run<T>(&mut self, step: Step, attempt: Attempt<'_, T>) -> Option<T> {
         let started = Instant::now();

@@ -1,14 +1,14 @@
 //! The steps for a folder of an object store. They create objects only below a new folder, and delete only those.
 
-use andiron_store::{Cause, Remote, Store, is_directory_marker, remote_error};
+use andiron_store::{Cause, Remote, Store, remote_error};
 use andiron_values::SparkError;
-use futures::{StreamExt, TryStreamExt, stream};
-use object_store::{Error, ObjectStoreExt, PutPayload};
+use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
+use object_store::{Error, MultipartUpload, ObjectStoreExt, PutPayload};
 
 use crate::limits::{PART_BYTES, STEP_TIMEOUT, UPLOAD_TIMEOUT};
 use crate::permissions::Access;
 use crate::report::{Outcome, Report, Step, failure, within};
-use crate::scratch_name;
+use crate::{directories, scratch_name};
 
 const CONTENT: &[u8] = b"written by andiron check";
 
@@ -49,7 +49,10 @@ pub(crate) async fn check(folder: &Remote, purpose: Purpose, report: &mut Report
         return;
     }
 
-    let had_folder = trial.has_folder().await;
+    // Both depend on what exists before the first write.
+    let lookup = trial.look_up().await;
+    let new_directories = directories::to_be_created(&trial.scratch).await;
+
     let written = trial.write(report).await;
     if written.is_some() {
         trial.write_conditionally(report).await;
@@ -61,11 +64,18 @@ pub(crate) async fn check(folder: &Remote, purpose: Purpose, report: &mut Report
         report.skip("multipart upload", "needs write");
     }
 
-    let listed = trial.list(written.as_ref(), report).await;
-    trial.read(written, listed, report).await;
-    if trial.delete(report).await {
-        // A folder that stays is no reason to fail, and the credentials may not allow its removal.
-        let _ = within(STEP_TIMEOUT, Box::pin(trial.remove_folders(had_folder))).await;
+    let listing = trial.list(written.as_ref(), report).await;
+    // Without the permission to list, the lookup has the same error.
+    if let (Some(_), Err(error)) = (&listing, lookup) {
+        report.add("path lookup", Outcome::Failed, error.message(), Some(Access::Lookup.remedy(folder)));
+    }
+    trial.read(written, listing.flatten(), report).await;
+
+    if trial.delete(report).await
+        && within(STEP_TIMEOUT, Box::pin(directories::remove(&new_directories))).await.is_err()
+        && let Some(highest) = new_directories.last()
+    {
+        report.leftover(format!("With a hierarchical namespace, the directory {highest} remains."), "Delete it.");
     }
 }
 
@@ -154,19 +164,43 @@ impl Trial<'_> {
     async fn upload_parts(&mut self, report: &mut Report<'_>) {
         let object = self.scratch.join(MULTIPART);
         let step = Step { timeout: UPLOAD_TIMEOUT, ..self.step("multipart upload", Access::Multipart) };
-        let upload = async {
-            upload_in_two_parts(&object).await.map_err(remote_error)?;
+        let mut is_open = false;
+        let uploads = async {
+            let mut upload = object.client().put_multipart(object.key()).await?;
+            is_open = true;
+            if let Err(error) = complete_in_two_parts(&mut *upload).await {
+                is_open = upload.abort().await.is_err();
+                return Err(error);
+            }
+            is_open = false;
             self.created.push(object.clone());
 
             // A pipeline aborts the uploads of a task that fails.
-            let mut abandoned = object.client().put_multipart(object.key()).await.map_err(remote_error)?;
-            abandoned.abort().await.map_err(remote_error)
+            let mut abandoned = object.client().put_multipart(object.key()).await?;
+            is_open = true;
+            abandoned.abort().await?;
+            is_open = false;
+            Ok(())
         };
-        report.run(step, Box::pin(upload)).await;
+        report.run(step, Box::pin(uploads.map_err(remote_error))).await;
+
+        if is_open {
+            let remedy = "Abort it, or let a lifecycle rule do so: stores charge for its parts.";
+            report.leftover(format!("A multipart upload to {object} is still open."), remedy);
+        }
     }
 
-    /// Returns an object of the user's to read, if nothing could be written.
-    async fn list(&self, written: Option<&Remote>, report: &mut Report<'_>) -> Option<Remote> {
+    /// Asks whether the folder's path is taken, as a write of plain files does.
+    async fn look_up(&self) -> Result<(), SparkError> {
+        if self.purpose != Purpose::Anything {
+            return Ok(());
+        }
+        let folder = Store::new(self.folder.clone().into());
+        within(STEP_TIMEOUT, Box::pin(folder.try_exists(""))).await.map(drop)
+    }
+
+    /// None if it fails. If nothing could be written, the result is an object of the user's to read, if there is one.
+    async fn list(&self, written: Option<&Remote>, report: &mut Report<'_>) -> Option<Option<Remote>> {
         let client = self.folder.client();
         let listing = async {
             let Some(written) = written else {
@@ -181,7 +215,7 @@ impl Trial<'_> {
             }
             Ok(None)
         };
-        report.run(self.step("list", Access::List), Box::pin(listing)).await.flatten()
+        report.run(self.step("list", Access::List), Box::pin(listing)).await
     }
 
     async fn read(&self, written: Option<Remote>, listed: Option<Remote>, report: &mut Report<'_>) {
@@ -214,46 +248,17 @@ impl Trial<'_> {
         let deleted = self.scratch.client().delete_stream(stream::iter(keys).boxed());
         let deletion = async { deleted.try_collect::<Vec<_>>().await.map_err(remote_error) };
         if report.run(self.step("delete", Access::Delete), Box::pin(deletion)).await.is_none() {
-            let detail = format!("The objects of this check are still in {}.", self.scratch);
-            report.add("clean-up", Outcome::Warning, detail, Some("Delete that folder.".to_owned()));
+            report.leftover(format!("The objects of this check are still in {}.", self.scratch), "Delete that folder.");
             return false;
         }
         true
     }
-
-    /// True also if that cannot be determined.
-    async fn has_folder(&self) -> bool {
-        let folder = Store::new(self.folder.clone().into());
-        within(STEP_TIMEOUT, Box::pin(folder.try_exists(""))).await.unwrap_or(true)
-    }
-
-    /// In a hierarchical namespace, folders stay when their files are deleted. A new one would fail a pipeline's first write.
-    async fn remove_folders(&self, had_folder: bool) -> Result<(), SparkError> {
-        remove_if_empty(&self.scratch).await?;
-        if had_folder { Ok(()) } else { remove_if_empty(self.folder).await }
-    }
 }
 
-async fn remove_if_empty(folder: &Remote) -> Result<(), SparkError> {
-    let store = Store::new(folder.clone().into());
-    let contents = store.contents().await?;
-    if contents.iter().all(is_directory_marker) { store.delete(contents).await } else { Ok(()) }
-}
-
-async fn upload_in_two_parts(object: &Remote) -> Result<(), Error> {
-    let mut upload = object.client().put_multipart(object.key()).await?;
-    let completed = async {
-        upload.put_part(PutPayload::from(vec![0; PART_BYTES])).await?;
-        upload.put_part(CONTENT.into()).await?;
-        upload.complete().await
-    };
-
-    let result = completed.await;
-    if result.is_err() {
-        // The store charges for the parts of an upload that stays open.
-        let _ = upload.abort().await;
-    }
-    result.map(drop)
+async fn complete_in_two_parts(upload: &mut dyn MultipartUpload) -> Result<(), Error> {
+    upload.put_part(PutPayload::from(vec![0; PART_BYTES])).await?;
+    upload.put_part(CONTENT.into()).await?;
+    upload.complete().await.map(drop)
 }
 
 /// Reads an object whole, and a range of it, as a scan of parquet does.
