@@ -151,6 +151,24 @@ def test_a_change_feed_reads_its_range(spark, make_table):
     assert len(table.fetched_commits()) < FEW
 
 
+def test_a_change_feed_keeps_the_times_of_commits_after_the_table_has_turned_them_off(spark, make_table, tmp_path):
+    table = make_table(ENABLED)
+    table.sql("ALTER TABLE $t SET TBLPROPERTIES (delta.enableInCommitTimestamps = false)")
+    table.sql("INSERT INTO $t VALUES (0)")
+    options = {"readChangeFeed": True, "startingVersion": LATEST}
+    assert (LATEST, LATEST, text_of(LATEST)) in changes(spark.read.load(table.url, "delta", **options)).collect()
+
+    writer = changes(spark.readStream.load(table.url, "delta", **options)).writeStream.trigger(availableNow=True)
+    writer.start(format="memory", queryName="turned_off", checkpointLocation=str(tmp_path)).awaitTermination()
+    assert (LATEST, LATEST, text_of(LATEST)) in spark.table("turned_off").collect()
+
+
+def test_the_version_that_enabled_in_commit_timestamps_cannot_be_unset(make_table):
+    table = make_table(ENABLED)
+    table.sql("ALTER TABLE $t UNSET TBLPROPERTIES (delta.inCommitTimestampEnablementVersion)")
+    assert table.sql(f"SELECT n FROM $t TIMESTAMP AS OF '{text_of(1, seconds_later=30)}'") == [(1,)]
+
+
 def test_the_history_reads_only_the_commits_within_its_limit(spark, make_table):
     table = make_table(ENABLED)
 

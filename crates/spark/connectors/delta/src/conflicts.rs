@@ -179,7 +179,12 @@ impl ConflictChecker<'_> {
     /// Two changes of one metadata domain conflict (PROTOCOL.md, "Domain Metadata"). The only other domain that a transaction
     /// writes has the highest row id, and as in Delta the transaction then takes later ids instead.
     fn check_domains(&self, winner: &WinningCommit) -> Result<(), SparkError> {
-        if self.plan.clustering.is_none() || winner.clustering().is_none() {
+        // A new schema may lack a column by which the other writer has clustered the table.
+        let schema_of = |state: &TableState| state.metadata["schemaString"].clone();
+        let changes_schema =
+            self.plan.before.as_ref().is_some_and(|before| schema_of(before) != schema_of(&self.plan.after));
+        let depends_on_clustering = self.plan.clustering.is_some() || changes_schema;
+        if !depends_on_clustering || winner.clustering().is_none() {
             return Ok(());
         }
         let message = format!("A concurrent transaction added a conflicting metadata domain {}.", clustering::DOMAIN);

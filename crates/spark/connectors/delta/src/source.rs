@@ -335,7 +335,7 @@ impl DeltaSource {
             let in_commit_from = in_commit_from(state);
             let last_version = parts.last().map_or(0, |(version, ..)| *version);
             for (version, timestamp_ms, files) in parts {
-                let commit = if version >= in_commit_from {
+                let commit = if timestamp_ms.is_some() || version >= in_commit_from {
                     Commit::with_in_commit_timestamp(version, timestamp_ms)?
                 } else {
                     self.commit_by_file(version, last_version).await?

@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use crate::commit::Operation;
 use crate::data_file::FileChanges;
 use crate::log::Table;
-use crate::properties::{self, Properties};
+use crate::properties::{self, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION, Properties};
 use crate::reads::{Predicate, ReadFiles};
 use crate::rules::CONSTRAINTS;
 use crate::scan::Scan;
@@ -126,7 +126,10 @@ impl Altered<'_> {
     /// A key that is not set is no error. The highest column id stays, or a new column could read a dropped one.
     fn unset_properties(&mut self, keys: &[String], if_exists: bool) -> Described {
         let keys: Vec<&str> = keys.iter().map(|key| properties::stored_key(key)).collect();
-        self.configuration.retain(|key, _| key == mapping::MAX_ID || !keys.contains(&properties::stored_key(key)));
+        // These record the table's past, which readers need.
+        let is_maintained =
+            |key: &str| [mapping::MAX_ID, IN_COMMIT_TIMESTAMPS_VERSION, IN_COMMIT_TIMESTAMPS_TIMESTAMP].contains(&key);
+        self.configuration.retain(|key, _| is_maintained(key) || !keys.contains(&properties::stored_key(key)));
         if keys.contains(&"comment") {
             self.description = Value::Null;
         }

@@ -89,14 +89,15 @@ async fn two_changes_of_the_clustering_columns_conflict() {
     for (loser, winner, class, columns) in [
         (by_a, by_b, conflicting, "[b]"),
         (by_a, "ALTER TABLE t CLUSTER BY NONE", conflicting, "[]"),
+        ("ALTER TABLE t DROP COLUMN b", by_b, conflicting, "[b]"),
         // Each INSERT changes the domain of row ids, which is no conflict.
         (by_a, insert, None, "[a]"),
         (insert, by_b, None, "[b]"),
         (insert, insert, None, "[c]"),
     ] {
         let program = Program::new();
-        let create =
-            "CREATE TABLE t (a INT, b INT, c INT) CLUSTER BY (c) TBLPROPERTIES (delta.enableRowTracking = true)";
+        let create = "CREATE TABLE t (a INT, b INT, c INT) CLUSTER BY (c) \
+             TBLPROPERTIES (delta.enableRowTracking = true, delta.columnMapping.mode = 'name')";
         program.sql(create).await.unwrap();
         assert_eq!(conflict(&program, loser, winner).await.as_deref(), class, "{loser} after {winner}");
 
