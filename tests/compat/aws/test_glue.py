@@ -200,15 +200,29 @@ def test_a_table_with_a_unique_location_has_no_orphans_of_a_renamed_one(spark: A
     assert len(list(tmp_path.glob(f"{database}.db/t-{'[0-9a-f]' * 32}"))) == 2
 
 
-def test_orphans_are_not_removed_from_a_folder_that_a_renamed_table_shares(spark: Any, database: str) -> None:
+@pytest.mark.parametrize("has_metadata_path", [False, True])
+def test_orphans_are_not_removed_from_a_folder_that_a_renamed_table_shares(spark: Any, database: str, tmp_path: Path,
+                                                                           has_metadata_path: bool) -> None:
+    def create(number: int) -> None:
+        properties = f"TBLPROPERTIES ('write.metadata.path' = '{tmp_path}/metadata-{number}')" if has_metadata_path else ""
+        spark.sql(f"CREATE TABLE glue.{database}.t {properties} AS SELECT {number} id")
+
+    def remove_orphans(name: str) -> list[Any]:
+        return spark.sql(f"CALL glue.system.remove_orphan_files('{database}.{name}', TIMESTAMP '2100-01-01')").collect()
+
     configured(spark, {"spark.testing": "true"})
-    spark.sql(f"CREATE TABLE glue.{database}.t AS SELECT 1 id")
+    create(1)
     spark.sql(f"ALTER TABLE glue.{database}.t RENAME TO {database}.old")
-    spark.sql(f"CREATE TABLE glue.{database}.t AS SELECT 2 id")
-    for name in "t", "old":
-        with pytest.raises(PySparkException, match="belongs to another table"):
-            spark.sql(f"CALL glue.system.remove_orphan_files('{database}.{name}', TIMESTAMP '2100-01-01')").collect()
-    assert (ids(spark, f"glue.{database}.old"), ids(spark, f"glue.{database}.t")) == ([1], [2])
+    create(2)
+    for name, other in ("t", "old"), ("old", "t"):
+        with pytest.raises(PySparkException, match=f"the table glue.{database}.{other} also has files"):
+            remove_orphans(name)
+    assert ids(spark, f"glue.{database}.old") == [1]
+
+    spark.sql(f"DROP TABLE glue.{database}.old")
+    assert remove_orphans("t")
+    assert ids(spark, f"glue.{database}.t") == [2]
+    assert len(list(tmp_path.glob(f"{database}.db/t/data/*.parquet"))) == 1
 
 
 @pytest.mark.parametrize(("rival", "count"), [("spark", 5), pytest.param("original", 30, marks=pytest.mark.wide)])

@@ -236,9 +236,13 @@ def test_mistakes_are_refused(andiron, new_lake, tmp_path):
     assert "give --format iceberg" in topic.run("mirror", topic.name, other.path, code=1)
 
     lake.mirror(topic, "--checkpoint", tmp_path)
+    schema = lake.spark.table(lake.name).schema
     lake.spark.sql(f"DROP TABLE {lake.name}")
     topic.send(numbers([2]))
     assert "Delete the checkpoint to start over" in lake.mirror(topic, "--checkpoint", tmp_path, code=1)
+
+    lake.spark.createDataFrame([], schema).writeTo(lake.name).using("iceberg").create()
+    assert "lacks what the query has written" in lake.mirror(topic, "--checkpoint", tmp_path, code=1)
 
 
 @pytest.mark.wide

@@ -173,9 +173,7 @@ async fn remove_orphans(conf: &Conf, table: &Table, given: &Value) -> Result<Rel
         table.io.check_deletion(folder, "remove orphan files")?;
     }
     let orphans = maintenance::orphans(table, folder, i64::MIN..older_than_ms).await?;
-    if !orphans.is_empty() {
-        maintenance::check_only_table(table).await?;
-    }
+    maintenance::check_only_table(table, folder, &orphans).await?;
     if !is_dry_run {
         delete_orphans(table, folder, &orphans).await?;
     }

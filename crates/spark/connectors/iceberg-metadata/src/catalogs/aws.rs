@@ -21,13 +21,14 @@ pub(super) const PROVIDER: &str = "client.credentials-provider";
 pub(super) const FOR_S3_TABLES: &str =
     "use its REST catalog, with `type`=rest, its `uri`, `rest.auth.type`=sigv4 and `rest.signing-name`=s3tables";
 const FACTORY: &str = "client.factory";
+const DEFAULT_FACTORY: &str = "org.apache.iceberg.aws.AwsClientFactories$DefaultAwsClientFactory";
 const ROLE_FACTORY: &str = "org.apache.iceberg.aws.AssumeRoleAwsClientFactory";
 const ROLE_ARN: &str = "client.assume-role.arn";
 const REST_REGION: &str = "rest.signing-region";
 
 /// The role of `client.assume-role.*`. Its region is also that of the catalog and of the bucket.
 pub(super) fn role(properties: &Properties) -> Result<Option<Role>, SparkError> {
-    match given(properties, FACTORY) {
+    match given(properties, FACTORY).filter(|class| *class != DEFAULT_FACTORY) {
         Some(ROLE_FACTORY) => {}
         Some(class) => {
             return Err(SparkError::unsupported(format!("the class {class} in `{FACTORY}` of an Iceberg catalog")));

@@ -18,6 +18,7 @@ use crate::catalogs::aws::Signing;
 use crate::catalogs::limits::{
     BACKOFF, CONNECT_TIMEOUT, IDLE_MAX, MESSAGE_CHARS_MAX, RETRIES_MAX, RETRY_AFTER_MAX, SILENCE_MAX, THROTTLED_BACKOFF,
 };
+use crate::catalogs::properties::given;
 use crate::catalogs::property_table::{self, Scope};
 use crate::limits::METADATA_BYTES_MAX;
 
@@ -103,7 +104,7 @@ pub(super) fn failure(message: String) -> SparkError {
 pub(super) fn number(properties: &Properties, key: &str) -> Result<Option<u32>, SparkError> {
     let invalid =
         |_| SparkError::illegal_argument(format!("The property `{key}` of an Iceberg catalog must be a number."));
-    properties.get(key).map(|text| text.trim().parse().map_err(invalid)).transpose()
+    given(properties, key).map(|text| text.parse().map_err(invalid)).transpose()
 }
 
 /// The message does not repeat the text, which may hold a password.

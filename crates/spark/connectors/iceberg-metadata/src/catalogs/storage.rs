@@ -25,6 +25,7 @@ const S3_ACCESS_KEY: &str = "s3.access-key-id";
 const S3_SECRET_KEY: &str = "s3.secret-access-key";
 const S3_CROSS_REGION: &str = "s3.cross-region-access-enabled";
 const S3_DELETE_ENABLED: &str = "s3.delete-enabled";
+const S3_SSE_TYPE: &str = "s3.sse.type";
 const S3_REMOTE_SIGNING: &str = "s3.remote-signing-enabled";
 /// Followed by an account.
 const ADLS_SAS_TOKEN: &str = "adls.sas-token.";
@@ -32,6 +33,10 @@ const ADLS_TOKEN: &str = "adls.token";
 const GCS_TOKEN: &str = "gcs.oauth2.token";
 
 const S3_CREDENTIALS: [&str; 3] = [S3_ACCESS_KEY, S3_SECRET_KEY, S3_SESSION_TOKEN];
+
+/// The settings of encryption below `fs.s3a.`, by their current and their older names.
+const ENCRYPTION_SETTINGS: [&str; 4] =
+    ["encryption.algorithm", "encryption.key", "server-side-encryption-algorithm", "server-side-encryption.key"];
 
 /// Properties with the setting below `fs.s3a.` that means the same. A later line prevails.
 const S3_SETTINGS: [(&str, &str); 8] = [
@@ -172,6 +177,10 @@ fn s3(conf: &Conf, properties: &Properties) -> Result<(), SparkError> {
         set("secret.key", "");
         set("session.token", "");
     }
+    if !uses_hadoop(properties) && given(properties, S3_SSE_TYPE).is_some() {
+        // Nor may the session's key encrypt what the catalog wants encrypted otherwise.
+        ENCRYPTION_SETTINGS.into_iter().for_each(|name| set(name, ""));
+    }
     for (property, name) in S3_SETTINGS {
         properties.get(property).into_iter().for_each(|value| set(name, value));
     }
@@ -205,7 +214,7 @@ fn s3(conf: &Conf, properties: &Properties) -> Result<(), SparkError> {
         set_provider(class);
     }
 
-    match given(properties, "s3.sse.type").map(str::to_ascii_lowercase).as_deref() {
+    match given(properties, S3_SSE_TYPE).map(str::to_ascii_lowercase).as_deref() {
         Some("s3") => set("encryption.algorithm", "AES256"),
         Some("kms") => set("encryption.algorithm", "SSE-KMS"),
         Some("dsse-kms") => set("encryption.algorithm", "DSSE-KMS"),

@@ -104,6 +104,19 @@ impl IcebergMirror {
         }
     }
 
+    /// Fails if the table lacks the batches of earlier runs, because it was dropped and created again. Upserts cannot tell,
+    /// since a batch that changes no row makes no commit.
+    fn check_continues(&self, batch: &Batch<'_>, table: &Table) -> Result<(), SparkError> {
+        let starts_over = batch.session.statement().writes().is_some_and(|writes| writes.starts_over());
+        if batch.id == 0 || starts_over || self.upserts || has_written(&table.metadata, batch.query_id) {
+            return Ok(());
+        }
+        Err(SparkError::illegal_argument(format!(
+            "The table {} lacks what the query has written to it before. Delete the checkpoint to start over.",
+            self.reference
+        )))
+    }
+
     /// The latest version. The first batch creates the table.
     async fn latest(&self, batch: &Batch<'_>, columns: &StructType) -> Result<Table, SparkError> {
         let session = batch.session;
@@ -164,6 +177,9 @@ impl MirrorTable for IcebergMirror {
                 Some(table) => table,
                 None => self.latest(batch, columns).await?,
             };
+            if self.table.is_none() {
+                self.check_continues(batch, &latest)?;
+            }
             let table = self.table.insert(latest);
             super::note_sink(batch.session, table).await?;
             if is_written(batch, table).await? {

@@ -50,7 +50,7 @@ impl Auth {
         let key = if is_sigv4(properties) { "rest.auth.sigv4.delegate-auth-type" } else { TYPE };
         let kind = given(key).unwrap_or("oauth2");
         match kind.to_ascii_lowercase().as_str() {
-            "oauth2" => {}
+            "oauth2" | "org.apache.iceberg.rest.auth.oauth2manager" => {}
             "none" => return Ok(Self::Fixed(None)),
             "basic" => {
                 let (user, password) = given("rest.auth.basic.username").zip(given(PASSWORD)).ok_or_else(|| {

@@ -98,3 +98,22 @@ fn a_token_for_azure_takes_precedence_over_the_session_but_not_over_a_sas_token(
     assert_eq!(auth_types.len(), 2);
     assert!(auth_types.iter().all(|(key, value)| key.contains(".second") && value == "SAS"));
 }
+
+#[test]
+fn the_encryption_of_the_catalog_replaces_all_of_the_session() {
+    let session = Conf::default();
+    session.insert("spark.hadoop.fs.s3a.bucket.lake.server-side-encryption.key", "of-session");
+    session.insert("fs.s3a.encryption.key", "of-session");
+    let keys = |more: &[(&str, &str)]| {
+        let all = settings(&session, &properties(more)).conf.all();
+        Vec::from_iter(
+            all.into_iter()
+                .filter(|(name, key)| name.ends_with("encryption.key") && !key.is_empty())
+                .map(|(_, key)| key),
+        )
+    };
+
+    assert_eq!(keys(&[(S3_SSE_TYPE, "kms"), ("s3.sse.key", "of-catalog")]), ["of-catalog"]);
+    assert!(keys(&[(S3_SSE_TYPE, "kms")]).is_empty());
+    assert_eq!(keys(&[]), ["of-session", "of-session"]);
+}
