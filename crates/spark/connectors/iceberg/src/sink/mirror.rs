@@ -177,9 +177,7 @@ impl MirrorTable for IcebergMirror {
                 Some(table) => table,
                 None => self.latest(batch, columns).await?,
             };
-            if self.table.is_none() {
-                self.check_continues(batch, &latest)?;
-            }
+            self.check_continues(batch, &latest)?;
             let table = self.table.insert(latest);
             super::note_sink(batch.session, table).await?;
             if is_written(batch, table).await? {
