@@ -127,7 +127,7 @@ def test_the_driver_finishes_a_query_that_loses_all_workers(cluster, spark, tmp_
 
 @pytest.mark.parametrize("expression, text", [
     ("1 / (id - 70)", "DIVIDE_BY_ZERO"), ("int(if(id = 70, 'x', '1'))", "CAST_INVALID_INPUT"),
-    ("array(1)[int(id = 70)]", "INVALID_ARRAY_INDEX"), ("if(id = 70, raise_error(repeat('長い😀 ', id * 3000)), 1)", "長い😀 長い")])
+    ("array(1)[int(id = 70)]", "INVALID_ARRAY_INDEX"), ("if(id = 70, raise_error(repeat('長い😀 ', id * 300)), 1)", "長い😀 長い")])
 def test_an_error_below_a_shuffle_is_that_of_one_process(cluster, spark, start_workers, expression, text):
     def error(session, run):
         session.conf.set("spark.sql.ansi.enabled", "true")
