@@ -406,7 +406,7 @@ spark.sql("RESET")
 spark.range(1).write.csv(f"s3a://lake/{KEY}")
 spark.range(1).write.saveAsTable(KEY)
 spark.range(1).createGlobalTempView("own")
-spark.range(2 if KEY == "moved" else 3).write.format("delta").option("path", "output").saveAsTable(f"at_{KEY}")
+spark.range(2 if KEY == "moved" else 3).write.format("delta").option("path", os.path.abspath("output")).saveAsTable(f"at_{KEY}")
 joined = spark.readStream.format("delta").load("output").join(spark.read.format("delta").load("output"), "id")
 joined.writeStream.format("delta").trigger(availableNow=True).start("copy", checkpointLocation="point").awaitTermination()
 print("seen", os.path.isdir("copy/_delta_log"), spark.table("at_moved").count(), spark.sql(HOUR).first()[0], spark.conf.get("spark.t.a", None),

@@ -307,7 +307,7 @@ impl<'a> Table<'a> {
         let name = &self.create.name;
         let provider = andiron_delta::NAME.to_owned();
         let Some(existing) = &self.existing else {
-            let location = self.create.location.clone().or_else(|| self.has_entry.then(|| self.location.clone()));
+            let location = (self.create.location.is_some() || self.has_entry).then(|| self.absolute_location(session));
             if self.has_entry {
                 tables::forget(session, name).await?;
             }
@@ -315,12 +315,13 @@ impl<'a> Table<'a> {
             return run(session, Statement::CreateTable(Box::new(create))).await;
         };
         if !self.has_entry {
-            let entry =
-                tables::TableEntry::new(provider.clone(), self.location.clone(), self.create.location.is_some());
+            // The pipeline has found the table, and has not claimed its folder, so DROP TABLE must keep that.
+            let entry = tables::TableEntry::new(provider.clone(), self.location.clone(), true);
             tables::remember(session, name, entry).await?;
         }
         if replaces {
-            let create = CreateTable { schema: Some(columns), mode: SaveMode::Overwrite, ..self.create.clone() };
+            let create =
+                CreateTable { schema: Some(columns), location: None, mode: SaveMode::Overwrite, ..self.create.clone() };
             return run(session, Statement::CreateTable(Box::new(create))).await;
         }
         // A materialized view loses columns and changes their types only with its rows.
@@ -349,6 +350,12 @@ impl<'a> Table<'a> {
             session.command(&Command::Write(no_rows)).await?;
         }
         self.set_properties(session, properties).await
+    }
+
+    /// A relative LOCATION of a pipeline is in the working directory, whereas CREATE TABLE would look in the database's folder.
+    fn absolute_location(&self, session: &Session) -> String {
+        let entry = tables::TableEntry::new(self.provider, &self.location, true);
+        entry.with_absolute_location(session.conf()).location
     }
 
     /// Removes the second table of AUTO CDC from a Delta table.

@@ -104,12 +104,13 @@ impl Metastore for SessionGlue {
         database: &'a str,
         name: &'a str,
         location: &'a str,
+        is_external: bool,
     ) -> Pending<'a, ()> {
         Box::pin(async move {
             let client = client(conf)?;
             let old = client.table(database, name).await?.filter(|old| old.format() == "delta");
             let old = old.ok_or_else(|| SparkError::table_not_found(&format!("{database}.{name}")))?;
-            let new = Entry::of_delta(name, location, old.is_external(), Some(&old));
+            let new = Entry::of_delta(name, location, is_external, Some(&old));
             Ok(client.put_table(database, new, Some(&old)).await?)
         })
     }

@@ -13,7 +13,7 @@ use object_store::ObjectStoreExt;
 
 use crate::aliases::EMPTY_NAME;
 use crate::settings::Service;
-use crate::{Location, Store, durable, found, remote_error};
+use crate::{Cause, Location, Store, durable, found, remote_error};
 
 /// Followed by the name of a catalog that `andiron run --local-catalog` replaces. The value is the folder of its Iceberg tables, or
 /// empty for one in the warehouse.
@@ -69,6 +69,23 @@ pub async fn replace(file: &Location, content: Vec<u8>) -> Result<(), SparkError
         Location::Remote(remote) => {
             Box::pin(remote.client().put(remote.key(), content.into())).await.map(drop).map_err(remote_error)
         }
+    }
+}
+
+/// Creates a file atomically and durably; false if it exists. Only its owner may read a local one.
+pub async fn create_private(file: &Location, content: Vec<u8>) -> Result<bool, SparkError> {
+    if let Some(path) = file.local() {
+        return durable::create_private(path, &content).await;
+    }
+    match Box::pin(Store::new(file.clone()).put_if_absent("", content.clone(), &[])).await {
+        // Tables of plain files must work on such a store too, although it cannot decide between two writers.
+        Err(error) if Cause::of(&error) == Some(Cause::Unconditional) => {
+            if is_file(file).await? {
+                return Ok(false);
+            }
+            replace(file, content).await.map(|()| true)
+        }
+        created => created,
     }
 }
 

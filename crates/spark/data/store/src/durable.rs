@@ -234,6 +234,11 @@ pub async fn create(path: &Path, content: Vec<u8>, referred: BTreeSet<PathBuf>) 
     StagedFile::new(path, content, referred).await?.publish_durably(path).await
 }
 
+/// Creates a file that only its owner may read, atomically; false if it exists.
+pub(crate) async fn create_private(path: &Path, content: &[u8]) -> Result<bool, SparkError> {
+    StagedFile::write(path, content, PRIVATE)?.publish_durably(path).await
+}
+
 /// Creates or replaces a file atomically. Blocks.
 pub fn replace(path: &Path, content: &[u8]) -> Result<(), SparkError> {
     replace_with(path, StagedFile::write(path, content, SHARED)?)

@@ -66,7 +66,7 @@ fn remedy_of(cause: Cause) -> Option<&'static str> {
             Some("Set the property `client.region` or `rest.signing-region` to the region of the endpoint.")
         }
         Cause::Clock => Some("Synchronise the clock of this machine, for example with NTP."),
-        Cause::Bucket | Cause::Permission => None,
+        Cause::Bucket | Cause::Permission | Cause::Unconditional => None,
     }
 }
 

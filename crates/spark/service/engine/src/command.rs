@@ -14,6 +14,7 @@ mod function_command;
 mod indirect;
 mod insert;
 mod log_partitions;
+mod new_table;
 mod overwrite_table;
 mod partition_command;
 mod partition_write;

@@ -9,7 +9,7 @@ mod session;
 mod temporary;
 
 pub use metastore::{
-    catalogs, databases, ddl, external, functions, glue, namespaces, partitions, plugins, tables, views,
+    catalogs, databases, ddl, external, folders, functions, glue, namespaces, partitions, plugins, tables, views,
 };
 pub use session::{CatalogSession, GlobalViews, SharedState};
 pub use temporary::{Catalog, DEFAULT_DATABASE, Definition, GLOBAL_DATABASE, PlannedTable, TemporaryView};

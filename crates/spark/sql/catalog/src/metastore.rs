@@ -5,6 +5,7 @@ pub mod databases;
 pub mod ddl;
 mod entry;
 pub mod external;
+pub mod folders;
 pub mod functions;
 pub mod glue;
 pub mod namespaces;

@@ -56,6 +56,7 @@ pub trait Metastore: Send + Sync {
         database: &'a str,
         name: &'a str,
         location: &'a str,
+        is_external: bool,
     ) -> Pending<'a, ()>;
 
     fn drop_table<'a>(&'a self, conf: &'a Conf, database: &'a str, name: &'a str) -> Pending<'a, ()>;

@@ -50,11 +50,20 @@ pub enum Cause {
     Credentials,
     /// The credentials do not allow this request.
     Permission,
+    /// The store does not honour conditional writes.
+    Unconditional,
 }
 
 impl Cause {
-    const ALL: [Self; 6] =
-        [Self::Endpoint, Self::Bucket, Self::Region, Self::Clock, Self::Credentials, Self::Permission];
+    const ALL: [Self; 7] = [
+        Self::Endpoint,
+        Self::Bucket,
+        Self::Region,
+        Self::Clock,
+        Self::Credentials,
+        Self::Permission,
+        Self::Unconditional,
+    ];
 
     /// None for an error with any other cause.
     pub fn of(error: &SparkError) -> Option<Self> {
@@ -70,6 +79,7 @@ impl Cause {
             Self::Clock => "clock",
             Self::Credentials => "credentials",
             Self::Permission => "permission",
+            Self::Unconditional => "conditional write",
         }
     }
 
@@ -93,7 +103,7 @@ pub(super) fn denied(resource: &str, details: &str) -> SparkError {
 }
 
 pub(super) fn unconditional(bucket: &str) -> SparkError {
-    failure(format!(
+    Cause::Unconditional.error(format!(
         "The store of {bucket} does not honour conditional writes (If-None-Match), so two writers could overwrite each \
          other's commits; upgrade it or the proxy before it, or keep Delta tables, checkpoints and file sinks on a store \
          that does."

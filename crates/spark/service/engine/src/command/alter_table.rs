@@ -2,7 +2,7 @@
 
 use andiron_analyzer::ResolverSession;
 use andiron_catalog::tables::{self, PartitionEntry, TableEntry};
-use andiron_catalog::{catalogs, partitions, plugins, views};
+use andiron_catalog::{catalogs, folders, partitions, plugins, views};
 use andiron_plan::spec::{
     ColumnChange, DataType, NameParts, NewColumn, RelationNode, StorageChange, StructField, StructType, TableChange,
     clustering,
@@ -100,8 +100,9 @@ async fn set_location(
     table: &TableEntry,
     location: &str,
 ) -> Result<(), SparkError> {
+    let location = &folders::resolve(session, name, &table.provider, location, Some(table)).await?;
     let moved = TableEntry { location: location.to_owned(), ..table.clone() }.with_absolute_location(session.conf());
-    moved.folder(session)?;
+    let new_folder = moved.folder(session)?;
     if let Some(format) = table.format(session) {
         let Some(schema) = format.schema(location, session.conf()).await? else {
             let message = format!("`{location}` is not a Delta table.");
@@ -120,11 +121,19 @@ async fn set_location(
         let location = Some(partition.location.absolute().plain());
         (partition.name, PartitionEntry { location, is_dropped: false, statistics: partition.statistics })
     });
+    // A managed table stays one only in a folder that has no data of others, since DROP TABLE deletes it.
+    let leaves_own_folder = !table.external && !table.folder(session)?.is_same_folder(&new_folder);
+    let is_external = table.external || leaves_own_folder && folders::has_data(&new_folder).await?;
     let set = |entry: &mut TableEntry| {
         (entry.location, entry.partitions, entry.statistics) = (moved.location, kept.collect(), None);
+        entry.external = is_external;
         Ok(())
     };
-    tables::update(session, name, set).await
+    tables::update(session, name, set).await?;
+    if leaves_own_folder && table.format(session).is_some() {
+        folders::disown(session, &table.folder(session)?).await?;
+    }
+    Ok(())
 }
 
 /// Adds pairs, in the place of those with the same keys.

@@ -3,8 +3,9 @@
 use std::borrow::Cow;
 
 use andiron_analyzer::ResolverSession;
+use andiron_catalog::folders::{self, OtherLocation};
 use andiron_catalog::tables::{self, TableEntry};
-use andiron_catalog::{external, glue, views};
+use andiron_catalog::{external, views};
 use andiron_connector_api::connector::{Capability, Connector, SinkWrite, TableWrite};
 use andiron_connector_api::options::table_write;
 use andiron_files::check_names;
@@ -22,7 +23,7 @@ use super::alter_table::{not_supported, set_pairs, shown};
 use super::default_format::{PartitionedTable, partitions_last};
 use super::insert::{ColumnMatching, insert};
 use super::table_command::{as_path, columns, details, find, get, inferred_columns, read};
-use super::{buckets, cache_command, catalog_command, default_format, overwrite_table, plugged, write_to};
+use super::{buckets, cache_command, catalog_command, default_format, new_table, overwrite_table, plugged, write_to};
 use crate::CommandOutcome;
 use crate::memory_queue::in_turn;
 
@@ -68,18 +69,65 @@ pub(crate) async fn create_table(
     let in_spark = provider.is_none().then(|| default_format::in_spark(session.conf(), create)).flatten();
     let provider =
         provider.map_or_else(|| default_format::of_statement(session, create, rows.as_ref()), Ok)?.to_lowercase();
-    let sink = session.connectors().get(&provider, Capability::Write)?;
+    check_clauses(session, create, &provider)?;
+
+    let entry = new_entry(session, create, provider, existing.as_ref()).await?;
+    Location::check_options(&entry.location, &Options::new(create.options.iter().cloned()), "a table")?;
+    let write = Box::pin(async {
+        let mut entry = create_contents(session, create, rows, entry.clone(), in_spark).await?;
+        cache_command::refresh_path(session, &entry.location)?;
+        if path.is_some() {
+            return Ok(());
+        }
+        entry.is_like_hive = in_spark == Some(PartitionedTable::Hive);
+        new_table::register(session, &create.name, entry, create.mode, existing.is_some()).await
+    });
+    if path.is_some() || existing.is_some() {
+        return write.await.map(|()| CommandOutcome::Done);
+    }
+    check_no_hidden_files(session, create, &entry).await?;
+    new_table::in_own_folder(session, &create.name, &entry, write).await?;
+    Ok(CommandOutcome::Done)
+}
+
+/// Fails if the format lacks a clause of the statement.
+fn check_clauses(session: &ResolverSession, create: &CreateTable, provider: &str) -> Result<(), SparkError> {
+    let sink = session.connectors().get(provider, Capability::Write)?;
     if create.mode == SaveMode::Overwrite && sink.table_format().is_none() {
         return Err(SparkError::unsupported(format!("CREATE OR REPLACE TABLE USING {provider}")));
     }
-
-    if let Some(transform) = create.transforms.iter().find(|transform| transform.as_column().is_none()) {
-        return Err(SparkError::unsupported(format!("PARTITIONED BY {transform} of a {provider} table")));
+    match create.transforms.iter().find(|transform| transform.as_column().is_none()) {
+        Some(transform) => Err(SparkError::unsupported(format!("PARTITIONED BY {transform} of a {provider} table"))),
+        None => Ok(()),
     }
+}
 
-    let mut entry = new_entry(session, create, provider.clone(), existing).await?;
+/// Fails if an external table with a new log would be empty although its folder has data, which VACUUM would then delete.
+async fn check_no_hidden_files(
+    session: &ResolverSession,
+    create: &CreateTable,
+    entry: &TableEntry,
+) -> Result<(), SparkError> {
+    if create.query.is_some() || !entry.external || entry.format(session).is_none() {
+        return Ok(());
+    }
+    let folder = entry.folder(session)?;
+    if tables::provider_at(session, &folder).await?.is_none() && folders::has_data(&folder).await? {
+        return Err(folders::not_empty(session, &create.name, entry));
+    }
+    Ok(())
+}
+
+/// Writes the log or the files of CREATE TABLE, and returns the complete entry.
+async fn create_contents(
+    session: &ResolverSession,
+    create: &CreateTable,
+    rows: Option<Resolved>,
+    mut entry: TableEntry,
+    in_spark: Option<PartitionedTable>,
+) -> Result<TableEntry, SparkError> {
+    let sink = session.connectors().get(&entry.provider, Capability::Write)?;
     let mut options = Options::new(create.options.iter().cloned());
-    Location::check_options(&entry.location, &options, "a table")?;
     options.set(PATH.key, &entry.location);
     let request = SinkWrite {
         format: entry.provider.clone(),
@@ -103,17 +151,12 @@ pub(crate) async fn create_table(
             _ => (Cow::Borrowed(create), rows),
         };
         let rows = rows.map(|rows| crate::connectors::writable(sink, rows)).transpose()?;
-        in_turn(session, |_| format.create(session, &create, rows.clone(), request.clone(), path.is_none())).await?;
-        entry = TableEntry::new(provider, entry.location, entry.external);
-    } else {
-        entry.schema = Some(create_files(session, create, rows, &entry, request, sink).await?);
+        let is_named = as_path(session, &create.name).is_none();
+        in_turn(session, |_| format.create(session, &create, rows.clone(), request.clone(), is_named)).await?;
+        return Ok(TableEntry::new(entry.provider, entry.location, entry.external));
     }
-    cache_command::refresh_path(session, &entry.location)?;
-    if path.is_none() {
-        entry.is_like_hive = in_spark == Some(PartitionedTable::Hive);
-        tables::remember(session, &create.name, entry).await?;
-    }
-    Ok(CommandOutcome::Done)
+    let schema = create_files(session, create, rows, &mut entry, request, sink).await?;
+    Ok(TableEntry { schema: Some(schema), ..entry })
 }
 
 /// `catalog.createTable`.
@@ -123,7 +166,11 @@ pub(super) async fn of_catalog(
 ) -> Result<CommandOutcome, SparkError> {
     match (&create.provider, given_location(&create)) {
         (Some(_), _) => {}
-        (None, Some(path)) => create.provider = Some(default_format::of_path(session, &path).await?),
+        (None, Some(path)) => {
+            let any_format = session.shared().default_provider;
+            let folder = folders::resolve(session, &create.name, any_format, &path, None).await?;
+            create.provider = Some(default_format::of_path(session, &folder).await?);
+        }
         // The schema is often that of a DataFrame, and Spark's default format does not enforce NOT NULL.
         (None, None) => {
             create.provider = Some(session.conf().default_format());
@@ -142,12 +189,19 @@ async fn new_entry(
     session: &ResolverSession,
     create: &CreateTable,
     provider: String,
-    existing: Option<TableEntry>,
+    existing: Option<&TableEntry>,
 ) -> Result<TableEntry, SparkError> {
-    let given = glue::new_location(session, &create.name, existing.as_ref(), given_location(create).as_deref())?;
-    let (location, external) = match (given.or_else(|| Some(as_path(session, &create.name)?.1)), existing) {
+    let given = match as_path(session, &create.name) {
+        Some((_, path)) => Some(given_location(create).unwrap_or(path)),
+        None => {
+            let replaced = existing.map(|table| (table, OtherLocation::Fails));
+            let given = given_location(create);
+            folders::given_location(session, &create.name, &provider, given.as_deref(), replaced).await?
+        }
+    };
+    let (location, external) = match (given, existing) {
         (Some(location), _) => (location, true),
-        (None, Some(existing)) => (existing.location, existing.external),
+        (None, Some(existing)) => (existing.location.clone(), existing.external),
         (None, None) => (tables::managed_location(session, &create.name).await?.plain(), false),
     };
     let entry = TableEntry {
@@ -247,7 +301,7 @@ async fn create_files(
     session: &ResolverSession,
     create: &CreateTable,
     rows: Option<Resolved>,
-    entry: &TableEntry,
+    entry: &mut TableEntry,
     request: SinkWrite,
     sink: &dyn Connector,
 ) -> Result<String, SparkError> {
@@ -255,7 +309,7 @@ async fn create_files(
     if let Some(rows) = rows {
         check_columns(session, create, &rows.schema()?)?;
         let rows = buckets::divided(session, rows, entry.buckets.as_ref(), &entry.provider).await?;
-        write_to(session, sink, &rows, &into_empty_folder(session, entry, request).await?).await?;
+        new_table::write(session, entry, &rows, request).await?;
         return Ok(text(&rows.schema()?));
     }
 
@@ -278,21 +332,6 @@ async fn create_files(
     }
     // As in Spark, files do not enforce NOT NULL.
     Ok(text(&andiron_values::types::nullable_schema(&schema)))
-}
-
-/// Unlike a write to a path, that of a new table of files takes an empty folder as one that does not exist.
-async fn into_empty_folder(
-    session: &ResolverSession,
-    entry: &TableEntry,
-    mut request: SinkWrite,
-) -> Result<SinkWrite, SparkError> {
-    if matches!(request.mode, SaveMode::ErrorIfExists | SaveMode::Ignore) && entry.is_of_files(session) {
-        let folder = entry.folder(session)?;
-        if catalog::is_directory(&folder).await? && catalog::is_empty(&folder).await? {
-            request.mode = SaveMode::Append;
-        }
-    }
-    Ok(request)
 }
 
 fn requested_format(write: &Write) -> Option<String> {
@@ -337,7 +376,12 @@ pub(crate) async fn save_as_table(
                 ));
             }
             SaveMode::Append => {
-                glue::new_location(session, name, Some(existing), Options::new(write.options.clone()).value(PATH))?;
+                // Delta's own writer ignores the path of an append.
+                if requested.is_none() || existing.format(session).is_none() || external::is_named(session) {
+                    let options = Options::new(write.options.clone());
+                    let table = Some((existing, OtherLocation::Fails));
+                    folders::given_location(session, name, &existing.provider, options.value(PATH), table).await?;
+                }
                 return insert(session, write, existing, ColumnMatching::ByName).await;
             }
             SaveMode::Overwrite => {}
@@ -365,11 +409,13 @@ async fn write_table(
     let schema = rows.schema()?;
     let provider =
         requested.clone().unwrap_or_else(|| default_format::of_write(session, write, &schema, existing.as_ref()));
+    let has_entry = existing.is_some();
     // As in Spark, the files of an external table stay if the new table is not like it.
     let existing =
         existing.filter(|old| !old.external || requested.is_some() || old.provider.eq_ignore_ascii_case(&provider));
     let mut options = Options::new(write.options.iter().cloned());
-    let external = glue::new_location(session, name, existing.as_ref(), options.value(PATH))?;
+    let is_requested = requested.is_some() || table.replaces;
+    let external = external_location(session, name, &provider, is_requested, &options, existing.as_ref()).await?;
     let location = match (&external, &existing) {
         (Some(path), _) => path.clone(),
         (None, Some(existing)) => existing.location.clone(),
@@ -413,7 +459,56 @@ async fn write_table(
         entry.partition_by = write.partitioning_columns.clone();
         entry.options = write.options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case(PATH.key)).cloned().collect();
     }
-    let request = into_empty_folder(session, &entry, request).await?;
-    Box::pin(overwrite_table::write(session, name, existing, entry, &rows, request)).await?;
+    store_table(session, name, existing, has_entry, entry, &rows, request).await?;
     Ok(CommandOutcome::Done)
+}
+
+/// The `path` of `saveAsTable`, unless the existing table stays where it is. `is_requested` is false if Spark would write
+/// parquet instead of `provider`.
+async fn external_location(
+    session: &ResolverSession,
+    name: &[String],
+    provider: &str,
+    is_requested: bool,
+    options: &Options,
+    existing: Option<&TableEntry>,
+) -> Result<Option<String>, SparkError> {
+    if as_path(session, name).is_some() {
+        return Ok(options.value(PATH).map(str::to_owned));
+    }
+    // Spark drops a table of files and creates it again, whereas Delta replaces the contents of its table.
+    let is_requested = is_requested || session.conf().given(settings::DEFAULT_FORMAT).is_some();
+    let other_location = |old: &TableEntry| {
+        let keeps_log = is_requested && old.format(session).is_some() && old.provider.eq_ignore_ascii_case(provider);
+        if keeps_log { OtherLocation::Fails } else { OtherLocation::Moves }
+    };
+    let existing = existing.map(|old| (old, other_location(old)));
+    folders::given_location(session, name, provider, options.value(PATH), existing).await
+}
+
+/// Writes the rows and the entry of `saveAsTable`. `has_entry` is also true for an earlier table whose files stay.
+async fn store_table(
+    session: &ResolverSession,
+    name: &[String],
+    overwritten: Option<TableEntry>,
+    has_entry: bool,
+    entry: TableEntry,
+    rows: &Resolved,
+    request: SinkWrite,
+) -> Result<(), SparkError> {
+    let Some(old) = overwritten else {
+        let write = Box::pin(async {
+            let (mut entry, mode) = (entry.clone(), request.mode);
+            new_table::write(session, &mut entry, rows, request).await?;
+            new_table::register(session, name, entry, mode, has_entry).await
+        });
+        return new_table::in_own_folder(session, name, &entry, write).await;
+    };
+
+    let write = Box::pin(overwrite_table::write(session, name, old.clone(), entry.clone(), rows, request));
+    if !entry.external {
+        return write.await;
+    }
+    new_table::in_own_folder(session, name, &entry, write).await?;
+    folders::leave(session, &old, &entry).await
 }

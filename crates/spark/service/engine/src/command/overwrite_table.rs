@@ -1,4 +1,4 @@
-//! Writes the rows and the entry of `saveAsTable`, so that no interruption leaves files under the entry of other ones.
+//! Overwrites the rows and the entry of a table, so that no interruption leaves files under the entry of other ones.
 
 use andiron_analyzer::ResolverSession;
 use andiron_catalog::tables::{self, TableEntry};
@@ -12,14 +12,13 @@ use super::{cache_command, write_to};
 pub(super) async fn write(
     session: &ResolverSession,
     name: &[String],
-    old: Option<TableEntry>,
+    old: TableEntry,
     mut new: TableEntry,
     rows: &Resolved,
     mut request: SinkWrite,
 ) -> Result<(), SparkError> {
     let sink = session.connector(&new.provider, Capability::Write)?;
-    if old.is_some()
-        && new.is_of_files(session)
+    if new.is_of_files(session)
         && let Some(overwrite) = StagedOverwrite::begin(session.conf(), &mut request).await?
     {
         let written = write_to(session, sink, rows, &request).await;
@@ -30,7 +29,7 @@ pub(super) async fn write(
     }
 
     // The old table would read the files of the new format, so it is dropped first, as in Spark.
-    let dropped = old.filter(|old| old.is_of_files(session) && old.is_at(session, &new.location));
+    let dropped = Some(old).filter(|old| old.is_of_files(session) && old.is_at(session, &new.location));
     if dropped.is_some() {
         tables::forget(session, name).await?;
     }

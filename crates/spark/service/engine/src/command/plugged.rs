@@ -5,7 +5,7 @@ pub(crate) mod write;
 
 use andiron_analyzer::ResolverSession;
 use andiron_catalog::plugins::{self, Plugged};
-use andiron_catalog::{tables, views};
+use andiron_catalog::{folders, tables, views};
 use andiron_connector_api::connector::catalog_plugin::default_namespace;
 use andiron_plan::spec::{
     DatabaseChange, DropKind, Expr, Literal, NameParts, Options, PartitionChange, Statement, StorageChange,
@@ -103,6 +103,7 @@ async fn create_namespace(
     clauses: &[DatabaseChange],
     if_not_exists: bool,
 ) -> Result<(), SparkError> {
+    folders::check_outside_tables(session, namespace).await?;
     let properties = clauses.iter().flat_map(properties).chain(write::owner(session)).collect();
     match namespace.plugin.create_namespace(session.conf(), &namespace.name, properties).await {
         Err(error) if if_not_exists && error.class() == Some("SCHEMA_ALREADY_EXISTS") => Ok(()),

@@ -2,7 +2,7 @@
 
 use andiron_analyzer::ResolverSession;
 use andiron_catalog::tables::{self, TableEntry};
-use andiron_catalog::{bindings, views};
+use andiron_catalog::{bindings, folders, views};
 use andiron_connector_api::connector::{Capability, Connector as _, TableDetails, TableFormat, TargetTable};
 use andiron_plan::spec::{
     ChangedTable, NameParts, ReadSource, Relation, RelationNode, StructType, TableChange, TableOperation, clustering,
@@ -114,6 +114,9 @@ pub(crate) async fn on_table(
             if partition_columns.fields.is_empty() && is_named {
                 partition_columns = columns(session, &entry).await?;
                 partition_columns.fields.drain(..partition_columns.fields.len() - entry.partition_by.len());
+            }
+            if is_named && entry.external {
+                folders::disown(session, &entry.folder(session)?).await?;
             }
             DELTA.run(session, &table, &TableOperation::Convert { partition_columns }).await?;
             if is_named {

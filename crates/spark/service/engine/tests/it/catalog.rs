@@ -1,5 +1,6 @@
 //! Tests of the statements that change tables, partitions and databases.
 
+mod folders;
 mod renames;
 
 use super::buckets::Bucket;

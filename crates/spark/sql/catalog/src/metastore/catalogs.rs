@@ -30,6 +30,14 @@ pub trait TableCatalog: Sync {
         entry: Option<&'a TableEntry>,
     ) -> Pending<'a, ()>;
 
+    /// Adds the entry of a new table. Fails if another table has got the name meanwhile.
+    fn add_table<'a>(
+        &'a self,
+        session: &'a CatalogSession,
+        name: &'a TableName,
+        entry: &'a TableEntry,
+    ) -> Pending<'a, ()>;
+
     /// Gives a table a free name. If it is interrupted, the table is whole under one of the names.
     fn rename_table<'a>(
         &'a self,

@@ -3,7 +3,7 @@
 
 use andiron_connector_api::connector::Pending;
 use andiron_connector_api::connector::metastore::{DatabaseProperties, Metastore, is_glue};
-use andiron_store::{Listing, Location, Store, catalog};
+use andiron_store::Location;
 use andiron_values::{SparkError, settings};
 
 use super::catalogs::{TableCatalog, TableName};
@@ -54,52 +54,15 @@ pub(super) fn default_location(session: &CatalogSession, database: &str) -> Opti
     Some(format!("{}/{database}.db", warehouse.trim_end_matches('/')))
 }
 
-/// A checkpoint may be in the folder of its stream's table. `toTable` writes only its `metadata` before it creates the table.
-async fn has_data(folder: &Location) -> Result<bool, SparkError> {
-    if !catalog::is_directory(folder).await? {
-        return Ok(false);
-    }
-    let files = Store::new(folder.clone()).files(Listing::ALL).await?;
-    let is_checkpoint = |name: &str| name.trim_start_matches('_').starts_with("checkpoint") && !name.contains('=');
-    let is_of_checkpoint = |key: &str| key.rsplit('/').skip(1).any(is_checkpoint);
-    Ok(files.iter().any(|file| file.size > 0 && !file.key.ends_with("/metadata") && !is_of_checkpoint(&file.key)))
-}
-
-pub(super) async fn managed_location(session: &CatalogSession, name: &[String]) -> Result<Location, SparkError> {
+/// The location of a table's database.
+pub(super) async fn database_folder(session: &CatalogSession, name: &[String]) -> Result<Location, SparkError> {
     let (database, table) = tables::checked_parts(session, name)?;
     let location = databases::entry(session, &database).await?.location.ok_or_else(|| {
         SparkError::illegal_argument(format!(
             "The database {database} has no location in Glue. Give one to it or to the table {table}."
         ))
     })?;
-    let folder = Location::parse_catalog(&location, session.conf())?.join(&table);
-    // Other programs share the database's location, and DROP TABLE deletes the folder.
-    if has_data(&folder).await? {
-        let message = format!(
-            "Cannot create the managed table {database}.{table}, because {} is not empty. Give the table a location, or \
-             delete what an interrupted attempt has left.",
-            folder.plain()
-        );
-        return Err(SparkError::analysis("DELTA_CREATE_TABLE_WITH_NON_EMPTY_LOCATION", "42601", message));
-    }
-    Ok(folder)
-}
-
-/// The location that a statement gives to a table. One that Glue has already stays where its other users expect it.
-pub fn new_location(
-    session: &CatalogSession,
-    name: &[String],
-    existing: Option<&TableEntry>,
-    given: Option<&str>,
-) -> Result<Option<String>, SparkError> {
-    let Some((table, path)) = existing.zip(given).filter(|_| external::is_named(session)) else {
-        return Ok(given.map(str::to_owned));
-    };
-    if table.folder(session)?.is_same_folder(&Location::parse_catalog(path, session.conf())?) {
-        return Ok(None);
-    }
-    let message = format!("The existing table {} is at {}, and not at {path}.", name.join("."), table.location);
-    Err(SparkError::analysis("DELTA_TABLE_LOCATION_MISMATCH", "42613", message))
+    Location::parse_catalog(&location, session.conf())
 }
 
 /// The entry of a table of any format, which is only good for a listing. None unless Glue has the table.
@@ -155,6 +118,16 @@ impl TableCatalog for Glue {
             external::check_provider(session, Some(&entry.provider))?;
             metastore.add_delta_table(session.conf(), database, table, &entry.location, entry.external).await
         })
+    }
+
+    fn add_table<'a>(
+        &'a self,
+        session: &'a CatalogSession,
+        name: &'a TableName,
+        entry: &'a TableEntry,
+    ) -> Pending<'a, ()> {
+        // Glue rejects a name that has other files.
+        self.set_table(session, name, Some(entry))
     }
 
     fn rename_table<'a>(

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 
 use super::catalogs::{self, TableName};
 pub use super::entry::{Buckets, ColumnStatistics, PartitionEntry, Statistics, TableEntry};
-use super::{databases, external, glue, namespaces, plugins, renames, views};
+use super::{databases, external, folders, glue, namespaces, plugins, renames, views, warehouse};
 use crate::session::CatalogSession;
 use crate::temporary::DEFAULT_DATABASE;
 
@@ -69,7 +69,8 @@ pub(super) fn checked_parts(session: &CatalogSession, name: &[String]) -> Result
 /// The location of a new managed table, which is below that of its database.
 pub async fn managed_location(session: &CatalogSession, name: &[String]) -> Result<Location, SparkError> {
     if external::metastore(session)?.is_some() {
-        return glue::managed_location(session, name).await;
+        let (_, table) = parts(session, name)?;
+        return Ok(glue::database_folder(session, name).await?.join(table));
     }
     managed_location_in(session, &session.warehouse()?, name).await
 }
@@ -222,7 +223,18 @@ pub async fn check_database(session: &CatalogSession, name: &[String]) -> Result
 }
 
 /// Registers a table under its name, or replaces its entry.
-pub async fn remember(session: &CatalogSession, name: &[String], mut entry: TableEntry) -> Result<(), SparkError> {
+pub async fn remember(session: &CatalogSession, name: &[String], entry: TableEntry) -> Result<(), SparkError> {
+    let name = catalogs::table_name(session, name)?;
+    name.catalog.set_table(session, &name, Some(&as_stored(session, entry))).await
+}
+
+/// Registers a new table. Fails with [`exists`] if another session has taken the name since it was looked up.
+pub async fn add(session: &CatalogSession, name: &[String], entry: TableEntry) -> Result<(), SparkError> {
+    let name = catalogs::table_name(session, name)?;
+    name.catalog.add_table(session, &name, &as_stored(session, entry)).await
+}
+
+fn as_stored(session: &CatalogSession, mut entry: TableEntry) -> TableEntry {
     if session.connectors().get(&entry.provider, Capability::Database).is_ok() {
         (entry.external, entry.schema) = (true, None);
     } else if entry.external {
@@ -232,8 +244,7 @@ pub async fn remember(session: &CatalogSession, name: &[String], mut entry: Tabl
     // Credentials come from the session, so a table has no use for them.
     entry.options.retain(|(key, _)| !is_store_setting(key));
     entry.properties.retain(|(key, _)| !is_store_setting(key));
-    let name = catalogs::table_name(session, name)?;
-    name.catalog.set_table(session, &name, Some(&entry)).await
+    entry
 }
 
 pub(super) fn is_store_setting(key: &str) -> bool {
@@ -278,13 +289,16 @@ pub async fn update(
     // All else about a table of a metastore is in its log.
     if let Some(metastore) = external::metastore(session)? {
         let (database, table) = parts(session, name)?;
-        return metastore.move_delta_table(session.conf(), &database, &table, &entry.location).await;
+        return metastore.move_delta_table(session.conf(), &database, &table, &entry.location, entry.external).await;
     }
     remember(session, name, entry).await
 }
 
 /// DROP TABLE, which also removes the directory of a managed table.
 pub async fn remove(session: &CatalogSession, name: &[String], entry: &TableEntry) -> Result<(), SparkError> {
+    if !entry.external {
+        folders::check_deletable(&entry.folder(session)?).await?;
+    }
     // A metastore may refuse, and the files must then be whole.
     let is_in_metastore = external::is_named(session);
     if is_in_metastore {
@@ -299,7 +313,10 @@ pub async fn remove(session: &CatalogSession, name: &[String], entry: &TableEntr
     let _changing = CHANGES.lock().await;
     // Without its directory, the name may already stand for a table of the next warehouse.
     match stored(session, name).await? {
-        Some(found) if found.location == entry.location => forget(session, name).await,
+        Some(found) if found.location == entry.location => {
+            warehouse::disown_directory(session, &catalogs::table_name(session, name)?).await?;
+            forget(session, name).await
+        }
         _ => Ok(()),
     }
 }

@@ -12,7 +12,7 @@ use futures::{StreamExt, TryStreamExt};
 use super::catalogs::{TableCatalog, TableName};
 use super::entry::TableEntry;
 use super::renames::Move;
-use super::{databases, external, tables};
+use super::{databases, external, folders, tables};
 use crate::session::CatalogSession;
 use crate::temporary::DEFAULT_DATABASE;
 
@@ -50,7 +50,7 @@ impl TableCatalog for Warehouse {
             for warehouse in external::warehouses(session)? {
                 let folder = &databases::folder(&warehouse, database);
                 let if_table = |name: String| async move {
-                    tables::provider_at(session, &folder.join(&name)).await.map(|found| found.map(|_| name))
+                    folders::managed_provider(session, &folder.join(&name)).await.map(|found| found.map(|_| name))
                 };
                 let checks = futures::stream::iter(catalog::names(folder).await?).map(if_table);
                 let with_log: Vec<_> = checks.buffered(CONCURRENT_CHECKS).try_collect().await?;
@@ -68,7 +68,7 @@ impl TableCatalog for Warehouse {
                     return Ok(Some(of_node(session, entry)));
                 }
                 let location = tables::directory(session, &warehouse, &name.parts()[1..])?;
-                if let Some(provider) = tables::provider_at(session, &location).await? {
+                if let Some(provider) = folders::managed_provider(session, &location).await? {
                     return Ok(Some(TableEntry::new(provider, location.plain(), false)));
                 }
             }
@@ -92,6 +92,17 @@ impl TableCatalog for Warehouse {
         })
     }
 
+    fn add_table<'a>(
+        &'a self,
+        session: &'a CatalogSession,
+        name: &'a TableName,
+        entry: &'a TableEntry,
+    ) -> Pending<'a, ()> {
+        Box::pin(async move {
+            if add(session, name, entry).await? { Ok(()) } else { Err(tables::exists(&name.parts()[1..])) }
+        })
+    }
+
     fn rename_table<'a>(
         &'a self,
         session: &'a CatalogSession,
@@ -111,6 +122,41 @@ impl TableCatalog for Warehouse {
             Move::new([&old, &new], [&file(session, &warehouse, from)?, &file(session, &warehouse, to)?], entry)?.run()
         })
     }
+}
+
+/// False if another table has the name. A table takes a name by its entry file or by the log in the name's directory. Each
+/// looks for the other after it has written its own, so that two never both succeed.
+async fn add(session: &CatalogSession, name: &TableName, entry: &TableEntry) -> Result<bool, SparkError> {
+    let warehouse = session.warehouse()?;
+    let file = file(session, &warehouse, name)?;
+    if !needs_file(session, &warehouse, name, entry)? {
+        return Ok(!catalog::is_file(&file).await?);
+    }
+
+    let content = tables::serialized(entry)?;
+    if !catalog::create_private(&file, content.clone()).await? {
+        // Two sessions may register the same folder with a log.
+        return Ok(catalog::read(&file).await? == Some(content));
+    }
+    let directory = tables::directory(session, &warehouse, &name.parts())?;
+    let is_own_log = entry.format(session).is_some() && entry.folder(session)?.is_same_folder(&directory);
+    if !is_own_log && folders::managed_provider(session, &directory).await?.is_some() {
+        catalog::remove_file(&file).await?;
+        return Ok(false);
+    }
+    Ok(true)
+}
+
+/// Before a table's entry file is removed, keeps a log that the entry has hidden from becoming the next table of the name.
+pub(super) async fn disown_directory(session: &CatalogSession, name: &TableName) -> Result<(), SparkError> {
+    let warehouse = warehouse_of(session, name, None).await?;
+    let directory = tables::directory(session, &warehouse, &name.parts())?;
+    if catalog::is_file(&file(session, &warehouse, name)?).await?
+        && folders::managed_provider(session, &directory).await?.is_some()
+    {
+        folders::disown(session, &directory).await?;
+    }
+    Ok(())
 }
 
 /// Earlier builds stored a relative LOCATION as it was. It is in the node's directory, also for a job that has another.
@@ -147,7 +193,7 @@ async fn warehouse_of(
         let directory = tables::directory(session, warehouse, &name.parts())?;
         if entry.is_some_and(|entry| is_managed_at(entry, &directory))
             || catalog::is_file(&file(session, warehouse, name)?).await?
-            || tables::provider_at(session, &directory).await?.is_some()
+            || folders::managed_provider(session, &directory).await?.is_some()
         {
             return Ok(warehouse.clone());
         }

@@ -2,7 +2,7 @@
 
 use andiron_analyzer::ResolverSession;
 use andiron_catalog::tables::{self, TableEntry};
-use andiron_catalog::{plugins, views};
+use andiron_catalog::{folders, plugins, views};
 use andiron_connector_api::connector::{Capability, SinkWrite, TableWrite, path_missing};
 use andiron_plan::spec::{
     CreateTable, NameParts, Relation, SaveMode, Transform, TransformKind, Write, WriteV2, WriteV2Mode,
@@ -80,6 +80,13 @@ pub(crate) async fn create(
         }
         _ if create.must_exist && !is_taken => return Err(SparkError::table_not_found(&name.join("."))),
         _ => {}
+    }
+
+    if !is_taken
+        && !table.external
+        && let Some(new) = plugins::any_table(session, &name)?
+    {
+        folders::check_outside_tables(session, &new).await?;
     }
 
     create.properties.extend(owner(session));
