@@ -99,6 +99,7 @@ for settings in [{}, without_server, {**without_server, "spark.sql.warehouse.dir
                  {"spark.sql.catalog.spark_catalog.defaultDatabase": "sales"}]:
     try:
         spark = SparkSession.builder.config(map=settings).enableHiveSupport().getOrCreate()
+        spark.sql("CREATE DATABASE IF NOT EXISTS sales")
         spark.range(1).write.mode("append").saveAsTable("sales.orders")
         print("written")
     except Exception as error:
@@ -147,6 +148,7 @@ def test_a_metastore_of_the_server_is_refused_without_showing_its_password(start
 
 
 def test_icebergs_plain_class_as_the_sessions_catalog_leaves_no_new_table_to_the_warehouse(spark: Any, tmp_path: Path) -> None:
+    spark.sql("CREATE DATABASE sales")
     spark.sql("CREATE TABLE sales.earlier AS SELECT 0 n")
     for key, value in {OWN: "org.apache.iceberg.spark.SparkCatalog", f"{OWN}.type": "hadoop", f"{OWN}.warehouse": str(tmp_path)}.items():
         spark.conf.set(key, value)

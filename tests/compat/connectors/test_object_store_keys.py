@@ -165,6 +165,7 @@ def test_convert_refuses_a_key_with_a_control_character(spark, bucket):
 
 @pytest.mark.parametrize("format", ["json", "delta"])
 def test_a_dropped_table_leaves_no_marker_and_can_be_created_again(spark, bucket, format):
+    spark.sql("CREATE DATABASE IF NOT EXISTS shop")
     for first in [0, 4]:
         numbers(spark, first, first + 2).write.saveAsTable("shop.t", format, partitionBy="k")
         add(bucket, "warehouse/shop.db/t", UNSEEN + UNREACHABLE)

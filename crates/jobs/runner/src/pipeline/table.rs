@@ -4,7 +4,7 @@
 mod declaration;
 mod in_catalog;
 
-use andiron_catalog::{PlannedTable, catalogs, plugins, tables, views};
+use andiron_catalog::{PlannedTable, catalogs, databases, plugins, tables, views};
 use andiron_connector_api::connector::{TableDetails, TableFormat as _, TableWrite};
 use andiron_connector_api::options::table_write;
 use andiron_delta::{Assignment, DeltaWrite};
@@ -205,7 +205,9 @@ impl<'a> Table<'a> {
             options: Options::default(),
         };
         let Some(existing) = kept else {
-            tables::check_database(session, &self.create.name).await?;
+            if !self.has_entry {
+                tables::check_database_can_exist(session, &self.create.name).await?;
+            }
             let replaces = self.existing.is_some();
             if replaces {
                 write.mode = SaveMode::Overwrite;
@@ -311,6 +313,7 @@ impl<'a> Table<'a> {
             if self.has_entry {
                 tables::forget(session, name).await?;
             }
+            create_database(session, name).await?;
             let create = CreateTable { schema: Some(columns), location, mode: SaveMode::Ignore, ..self.create.clone() };
             return run(session, Statement::CreateTable(Box::new(create))).await;
         };
@@ -374,6 +377,16 @@ impl<'a> Table<'a> {
         let operation = TableOperation::Alter(TableChange::SetProperties(properties));
         run(session, Statement::OnTable { table: self.create.name.clone(), operation }).await
     }
+}
+
+/// Creates the database of a table if it is missing, which CREATE TABLE does not.
+async fn create_database(session: &Session, table: &[String]) -> Result<(), SparkError> {
+    let (database, _) = tables::parts(session, table)?;
+    let name = vec![database];
+    if databases::exists(session, &name).await? {
+        return Ok(());
+    }
+    run(session, Statement::CreateDatabase { name, clauses: Vec::new(), if_not_exists: true }).await
 }
 
 pub(super) async fn run(session: &Session, statement: Statement) -> Result<(), SparkError> {

@@ -204,16 +204,25 @@ async fn bare_name_note(session: &CatalogSession, name: &[String]) -> Option<Str
     })
 }
 
-/// Checks the database of a new table. One that does not exist is created with the table, unless the name may mean an
-/// old table or the catalog is a metastore.
+/// Fails unless the database of a new table exists.
 pub async fn check_database(session: &CatalogSession, name: &[String]) -> Result<(), SparkError> {
-    let (database, _) = parts(session, name)?;
-    // After USE kafka, a new table would create a database that hides all topics.
-    if name.len() == 1 && namespaces::of_table(session, name).await?.is_some() {
-        return Err(databases::not_found(&database).with_note(READ_ONLY));
+    if !external::is_named(session) {
+        check_database_can_exist(session, name).await?;
     }
-    if external::is_named(session) {
-        return databases::get(session, &[database]).await.map(drop);
+    // A local catalog stands in for a metastore whose databases are unknown, so it has every database.
+    if catalog_plugin::is_replaced(session.conf(), CATALOG) {
+        return Ok(());
+    }
+    let (database, _) = parts(session, name)?;
+    databases::get(session, &[database]).await.map(drop)
+}
+
+/// Fails if the database of a new table is missing and must not be created for it.
+pub async fn check_database_can_exist(session: &CatalogSession, name: &[String]) -> Result<(), SparkError> {
+    let (database, _) = parts(session, name)?;
+    // Such a database would hide all topics.
+    if namespaces::of_table(session, name).await?.is_some() {
+        return Err(databases::not_found(&database).with_note(READ_ONLY));
     }
     match bare_name_note(session, name).await {
         Some(note) => Err(databases::not_found(&database).with_note(&note)),

@@ -240,3 +240,17 @@ async fn a_managed_table_and_a_namespace_of_a_hadoop_catalog_share_no_folder() {
         assert_eq!(program.all("SELECT * FROM lake.a.t, lake.b.t").await, ["1 2"]);
     }
 }
+
+#[tokio::test]
+async fn a_table_needs_its_database() {
+    let program = Program::new();
+    for create in
+        ["CREATE TABLE typo.t (n INT)", "CREATE TABLE typo.t USING json AS SELECT 1", "CREATE TABLE kafka.t (n INT)"]
+    {
+        assert_eq!(program.error_class(create).await, "SCHEMA_NOT_FOUND", "{create}");
+    }
+    program.all("CREATE DATABASE d; USE d; DROP DATABASE d").await;
+    let error = program.save_row(1, None, SaveMode::Append, None).await.unwrap_err();
+    assert_eq!(error.class(), Some("SCHEMA_NOT_FOUND"));
+    assert_eq!(program.all("SHOW DATABASES").await, ["default"]);
+}
