@@ -49,6 +49,11 @@ pub trait Catalog: fmt::Debug + Send + Sync {
     /// The name in `spark.sql.catalog.NAME`.
     fn name(&self) -> &str;
 
+    /// Tells the service that has the catalog from others, whatever name a session gives it. Empty without a service.
+    fn address(&self) -> String {
+        String::new()
+    }
+
     /// Where the metadata of a table is or would be, if that follows from its name.
     fn location(&self, _identifier: &Identifier) -> Option<String> {
         None

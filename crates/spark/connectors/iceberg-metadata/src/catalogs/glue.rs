@@ -260,6 +260,10 @@ impl Catalog for Glue {
         &self.name
     }
 
+    fn address(&self) -> String {
+        self.client.address()
+    }
+
     fn namespaces<'a>(&'a self, parent: &'a [String]) -> Pending<'a, Option<Vec<String>>> {
         Box::pin(async move {
             if parent.is_empty() {

@@ -254,6 +254,11 @@ impl Catalog for Rest {
         &self.name
     }
 
+    fn address(&self) -> String {
+        let property = |key| self.access.properties.get(key).map_or("", String::as_str);
+        ["uri", "warehouse", "prefix"].map(property).join(" ")
+    }
+
     fn namespaces<'a>(&'a self, parent: &'a [String]) -> Pending<'a, Option<Vec<String>>> {
         Box::pin(async move {
             if !parent.is_empty() && self.aws_service().is_some() {

@@ -83,6 +83,15 @@ fn database_input(name: &str, properties: &Properties) -> Value {
 }
 
 impl Client {
+    /// The region and the account, as far as the settings name them.
+    pub(super) fn address(&self) -> String {
+        let region = match &self.signing.region {
+            andiron_aws::Region::Named(name) => name.as_str(),
+            andiron_aws::Region::OfMachine { .. } => "",
+        };
+        format!("{region} {}", self.catalog_id.as_deref().unwrap_or_default())
+    }
+
     /// The properties are those of Iceberg's `GlueCatalog`. Sends no request.
     pub fn new(conf: &Conf, properties: &Properties) -> Result<Self, SparkError> {
         let signing = Signing::of_glue(conf, properties)?;
