@@ -153,7 +153,9 @@ def test_icebergs_plain_class_as_the_sessions_catalog_leaves_no_new_table_to_the
     for key, value in {OWN: "org.apache.iceberg.spark.SparkCatalog", f"{OWN}.type": "hadoop", f"{OWN}.warehouse": str(tmp_path)}.items():
         spark.conf.set(key, value)
     assert differences(spark, tmp_path, [
-        *((use, "a new table without a format") for use in (USES[0], USES[2], USES[3], "CREATE TABLE t AS SELECT 1 n")),
+        ("> spark.catalog.createTable('sales.made', schema=spark.range(1).schema)", "another format than iceberg"),
+        (USES[0], None),
+        ("SELECT * FROM ice.sales.orders", [(0,)]),
         ("> spark.sql('SELECT 1 n').write.saveAsTable('sales.earlier', mode='append')", None),
         ("CREATE TABLE sales.t USING iceberg AS SELECT * FROM sales.earlier", []),
         ("SELECT * FROM ice.sales.t ORDER BY n", [(0,), (1,)]),

@@ -8,7 +8,7 @@ use andiron_connector_api::connector::{
 };
 use andiron_iceberg_metadata::Properties;
 use andiron_iceberg_metadata::catalogs::glue::is_other_format;
-use andiron_iceberg_metadata::catalogs::{CLASSES, is_embedded_hive, is_of_aws};
+use andiron_iceberg_metadata::catalogs::{CLASSES, is_embedded_hive, is_in_glue, is_of_aws};
 use andiron_iceberg_metadata::errors::exception;
 use andiron_plan::spec::{CreateTable, Expr, MergeIntoTable, Options, Relation, StructType, TableOperation};
 use andiron_planner::Resolved;
@@ -148,6 +148,12 @@ impl TableFormat for Iceberg {
     }
 }
 
+/// Whether the session's catalog is Iceberg's `SparkCatalog`, which unlike `SparkSessionCatalog` passes nothing on to Spark's.
+fn has_only_iceberg(conf: &Conf) -> bool {
+    let [of_iceberg_only, _] = CLASSES;
+    catalog_plugin::class(conf, SESSION_CATALOG).is_some_and(|class| class.trim() == of_iceberg_only)
+}
+
 impl CatalogPlugin for Iceberg {
     fn has_class(&self, class: &str) -> bool {
         CLASSES.contains(&class.trim())
@@ -157,22 +163,15 @@ impl CatalogPlugin for Iceberg {
         Some(&crate::glue::SessionGlue)
     }
 
-    fn is_default_format(&self, conf: &Conf) -> Result<bool, SparkError> {
-        let [of_iceberg_only, _] = CLASSES;
-        if catalog_plugin::class(conf, SESSION_CATALOG).is_none_or(|class| class.trim() != of_iceberg_only) {
-            Ok(false)
-        } else if is_of_aws(conf, SESSION_CATALOG) {
-            Ok(true)
-        } else if is_embedded_hive(conf, SESSION_CATALOG) || catalog_plugin::is_replaced(conf, SESSION_CATALOG) {
-            Ok(false)
-        } else {
-            // Spark puts it into that catalog, but here its database is one of the warehouse.
-            let what = format!("a new table without a format while {SESSION_CATALOG} is {of_iceberg_only}");
-            Err(SparkError::unsupported(what).with_note(
-                "Name its format, or give the catalog another name and select it by `spark.sql.defaultCatalog`. \
-                 `andiron run --local-catalog spark_catalog` puts a local catalog in its place.",
-            ))
-        }
+    fn is_default_format(&self, conf: &Conf) -> bool {
+        self.replaces_warehouse(conf) || has_only_iceberg(conf) && is_of_aws(conf, SESSION_CATALOG)
+    }
+
+    fn replaces_warehouse(&self, conf: &Conf) -> bool {
+        has_only_iceberg(conf)
+            && !is_in_glue(conf, SESSION_CATALOG)
+            && !is_embedded_hive(conf, SESSION_CATALOG)
+            && !catalog_plugin::is_replaced(conf, SESSION_CATALOG)
     }
 
     fn namespaces<'a>(&'a self, conf: &'a Conf, parent: &'a [String]) -> Pending<'a, Vec<String>> {

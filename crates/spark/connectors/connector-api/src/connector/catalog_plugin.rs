@@ -25,9 +25,14 @@ pub trait CatalogPlugin: Send + Sync {
         None
     }
 
-    /// Whether, as the plug-in of the session's catalog, it also gets the new tables that name no format. An error refuses them.
-    fn is_default_format(&self, _conf: &Conf) -> Result<bool, SparkError> {
-        Ok(false)
+    /// Whether, as the plug-in of the session's catalog, it also gets the new tables that name no format.
+    fn is_default_format(&self, _conf: &Conf) -> bool {
+        false
+    }
+
+    /// Whether, as the plug-in of the session's catalog, it has all namespaces and new tables, and the warehouse gets none.
+    fn replaces_warehouse(&self, _conf: &Conf) -> bool {
+        false
     }
 
     /// The last parts of the namespaces directly below a catalog or a namespace.

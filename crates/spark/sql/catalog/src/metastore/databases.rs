@@ -125,7 +125,7 @@ pub async fn set_current(session: &CatalogSession, name: &[String]) -> Result<()
     {
         return plugins::set_catalog(session, catalog);
     }
-    if let Some(namespace) = plugins::namespace(session, Some(name))? {
+    if let Some(namespace) = plugins::namespace(session, Some(name))?.filter(|it| it.catalog() != CATALOG) {
         namespace.properties(session).await?;
         plugins::set_namespace(session, &namespace.name);
         return Ok(());

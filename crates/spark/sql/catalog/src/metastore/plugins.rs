@@ -185,16 +185,23 @@ fn plugged(session: &CatalogSession, name: NameParts) -> Result<Option<Plugged>,
     }
 }
 
-/// The namespace of a name, or else the current one; none in the session's catalog.
+/// The plug-in of the session's catalog, if that has all its namespaces and new tables instead of adding to the warehouse.
+pub fn in_place_of_warehouse(session: &CatalogSession) -> Option<Plugged> {
+    catalog(session, SESSION_CATALOG).filter(|root| root.plugin.replaces_warehouse(session.conf()))
+}
+
+/// The namespace of a name, or else the current one; none for a database of the warehouse or of Glue.
 pub fn namespace(session: &CatalogSession, name: Option<&[String]>) -> Result<Option<Plugged>, SparkError> {
     let current = current(session);
-    match name {
-        None => plugged(session, current),
-        Some([database]) if database.eq_ignore_ascii_case(GLOBAL_DATABASE) => Ok(None),
-        Some([first, _]) if is_alias(session, first) => Ok(None),
-        Some(name) => {
-            plugged(session, catalog_plugin::namespace_name(&current, name, &|_| selects_catalog(session, name, 1)))
-        }
+    let full_name = match name {
+        None => current,
+        Some([database]) if database.eq_ignore_ascii_case(GLOBAL_DATABASE) => return Ok(None),
+        Some([first, _]) if is_alias(session, first) => return Ok(None),
+        Some(name) => catalog_plugin::namespace_name(&current, name, &|_| selects_catalog(session, name, 1)),
+    };
+    match in_place_of_warehouse(session) {
+        Some(root) if full_name.starts_with(&root.name) => Ok(Some(Plugged { name: full_name, ..root })),
+        _ => plugged(session, full_name),
     }
 }
 

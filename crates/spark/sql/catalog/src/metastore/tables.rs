@@ -220,6 +220,12 @@ pub async fn check_database(session: &CatalogSession, name: &[String]) -> Result
 /// Fails if the database of a new table is missing and must not be created for it.
 pub async fn check_database_can_exist(session: &CatalogSession, name: &[String]) -> Result<(), SparkError> {
     let (database, _) = parts(session, name)?;
+    if let Some(catalog) = plugins::in_place_of_warehouse(session) {
+        let (table, format) = (name.join("."), catalog.provider);
+        let what =
+            format!("the table {table} in another format than {format} while {CATALOG} is a catalog of {format}");
+        return Err(SparkError::unsupported(what).with_note("Give that catalog another name."));
+    }
     // Such a database would hide all topics.
     if namespaces::of_table(session, name).await?.is_some() {
         return Err(databases::not_found(&database).with_note(READ_ONLY));

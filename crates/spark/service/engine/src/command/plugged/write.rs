@@ -38,7 +38,7 @@ pub(crate) async fn destination(
     match (plugins::any_table(session, name)?, provider.filter(|provider| plugins::is_format(session, provider))) {
         (Some(table), provider) if provider.is_some() || table.is_table(session).await? => Ok(Some(table.entry())),
         (Some(table), _) if !has_format && tables::find(session, name).await?.is_none() => {
-            Ok(table.plugin.is_default_format(session.conf())?.then(|| table.entry()))
+            Ok(table.plugin.is_default_format(session.conf()).then(|| table.entry()))
         }
         (None, Some(provider)) => Err(SparkError::unsupported(format!(
             "a table USING {provider} in the catalog spark_catalog. Put it into a catalog of that format, as in {}.db.table",

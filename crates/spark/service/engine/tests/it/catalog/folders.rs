@@ -254,3 +254,16 @@ async fn a_table_needs_its_database() {
     assert_eq!(error.class(), Some("SCHEMA_NOT_FOUND"));
     assert_eq!(program.all("SHOW DATABASES").await, ["default"]);
 }
+
+#[tokio::test]
+async fn icebergs_plain_class_as_the_sessions_catalog_has_the_databases_and_all_new_tables() {
+    let program = Program::new();
+    program.all("CREATE DATABASE stored; CREATE TABLE stored.t AS SELECT 1 AS n").await;
+    program.set_hadoop_catalog("spark_catalog", "lake");
+    program.all("CREATE DATABASE d; USE d; CREATE TABLE t AS SELECT n + 1 AS n FROM stored.t").await;
+    assert!(program.has("lake/d/t/metadata") && !program.has("warehouse/d.db"));
+    assert_eq!(program.all("SHOW DATABASES").await, ["d"]);
+    assert_eq!(program.all("SHOW TABLES").await, ["d t false"]);
+    assert_eq!(program.all("SELECT * FROM d.t").await, ["2"]);
+    assert_eq!(program.error_class("CREATE TABLE u (n INT) USING delta").await, "UNSUPPORTED_FEATURE.ANDIRON");
+}
