@@ -15,7 +15,6 @@ from pyspark.sql.connect.streaming.readwriter import DataStreamWriter
 
 from andiron_run import listeners, tasks
 from andiron_run.foreach_batch import in_program
-from andiron_run.launcher import warn
 from andiron_run.patching import Method, around
 from andiron_run.session import STREAMING, context_id, is_own, register_streaming
 
@@ -113,7 +112,8 @@ def terminated(timeout: float | None = None) -> bool | None:
 def set_format(original: Method, self: Any, source: str) -> Any:
     has_function = self._write_proto.HasField("foreach_batch") or self._write_proto.HasField("foreach_writer")
     if has_function and source not in ("foreach", "foreachBatch"):
-        warn(f"the format {source} after foreachBatch or foreach is ignored; a local Spark would write to it, and not call the function")
+        raise ValueError(f"the format {source} comes after foreachBatch or foreach, so a local Spark would write to it and never call "
+                         "the function; remove one of them")
     return original(self, source)
 
 

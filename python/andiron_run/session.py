@@ -29,6 +29,8 @@ OWN_SERVER = re.compile(r"local|sc://(localhost|127\.0\.0\.1|\[::1])\b")
 LOCAL = ("spark.master", "spark.jars", "spark.submit.", "spark.driver.", "spark.executor.", "spark.cores.", "spark.sql.catalogImplementation")
 # Reading it makes RESET return to the present settings; see crates/spark/service/connect/src/config.rs.
 KEEP_FOR_RESET = "spark.andiron.keepForReset"
+# A part of the error for a setting that only a server can have, in every release of Spark.
+STATIC_ERROR = "Cannot modify the value of"
 TIME_ZONE = "spark.sql.session.timeZone"
 PYTHON_PATH = "spark.executorEnv.PYTHONPATH"
 # The sessions that have started a query or added a listener, by the id of their context.
@@ -101,7 +103,12 @@ class Builder(connect.SparkSession.Builder):
     def _apply_options(self, session: Any) -> None:
         instantiated.note(session)
         if "_origin" not in vars(session):
-            begin(session, self._options)
+            try:
+                begin(session, self._options)
+            except Exception:
+                # Otherwise the next builder would return this session, which lacks settings.
+                session.stop()
+                raise
             return
 
         origin = origin_of(session)
@@ -161,11 +168,11 @@ def set_all(session: Any, options: dict[str, str]) -> None:
             continue
         try:
             session.conf.set(key, value)
-        except Exception as error:
-            # A static setting may already have this value.
-            if session.conf.isModifiable(key) or session.conf.get(key) != str(value):
-                if key == "spark.sql.catalog.spark_catalog.defaultDatabase":
-                    raise ValueError(f"{key} is not supported; select the database with USE") from None
+        except PySparkException as error:
+            if STATIC_ERROR not in str(error):
+                raise
+            # As in Spark, a running server keeps a static setting. It may already have this value.
+            if session.conf.get(key, None) != str(value):
                 warnings.warn(str(error), stacklevel=3)
 
 

@@ -55,6 +55,14 @@ pub enum StartError {
     /// A setting of workers is invalid.
     #[error("{0}")]
     Workers(String),
+    /// A setting with which Spark's sessions would start is invalid or not supported.
+    #[error("cannot use the config {key}: {reason}")]
+    SessionSetting {
+        /// The setting's key.
+        key: String,
+        /// Why its value is rejected.
+        reason: String,
+    },
     /// The store of tiered storage cannot be used with these settings.
     #[error("cannot use the store of tiered storage: {0}")]
     Tier(String),

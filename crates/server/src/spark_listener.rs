@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use andiron_broker::Node;
 use andiron_broker::config::{BrokerConfig, Listener};
-use andiron_engine::EngineOptions;
 use andiron_engine::conf::{Conf, Settings};
 use andiron_engine::options::redacted;
 use andiron_engine::settings::{
     CATALOG_PREFIX, DEFAULT_CATALOG, DELTA_PROPERTY_DEFAULTS, Definition, ICEBERG_WAREHOUSE, WAREHOUSE_DIR,
 };
+use andiron_engine::{EngineOptions, SparkError};
 use andiron_metadata::config::SESSION_PREFIXES;
 use andiron_security::tls::ClientAuth;
 
@@ -35,6 +35,7 @@ pub(crate) struct SparkListener {
     connect: Option<(Address, ListenerSockets)>,
     workers: Workers,
     protection: Protection,
+    session_settings: Settings,
 }
 
 impl SparkListener {
@@ -47,13 +48,14 @@ impl SparkListener {
         }
 
         let mut protection = protection(config)?;
+        let session_settings = session_settings(config)?;
         let workers = Workers::bind(config, protection.tokens.is_some())?;
         match &connect {
             None => (protection.tokens, protection.tls) = (None, None),
             Some(_) if protection.tokens.is_some() => {}
             Some((_, at)) => ports::check_open(config, SPARK_CONNECT, at, &format!("set {SPARK_CONNECT_TOKEN}"))?,
         }
-        Ok(Some(SparkListener { connect, workers, protection }))
+        Ok(Some(SparkListener { connect, workers, protection, session_settings }))
     }
 
     pub(crate) fn connect_port(&self) -> Option<u16> {
@@ -78,7 +80,7 @@ impl SparkListener {
             local_dirs: config.settings.list("spark.local.dir").into_iter().map(Into::into).collect(),
             warehouse_dir: warehouse_dir(config),
             table_options: tables::options(config, registry_url),
-            settings: session_settings(config),
+            settings: self.session_settings,
             ..Default::default()
         };
         let mut cluster = self.workers.into_cluster(kafka.as_ref().map(|(node, _)| &***node));
@@ -102,9 +104,13 @@ impl SparkListener {
 
 /// The settings with which sessions start. Unknown keys and the secrets of catalogs stay here, because clients could
 /// read them. The engine withholds the secrets of stores.
-fn session_settings(config: &BrokerConfig) -> Settings {
+fn session_settings(config: &BrokerConfig) -> Result<Settings, StartError> {
     let conf = Conf::default();
     for (key, value) in config.settings.all_given() {
+        let rejected = |error: SparkError| StartError::SessionSetting { key: key.clone(), reason: error.to_string() };
+        if let Some(definition) = Definition::find(key) {
+            definition.check_references(value).map_err(rejected)?;
+        }
         let of_catalog = catalog_value(key, value);
         let is_known = Definition::find(key).is_some()
             || of_catalog.is_some()
@@ -113,9 +119,9 @@ fn session_settings(config: &BrokerConfig) -> Settings {
         if [WAREHOUSE_DIR.key, SPARK_CONNECT_PORT].contains(&key.as_str()) {
             continue;
         }
-        if is_known && let Err(error) = conf.set(key, of_catalog.unwrap_or(value)) {
-            tracing::warn!("config {key} is ignored: {error}");
-        } else if !is_known && SESSION_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
+        if is_known {
+            conf.set(key, of_catalog.unwrap_or(value)).map_err(rejected)?;
+        } else if SESSION_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
             tracing::warn!("unknown config {key} is ignored");
         }
     }
@@ -123,11 +129,11 @@ fn session_settings(config: &BrokerConfig) -> Settings {
     let is_missing = conf.get(&format!("{CATALOG_PREFIX}{default}")).is_none();
     if is_missing && !["spark_catalog", andiron_iceberg_metadata::catalogs::DEFAULT_CATALOG].contains(&default.as_str())
     {
-        tracing::warn!("config {} is ignored: there is no catalog {default}", DEFAULT_CATALOG.key);
-        conf.unset(DEFAULT_CATALOG.key);
+        let reason = format!("there is no catalog {default}; define it with {CATALOG_PREFIX}{default}");
+        return Err(StartError::SessionSetting { key: DEFAULT_CATALOG.key.to_owned(), reason });
     }
     conf.insert(ICEBERG_WAREHOUSE.key, crate::iceberg::warehouse(config));
-    conf.all()
+    Ok(conf.all())
 }
 
 /// What sessions get of a catalog's setting. A secret that names a metastore or an identity leaves a placeholder, so that

@@ -73,7 +73,8 @@ def test_a_script_with_its_files_goes_on_after_a_kill_and_a_failed_replacement(b
     with zipfile.ZipFile(tmp_path / "more.zip", "w", zipfile.ZIP_DEFLATED) as archive:
         archive.writestr("zipped/__init__.py", "OFFSET = 1")
     options = ["--master", "yarn", "--py-files", f"{jobs.write('factors.py', 'FACTOR = 10')},more.zip", "--files", jobs.write("note.txt", "ä"),
-               "--conf", "spark.sql.shuffle.partitions=3", "--conf", "spark.executorEnv.COLOUR=red", "--conf", "spark.sql.extensions=x"]
+               "--conf", "spark.sql.shuffle.partitions=3", "--conf", "spark.executorEnv.COLOUR=red",
+               "--conf", "spark.sql.extensions=io.delta.sql.DeltaSparkSessionExtension"]
 
     def total_is(total):
         jobs.wait_for_rows(f"SELECT total FROM delta.`{tmp_path}/totals`", [{"total": total}])
@@ -135,6 +136,9 @@ def test_mistakes_are_named_and_leave_no_job(jobs, andiron):
     assert "cannot be the name of a job" in jobs.refused("../a", "a.py", ENDS)
     assert "at most 4 MiB" in jobs.refused("a", "a.py", "#" * 5_000_000)
     assert "INVALID_CONF_VALUE" in jobs.refused("a", "a.py", ENDS, "--conf", "spark.sql.ansi.enabled=perhaps")
+    assert "globalTempDatabase" in jobs.refused("a", "a.py", ENDS, "--conf", "spark.sql.globalTempDatabase=other")
+    assert "${env:DAY}" in jobs.refused("a", "a.sql", "CREATE MATERIALIZED VIEW v AS SELECT '${env:DAY}' AS day")
+    assert "${system:a}" in jobs.refused("a", "a.sql", "", "--conf", "spark.sql.warehouse.dir=${system:a}")
     assert "cannot read missing.py" in jobs.error("submit", "--name", "a", "missing.py")
     assert "there is no topic missing" in jobs.error("mirror", "--name", "a", "missing", "table")
     assert jobs.all() == {}

@@ -76,6 +76,12 @@ def spark_settings() -> str:
     def code(text: str) -> str:
         return " or ".join(f"`{value}`" for value in text.split("|")) if text != "~" else "unset"
 
+    def supported(support: str) -> str:
+        kind, values = support.split(" ", 1)
+        if kind == "only":
+            return code(values)
+        return "empty" if values == "~" else f"a list of {code(values)}"
+
     def default(defaults: str) -> str:
         first, *changes = defaults.split(";")
         return ", ".join([code(first), *(f"from {since} {code(value)}" for since, value in (change.split("=") for change in changes))])
@@ -84,7 +90,7 @@ def spark_settings() -> str:
     settings = [setting for settings in TABLES.values() for setting in settings.values()]
     honoured = [(f"`{s.key}`", s.type.replace("|", ", ") + ", static" * (s.scope == "static"), default(s.defaults))
                 for s in settings if kind_of(s) == "honoured"]
-    refused = [(f"`{s.key}`", code(s.support.removeprefix("only ")), "the session" if s.operations == "-" else s.operations.replace(",", ", "))
+    refused = [(f"`{s.key}`", supported(s.support), "the session" if s.operations == "-" else s.operations.replace(",", ", "))
                for s in settings if kind_of(s) == "refused"]
     return (heading("Reference") + table(["settings of", *KINDS], [(name, *(count[kind] for kind in KINDS)) for name, count in counts.items()])
             + heading("Honoured", 3) + table(["setting", "type", "default"], honoured)

@@ -157,14 +157,18 @@ spark.range(1).write.saveAsTable("t")
 spark.conf.set("spark.sql.columnNameOfCorruptRecord", "bad_${env:REGION}")
 write("rows.json", '{"a": 1}\\n{')
 print(os.path.isdir("north/t"), spark.read.json("rows.json").columns)
+spark.conf.set("spark.sql.retainGroupColumns", False)
+groups = spark.range(3).groupBy((F.col("id") % 2).alias("odd"))
+print(groups.count().columns, sorted(map(tuple, groups.agg(F.sum("id")).collect())), groups.pivot("id", [0]).count().columns)
 for substitutes in True, False:
     spark.conf.set("spark.sql.variable.substitute", substitutes)
-    print(*spark.sql("SELECT '${env:REGION} ${system:team} ${env:UNSET_NAME}'").selectExpr("*", "'${env:ZONE}'").first())
+    print(*spark.sql("SELECT '${env:REGION} ${system:team}'").selectExpr("*", "'${env:ZONE}'").first())
 ''', '''
 True
 True ['a', 'bad_north']
-north a ${env:UNSET_NAME} Asia/Tokyo
-${env:REGION} ${system:team} ${env:UNSET_NAME} ${env:ZONE}
+['count'] [(1,), (2,)] ['odd', '0']
+north a Asia/Tokyo
+${env:REGION} ${system:team} ${env:ZONE}
 '''
 
 LISTENERS = '''
@@ -289,6 +293,31 @@ def output_of(binary, folder, program, *options, **environment):
     done = run(binary, folder, "--fresh", *options, "program.py", seconds=300, **environment)
     assert done.returncode == 0, done.stderr
     return done
+
+
+def test_what_a_local_spark_would_do_otherwise_is_an_error(binary, tmp_path):
+    done = output_of(binary, tmp_path, '''
+MODE = "spark.sql.sources.partitionOverwriteMode"
+
+def fails(words, action):
+    try:
+        action()
+    except Exception as error:
+        assert words in str(error), error
+    else:
+        raise AssertionError(f"no error with {words}")
+
+# The value of the command line fails each builder that does not replace it.
+fails("dynamc", SparkSession.builder.getOrCreate)
+fails("dynamc", SparkSession.builder.getOrCreate)
+spark = SparkSession.builder.config(MODE, "dynamic").getOrCreate()
+fails("statisticalAggregate", SparkSession.builder.config("spark.sql.legacy.statisticalAggregate", True).getOrCreate)
+fails("statc", lambda: spark.conf.set(MODE, "statc"))
+fails("${env:UNSET_NAME}", lambda: spark.sql("SELECT '${env:UNSET_NAME}'"))
+fails("never call the function", lambda: spark.readStream.format("rate").load().writeStream.foreachBatch(print).format("noop"))
+print(spark.conf.get(MODE), spark.range(2).count())
+''', "--conf", "spark.sql.sources.partitionOverwriteMode=dynamc")
+    assert done.stdout == "dynamic 2\n"
 
 
 @pytest.mark.parametrize("is_in_variable", [False, True], ids=["command line", "variable"])

@@ -112,3 +112,4 @@ def test_a_builder_has_its_warehouse_and_finds_the_default_one(binary, tmp_path)
     program = pathlib.Path(__file__).with_name("warehouse_program.py")
     done = run(binary, tmp_path, "--fresh", "--conf", "spark.sql.warehouse.dir=submitted", program, seconds=300)
     assert (done.returncode, done.stdout) == (0, "done\n"), done.stderr
+    assert "file/below cannot be created" in done.stderr

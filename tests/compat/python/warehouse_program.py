@@ -3,7 +3,9 @@ import os
 import pathlib
 import warnings
 
+import pytest
 from pyspark import SparkConf, SparkContext
+from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 
 KEY, HERE = "spark.sql.warehouse.dir", pathlib.Path.cwd()
@@ -41,10 +43,19 @@ assert other.conf.get("spark.sql.shuffle.partitions") == "3"
 check_uses(ignoring("other", "the session is running"), "submitted")
 spark.stop()
 
-# A warehouse that cannot be used leaves the session in the default one.
+# No other warehouse takes the place of one that cannot be used.
 (HERE / "earlier/t/_delta_log").mkdir(parents=True)
 os.utime(HERE / "earlier/t/_delta_log", (0, 0))
-spark = ignoring("earlier", "earlier run")
+with pytest.raises(ValueError, match="earlier run"):
+    SparkSession.builder.config(KEY, "earlier").getOrCreate()
+(HERE / "file").touch()
+spark = SparkSession.builder.config(KEY, "file/below").getOrCreate()
+assert spark.range(1).count() == 1
+with pytest.raises(PySparkException, match="Not a directory"):
+    spark.range(1).write.saveAsTable("probe")
+spark.stop()
+
+spark = SparkSession.builder.config(KEY, "").getOrCreate()
 default = pathlib.Path(spark.conf.get(KEY))
 spark.sql("CREATE DATABASE shop COMMENT 'old'")
 for provider in "delta", "parquet":

@@ -103,6 +103,7 @@ def test_settings(spark):
     assert spark.conf.get("spark.sql.shuffle.partitions") == "200"
     with pytest.raises(PySparkException, match="spark.sql.legacy.statisticalAggregate"):
         spark.conf.set("spark.sql.legacy.statisticalAggregate", "true")
+    spark.conf.unset("spark.sql.legacy.statisticalAggregate")
 
 
 def test_writing_and_the_catalog(spark):

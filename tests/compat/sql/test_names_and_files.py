@@ -78,9 +78,14 @@ def test_json_values_that_are_read_as_strings_keep_their_text_as_in_spark_4(spar
 def test_substitution_is_bounded_and_shows_nothing_of_the_server(andiron: Any) -> None:
     session = SparkSession.builder.remote(andiron.remote).create()
     session.conf.set("loop", "${loop}")
-    row = session.sql("SELECT '${env:PATH}', '${system:user.name}', '${loop}', concat('${','}') AS `${name}`").collect()[0]
-    assert tuple(row) == ("${env:PATH}", "${system:user.name}", "${loop}", "${}")
+    row = session.sql("SELECT '${loop}', concat('${','}') AS `${name}`").collect()[0]
+    assert tuple(row) == ("${loop}", "${}")
     assert "${name}" in row.asDict()
+
+    session.conf.set("indirect", "${env:PATH}")
+    for reference in "${env:PATH}", "${system:user.name}", "${indirect}":
+        with pytest.raises(PySparkException, match="cannot read the server's environment"):
+            session.sql(f"SELECT '{reference}'")
 
     session.conf.set("long", "x" * 5000)
     session.conf.set("many", "${long}" * 5000)

@@ -5,7 +5,7 @@ import os
 import re
 import subprocess
 import sys
-import warnings
+from functools import partial
 
 import java_17
 import peers
@@ -14,7 +14,6 @@ import pyarrow.parquet as pq
 import pyspark
 import pytest
 from fetch import fetched
-from monitoring import await_line
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 from spark_settings import ROOT, TABLES
@@ -39,8 +38,10 @@ VALUES = [
     (f"{SQL}mapKeyDedupPolicy", "FIRST_WIN", "INVALID_CONF_VALUE.OUT_OF_RANGE_OF_OPTIONS"),
     (f"{SQL}session.timeZone", "Europe/Atlantis", "INVALID_CONF_VALUE.TIME_ZONE"),
     (f"{DELTA}maxCommitAttempts", "-1", "INVALID_CONF_VALUE.REQUIREMENT"),
-    (f"{SQL}globalTempDatabase", "global", "CANNOT_MODIFY_STATIC_CONFIG"),
+    (f"{SQL}globalTempDatabase", "global", "UNSUPPORTED_FEATURE"),
     (f"{SQL}legacy.statisticalAggregate", "true", "UNSUPPORTED_FEATURE"),
+    (f"{SQL}legacy.parseQueryWithoutEof", "true", "UNSUPPORTED_FEATURE"),
+    (f"{SQL}columnNameOfCorruptRecord", "${system:user.name}", "UNSUPPORTED_FEATURE"),
     (f"{SQL}caseSensitive", "TRUE", None),
     (f"{SQL}shuffle.partitions", "auto", None),
     (f"{SQL}streaming.pollingDelay", "1s", None),
@@ -61,24 +62,48 @@ def test_conf_set_and_sql_take_the_same_values(session, way):
             value_before = session.conf.get(key)
             with pytest.raises(PySparkException, match=error):
                 set_value(key, value)
+            assert session.conf.get(key) == value_before
+            set_value(key, value_before)
         else:
             set_value(key, value)
         assert session.conf.get(key) == session.sql(f"SET {key}").first().value == (value_before if error else value)
 
 
-def test_the_builder_and_the_server_take_them_too_and_warn_of_the_others(andiron, start):
+@pytest.mark.filterwarnings("ignore:.*(INVALID_CONF_VALUE|UNSUPPORTED_FEATURE)")
+def test_a_session_whose_builder_has_a_rejected_value_runs_nothing_until_it_is_corrected(andiron, tmp_path):
+    mode, legacy = f"{SQL}sources.partitionOverwriteMode", f"{SQL}legacy.statisticalAggregate"
+    corrections = [(mode, "dynamc", lambda session: session.conf.set(mode, "dynamic")),
+                   (mode, "dynamc", lambda session: session.sql(f"SET {mode}=dynamic")),
+                   (legacy, "true", lambda session: session.conf.unset(legacy)),
+                   (legacy, "true", lambda session: session.sql(f"RESET {legacy}")),
+                   (legacy, "true", lambda session: session.sql("RESET"))]
+    for key, value, correct in corrections:
+        session = SparkSession.builder.remote(andiron.remote).config(key, value).create()
+        rows = session.range(1)
+        for statement in rows.count, partial(rows.write.json, str(tmp_path / "rows")), partial(session.sql, "CREATE DATABASE never"):
+            with pytest.raises(PySparkException, match=f"its setting {key} is set again or unset.*{value}"):
+                statement()
+        correct(session)
+        assert rows.count() == 1 and not session.catalog.databaseExists("never") and not (tmp_path / "rows").exists()
+        session.stop()
+
+
+def test_a_server_does_not_start_with_a_rejected_value(start):
+    for key, value, error in [*VALUES, (f"{SQL}defaultCatalog", "typo", "there is no catalog typo")]:
+        if error:
+            with pytest.raises(RuntimeError, match=f"cannot use the config {key}: .*{error}"):
+                start(overrides=[f"{key}={value}"])
+
+
+@pytest.mark.filterwarnings("ignore:.*INVALID_CONF_VALUE")
+def test_the_builder_and_the_server_take_the_other_values(andiron, start):
     taken = {key: value for key, value, error in VALUES if not error}
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always")
-        built = SparkSession.builder.remote(andiron.remote).config(map={key: value for key, value, _ in VALUES}).create()
-    server = start(overrides=[f"{SQL}catalog.shop.password=hunter2", *(f"{key}={value}" for key, value, _ in VALUES)])
+    built = SparkSession.builder.remote(andiron.remote).config(map=taken).create()
+    server = start(overrides=[f"{SQL}catalog.shop.password=hunter2", *(f"{key}={value}" for key, value in taken.items())])
     started = SparkSession.builder.remote(server.remote).create()
 
     for session in built, started:
-        assert {key: value for key, value, _ in VALUES if session.conf.get(key, None) == value} == taken
-    for pattern in (f"{error}.*{key}" for key, _, error in VALUES if error):
-        assert any(re.search(pattern, str(warning.message)) for warning in caught), pattern
-        await_line(server, pattern)
+        assert {key: session.conf.get(key, None) for key in taken} == taken
     assert started.conf.get(f"{SQL}catalog.shop.password", None) is None
 
     for session, value in (built, "false"), (started, "TRUE"):
@@ -94,9 +119,13 @@ def test_the_warehouse_is_static(session):
             session.sql(statement)
 
 
-def test_a_setting_that_brings_back_a_fault_of_the_parser_has_no_effect(session):
-    session.conf.set(f"{SQL}legacy.parseQueryWithoutEof", "true")
-    assert session.sql("SELECT 1 UNION SELECT 2").count() == 2
+def test_the_legacy_path_option_is_one_more_path_of_several(session, tmp_path):
+    for name in "abc":
+        (tmp_path / name).write_text(name)
+    session.conf.set(f"{SQL}legacy.pathOptionBehavior.enabled", "true")
+    for names, expected in ("b", "b"), ("bc", "abc"):
+        rows = session.read.option("path", str(tmp_path / "a")).text([str(tmp_path / name) for name in names]).collect()
+        assert "".join(sorted(row.value for row in rows)) == expected
 
 
 def test_timestamps_are_collected_in_every_kind_of_zone(session):
@@ -115,7 +144,7 @@ def operations(session, folder):
     session.sql(f"CREATE TABLE {delta} (n INT) USING delta")
     rows = session.sql("SELECT 1 n")
     functions = ["from_csv", "from_json", "from_protobuf", "from_xml", "histogram_numeric", "map", "map_concat", "map_from_arrays",
-                 "map_from_entries", "split", "to_protobuf", "transform_keys"]
+                 "map_from_entries", "spark_partition_id", "split", "to_protobuf", "transform_keys"]
     return {
         **{f"{name}()": sql(f"SELECT {name}(1, 2)") for name in functions},
         **{f"reading {name}": lambda name=name: session.read.format(name).load(str(folder)).collect()
@@ -146,7 +175,7 @@ def test_each_operation_refuses_its_settings(session, tmp_path):
     for setting in (setting for settings in TABLES.values() for setting in settings.values()):
         if setting.operations == "-":
             continue
-        values = {"boolean": ["true", "false"], "string": ["other"]}.get(setting.type, setting.type.split("|"))
+        values = {"boolean": ["true", "false"], "int": ["1"], "string": ["other"]}.get(setting.type, setting.type.split("|"))
         session.conf.set(setting.key, next(value for value in values if value not in re.split("[ |]", setting.support)))
         for operation in setting.operations.split(","):
             with pytest.raises(PySparkException, match=re.escape(f"`{setting.key}` for {operation}:")):

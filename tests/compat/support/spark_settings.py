@@ -15,4 +15,4 @@ TABLES = {"Spark": table("spark"), "Delta": table("delta"), "Iceberg": table("ic
 
 
 def kind_of(setting):
-    return "refused" if setting.support.startswith("only ") else setting.support
+    return "refused" if setting.support.startswith(("only ", "among ")) else setting.support

@@ -14,7 +14,7 @@ use andiron_engine::settings::{self, Definition as Setting};
 use andiron_engine::{Exception, Options, Session, SparkError};
 use andiron_jobs::agent::Permission;
 use andiron_jobs::api::{JobError, session_user};
-use andiron_jobs::definition::Definition;
+use andiron_jobs::definition::{Definition, Program};
 use andiron_jobs::heartbeat::RunId;
 use andiron_jobs::job::{Position, Query};
 use andiron_kafka_connector::table::client_properties;
@@ -70,7 +70,7 @@ impl Run {
         let values = Vec::from_iter(definition.configurable().map(|(_, value)| value.clone()));
         let own_secrets =
             Vec::from_iter(secrets.into_iter().filter(|secret| values.iter().any(|it| it.contains(secret))));
-        let session_settings = session_settings(&definition.settings);
+        let session_settings = session_settings(&definition);
         let session_settings = session_settings.map_err(|error| JobError::Invalid(redactor.hide(error.to_string())))?;
         let folder = std::path::absolute(shared.options.dir.join(&id.job));
         let folder = folder.map_err(|error| JobError::Failed(format!("cannot use andiron.jobs.dir: {error}")))?;
@@ -168,8 +168,12 @@ impl Run {
     }
 }
 
-/// Leaves out the static settings that command lines of `spark-submit` have, such as `spark.sql.extensions`.
-fn session_settings(given: &Settings) -> Result<Settings, SparkError> {
+/// Fails for a value that is invalid or not supported. Of the static settings, a job has only its own warehouse.
+fn session_settings(definition: &Definition) -> Result<Settings, SparkError> {
+    let given = &definition.settings;
+    if !matches!(definition.program, Program::Python(_)) {
+        check_without_launch(given)?;
+    }
     let conf = Conf::default();
     let of_hive = || given.get("spark.hadoop.hive.metastore.warehouse.dir");
     if let Some(directory) = given.get(settings::WAREHOUSE_DIR.key).or_else(of_hive) {
@@ -177,13 +181,21 @@ fn session_settings(given: &Settings) -> Result<Settings, SparkError> {
         conf.insert(settings::WAREHOUSE_DIR.key, directory);
     }
     for (key, value) in given {
-        if key == "spark.sql.catalog.spark_catalog.defaultDatabase" && value != "default" {
-            return Err(SparkError::unsupported(format!("the setting `{key}`; select the database with USE")));
-        } else if Setting::find(key).is_none_or(|setting| setting.check_modifiable().is_ok()) {
+        if Setting::find(key).is_none_or(|setting| setting.check_modifiable().is_ok()) {
             conf.set(key, value)?;
         }
     }
     Ok(conf.all())
+}
+
+/// Fails for the settings of a mirror or pipeline that only the launch of a script can resolve.
+fn check_without_launch(given: &Settings) -> Result<(), SparkError> {
+    for (key, value) in given {
+        if let Some(setting) = Setting::find(key) {
+            setting.check_references(value)?;
+        }
+    }
+    Ok(())
 }
 
 impl Run {

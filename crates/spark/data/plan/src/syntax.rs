@@ -13,7 +13,7 @@ pub(crate) use parser::{Parsed, Parser};
 use crate::PlanError;
 use crate::limits::{SQL_RETRIES_MAX, SQL_RETRY_TOKENS_MAX};
 
-/// The settings that change how text is parsed. The default is Spark's.
+/// The settings that change how text and plans are parsed. The default is Spark's.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Dialect {
     /// `"a"` is a name instead of a string.
@@ -30,6 +30,8 @@ pub struct Dialect {
     pub join_precedes_comma: bool,
     /// `FROM stream t` reads `t` as a stream, as from Spark 4.1 on, instead of giving the table `stream` an alias.
     pub stream_is_keyword: bool,
+    /// The aggregation of a DataFrame returns only its aggregates.
+    pub omits_group_columns: bool,
     /// The text is a stored definition. Its query may have `TABLESAMPLE (10)`, types in column aliases, and repeated keys or
     /// bare words in options.
     pub is_stored: bool,

@@ -14,7 +14,11 @@ use crate::job::JobLease;
 use crate::limits::SETTINGS_MAX;
 use crate::options::redacted;
 pub use crate::settings::SparkVersion;
-use crate::settings::{self, Definition, Scope, Setting, Value};
+use crate::settings::{self, Definition, Scope, Setting, Support, Value};
+
+/// Followed by a key, it has the error for the value that a builder gave that key. As a setting, the error is copied with
+/// the session, outlasts a restart of the engine, and ends with RESET.
+const REJECTED_PREFIX: &str = "spark.andiron.rejected.";
 
 /// A snapshot of the settings that change results, as stored with a view or a read.
 pub type Settings = BTreeMap<String, String>;
@@ -114,6 +118,8 @@ impl Conf {
             legacy_set_precedence: self.value(settings::LEGACY_SET_PRECEDENCE),
             join_precedes_comma: self.value(settings::RELATION_PRECEDENCE) && self.value(settings::ANSI),
             stream_is_keyword: self.version() >= SparkVersion::V4_1,
+            // The server of Spark Connect does not read this setting.
+            omits_group_columns: self.is_of_local_program() && !self.value(settings::RETAIN_GROUP_COLUMNS),
             is_stored: false,
         }
     }
@@ -140,6 +146,12 @@ impl Conf {
     /// Sets a value for a client. Fails for a static setting, and for a value that is invalid or not supported. As in
     /// Spark, an unknown key takes any value.
     pub fn set(&self, key: &str, value: &str) -> Result<(), SparkError> {
+        if Definition::find_any(key).is_some_and(|definition| definition.support == Support::Internal) {
+            let message = format!("Cannot modify the value of the internal config: \"{key}\".");
+            return Err(
+                SparkError::analysis("CANNOT_MODIFY_CONFIG", "46110", message).with("key", format!("\"{key}\""))
+            );
+        }
         if let Some(definition) = Definition::find(key) {
             definition.check_modifiable()?;
             definition.check_value(key, value)?;
@@ -150,7 +162,23 @@ impl Conf {
             return Err(SparkError::unsupported(format!("more than {SETTINGS_MAX} settings in one session")));
         }
         values.insert(key.to_owned(), value.to_owned());
+        values.remove(&rejection_key(key));
         Ok(())
+    }
+
+    /// Keeps the error for a value whose client may have swallowed it, until the key is set or reset.
+    pub fn keep_rejection(&self, key: &str, error: &SparkError) {
+        self.insert(rejection_key(key), error.to_string());
+    }
+
+    /// Fails while the session has an error of [`Self::keep_rejection`].
+    pub fn check_rejections(&self) -> Result<(), SparkError> {
+        let values = self.values.read();
+        let rejection = values.iter().find_map(|(key, error)| Some((key.strip_prefix(REJECTED_PREFIX)?, error)));
+        let Some((key, error)) = rejection else { return Ok(()) };
+        Err(SparkError::illegal_argument(format!(
+            "The session runs no statement until its setting {key} is set again or unset, because a value was rejected: {error}"
+        )))
     }
 
     /// Stores a value without checking it.
@@ -160,12 +188,18 @@ impl Conf {
 
     /// Returns a setting to the server's value, or else to its default. Fails for a static setting.
     pub fn reset(&self, key: &str) -> Result<(), SparkError> {
-        Definition::find(key).map_or(Ok(()), Definition::check_modifiable)?;
         let initial = self.initial.read().get(key).cloned();
-        match initial {
+        self.reset_to(key, initial)
+    }
+
+    /// Returns a setting to an earlier value, or else to its default. Fails for a static setting.
+    pub fn reset_to(&self, key: &str, earlier: Option<String>) -> Result<(), SparkError> {
+        Definition::find(key).map_or(Ok(()), Definition::check_modifiable)?;
+        match earlier {
             Some(value) => self.insert(key, value),
             None => self.unset(key),
         }
+        self.unset(&rejection_key(key));
         Ok(())
     }
 
@@ -208,6 +242,11 @@ impl Conf {
 
     pub fn set_version(&self, version: SparkVersion) {
         *self.version.write() = version;
+    }
+
+    /// Whether the client is a program for a local Spark, which `andiron run` or a job runs on this machine.
+    pub fn is_of_local_program(&self) -> bool {
+        self.value(settings::DEFAULT_PARALLELISM).is_some()
     }
 
     /// Whether invalid values are errors (Spark 4's default) or null (Spark 3's).
@@ -264,6 +303,10 @@ impl Conf {
     pub fn overwrites_dynamically(&self) -> bool {
         self.value(settings::PARTITION_OVERWRITE_MODE) == "DYNAMIC"
     }
+}
+
+fn rejection_key(key: &str) -> String {
+    format!("{REJECTED_PREFIX}{key}")
 }
 
 fn is_kept(key: &str) -> bool {

@@ -1,6 +1,7 @@
 //! The settings of Spark, Delta and Iceberg: one table of their types, defaults and support, and a constant for each that the
 //! engine reads with [`Conf::value`](crate::conf::Conf::value). Sizes are read in bytes and times in milliseconds.
 
+mod references;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -8,6 +9,7 @@ mod types;
 
 use std::marker::PhantomData;
 
+pub(crate) use references::check_references;
 use serde::{Deserialize, Serialize};
 pub use table::{Definition, Scope, Support};
 
@@ -84,6 +86,7 @@ constants! {
     CURRENT_NAMESPACE: Option<String> = "spark.andiron.currentNamespace";
     OPTIMIZER: bool = "spark.andiron.optimizer.enabled";
     SHUFFLE_PARTITIONS: i64 = "spark.sql.shuffle.partitions";
+    RETAIN_GROUP_COLUMNS: bool = "spark.sql.retainGroupColumns";
     CROSS_JOINS: bool = "spark.sql.crossJoin.enabled";
     STRICT_COLUMN_RESOLUTION: bool = "spark.sql.analyzer.strictDataFrameColumnResolution";
     CURRENT_SETTINGS_FOR_VIEWS: bool = "spark.sql.legacy.useCurrentConfigsForView";
@@ -112,6 +115,7 @@ constants! {
     DUPLICATE_VARIANT_KEYS: bool = "spark.sql.variant.allowDuplicateKeys";
 
     DEFAULT_FORMAT: String = "spark.sql.sources.default";
+    LEGACY_PATH_OPTION: bool = "spark.sql.legacy.pathOptionBehavior.enabled";
     HIVE_TABLE_BY_DEFAULT: bool = "spark.sql.legacy.createHiveTableByDefault";
     PARTITION_OVERWRITE_MODE: String = "spark.sql.sources.partitionOverwriteMode";
     INFER_PARTITION_TYPES: bool = "spark.sql.sources.partitionColumnTypeInference.enabled";

@@ -6,9 +6,8 @@ use andiron_plan::limits::SQL_BYTES_MAX;
 use crate::conf::Conf;
 use crate::limits::SUBSTITUTION_DEPTH_MAX;
 use crate::options::redacted;
-use crate::settings::{CONFINED, SUBSTITUTE_VARIABLES};
+use crate::settings::{CONFINED, SUBSTITUTE_VARIABLES, check_references};
 
-/// `env` and `system` are not among them, because they would show the server's process to every session.
 const PREFIXES: [&str; 4] = ["spark", "sparkconf", "hivevar", "hiveconf"];
 
 /// The text with the values that SET would show. A confined session cannot read its settings, so its text stays.
@@ -39,6 +38,7 @@ impl Substitution<'_> {
             );
             return Err(PlanError::Unsupported { what });
         }
+        check_references(text)?;
 
         for mut rest in text.split_inclusive(char::is_whitespace) {
             while let Some((before, inside)) = rest.split_once("${")

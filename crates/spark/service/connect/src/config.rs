@@ -21,10 +21,11 @@ pub(super) fn handle(session: &ConnectSession, operation: OpType) -> Result<Conf
     let mut pair = |key: String, value: Option<String>| pairs.push(proto::KeyValue { key, value });
     match operation {
         OpType::Set(set) => {
+            let is_silent = set.silent == Some(true);
             for setting in set.pairs {
-                match self::set(session, &setting.key, setting.value.as_deref()) {
+                match self::set(session, &setting.key, setting.value.as_deref(), is_silent) {
                     Ok(fault) => warnings.extend(fault.map(|fault| fault.to_string())),
-                    Err(error) if set.silent == Some(true) => warnings.push(error.to_string()),
+                    Err(error) if is_silent => warnings.push(error.to_string()),
                     Err(error) => return Err(error),
                 }
                 pair(setting.key, None);
@@ -69,11 +70,7 @@ pub(super) fn handle(session: &ConnectSession, operation: OpType) -> Result<Conf
         OpType::Unset(unset) => {
             for key in unset.keys {
                 // Unlike RESET, this does not return to the settings of a context.
-                Definition::find(&key).map_or(Ok(()), Definition::check_modifiable)?;
-                match session.session.server_settings().remove(&key) {
-                    Some(value) => conf.insert(key.as_str(), value),
-                    None => conf.unset(&key),
-                }
+                conf.reset_to(&key, session.session.server_settings().remove(&key))?;
                 pair(key, None);
             }
         }
@@ -88,10 +85,32 @@ pub(super) fn handle(session: &ConnectSession, operation: OpType) -> Result<Conf
 }
 
 /// Returns Spark's error for an invalid value that was accepted, because the setting has no effect.
-fn set(session: &ConnectSession, key: &str, value: Option<&str>) -> Result<Option<SparkError>, SparkError> {
+fn set(
+    session: &ConnectSession,
+    key: &str,
+    value: Option<&str>,
+    is_silent: bool,
+) -> Result<Option<SparkError>, SparkError> {
     let value = value.ok_or_else(|| SparkError::illegal_argument(format!("the value of {key} is missing")))?;
+    let definition = Definition::find(key);
+    if let Some(definition) = definition {
+        // As in Spark Connect, a builder only gets a warning for a setting that belongs to the server.
+        definition.check_modifiable()?;
+        if let Err(error) = definition.check_references(value).and(definition.check_value(key, value)) {
+            if is_silent || may_swallow_errors(session) {
+                session.session.conf().keep_rejection(key, &error);
+            }
+            return Err(error);
+        }
+    }
     session.session.set_setting(key, value)?;
-    Ok(Definition::find(key).and_then(|definition| definition.check_type(key, value).err()))
+    Ok(definition.and_then(|definition| definition.check_type(key, value).err()))
+}
+
+/// The builder of PySpark 3.5 sends the requests of `conf.set`, and turns their errors into warnings. From 4.0 on it marks its
+/// request as silent. The builder of `andiron run` raises the errors.
+fn may_swallow_errors(session: &ConnectSession) -> bool {
+    !session.is_version_4() && !session.session.conf().is_of_local_program()
 }
 
 fn not_found(key: &str) -> SparkError {

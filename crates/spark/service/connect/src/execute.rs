@@ -15,7 +15,7 @@ use andiron_plan::proto::{
 };
 use andiron_plan::{
     PlanError, connect,
-    spec::{Command, Plugged, Relation},
+    spec::{Command, Plugged, Relation, Statement},
 };
 use bytes::Bytes;
 use futures::StreamExt;
@@ -100,10 +100,14 @@ async fn execute(session: &Arc<ConnectSession>, operation: &Operation, plan: pla
             if let Some(proto::command::CommandType::PipelineCommand(message)) = &message.command_type
                 && let Some(runner) = session.session.engine().options().pipelines
             {
+                session.session.conf().check_rejections()?;
                 let command = connect::pipeline_command(message, &**session, dialect(session));
                 return pipelines::command(runner, session, operation, command.map_err(SparkError::from)?).await;
             }
             let command = connect::command_with(&message, &**session, dialect(session)).map_err(SparkError::from)?;
+            if depends_on_settings(&command) {
+                session.session.conf().check_rejections()?;
+            }
             if operation.defines_pipeline {
                 pipelines::check_in_definition(&command)?;
             }
@@ -118,8 +122,23 @@ async fn execute(session: &Arc<ConnectSession>, operation: &Operation, plan: pla
     }
 }
 
+/// False for the commands that a session with a rejected setting still needs: to correct it, and to end what it has started.
+fn depends_on_settings(command: &Command) -> bool {
+    match command {
+        Command::Sql(statement) => {
+            !matches!(**statement, Statement::Set { .. } | Statement::SetLocalTimeZone | Statement::Reset { .. })
+        }
+        Command::StreamingQuery(_)
+        | Command::StreamingQueryManager(_)
+        | Command::StreamingListenerBus { .. }
+        | Command::RemoveCachedRemoteRelation { .. } => false,
+        _ => true,
+    }
+}
+
 /// Lowers a relation, with access to the session's artifacts and models.
 pub(super) fn lower(session: &ConnectSession, message: &proto::Relation) -> Result<Relation, SparkError> {
+    session.session.conf().check_rejections()?;
     Ok(connect::relation_with(message, session, dialect(session))?)
 }
 

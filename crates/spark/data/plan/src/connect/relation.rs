@@ -259,12 +259,14 @@ impl Lower<'_> {
             _ => return Err(PlanError::invalid("groups of an unknown kind")),
         };
 
+        // A select list is the whole output. As in Spark, a pivot always has the columns of its groups.
+        let is_select_list = self.dialect.omits_group_columns && !matches!(kind, GroupKind::Pivot { .. });
         Ok(RelationNode::Aggregate(Box::new(Aggregate {
             input: self.input(input)?,
             kind,
             grouping: self.expressions(grouping_expressions)?,
             aggregates: self.expressions(aggregate_expressions)?,
-            is_select_list: false,
+            is_select_list,
             having: None,
         })))
     }

@@ -472,7 +472,7 @@ pub struct Aggregate {
     pub kind: GroupKind,
     pub grouping: Vec<Expr>,
     pub aggregates: Vec<Expr>,
-    /// Set for SQL. `aggregates` is then the whole select list, and an ordinal or alias in `grouping` refers to it.
+    /// Usually set only for SQL. `aggregates` is then the whole select list, and an ordinal or alias in `grouping` refers to it.
     pub is_select_list: bool,
     /// SQL's HAVING.
     pub having: Option<Expr>,

@@ -5,7 +5,8 @@
 //! 3. The default. `~` is none, and `false;4.0=true` changes with Spark 4.0.
 //! 4. The [`Scope`]: `static`, `kept` or `-`.
 //! 5. Another key, whose value applies unless this one is set.
-//! 6. The [`Support`]: `honoured`, `unlisted`, `harmless`, or `only` and the supported values, where `~` is none.
+//! 6. The [`Support`]: `honoured`, `unlisted`, `internal`, `harmless`, or `only` or `among` and the supported values,
+//!    where `~` is none.
 //! 7. The operations that refuse other values. Without any, setting such a value fails.
 
 use std::collections::HashMap;
@@ -58,10 +59,14 @@ pub enum Support {
     /// The engine reads it, but treats its key as an unknown one otherwise: a session takes any value and shows no
     /// default, and the server's configuration cannot set it.
     Unlisted,
+    /// Like [`Self::Unlisted`], but only the engine can set it.
+    Internal,
     /// Without effect, and no right result depends on it.
     Harmless,
     /// Any value but these, which are separated by `|`, would change results and is refused.
     Only(&'static str),
+    /// The value is a list with commas, which may have only these elements.
+    Among(&'static str),
 }
 
 /// A row of the table.
@@ -77,9 +82,9 @@ pub struct Definition {
 }
 
 impl Definition {
-    /// Finds a setting by either of its keys, unless it is [`Support::Unlisted`]. Keys are case-sensitive.
+    /// Finds a setting by either of its keys, unless it is unlisted or internal. Keys are case-sensitive.
     pub fn find(key: &str) -> Option<&'static Self> {
-        Self::find_any(key).filter(|definition| definition.support != Support::Unlisted)
+        Self::find_any(key).filter(|definition| !matches!(definition.support, Support::Unlisted | Support::Internal))
     }
 
     pub(crate) fn find_any(key: &str) -> Option<&'static Self> {
@@ -104,7 +109,9 @@ impl Definition {
         let support = match support {
             "honoured" => Support::Honoured,
             "unlisted" => Support::Unlisted,
+            "internal" => Support::Internal,
             "harmless" => Support::Harmless,
+            _ if let Some(elements) = support.strip_prefix("among ") => Support::Among(elements),
             only => Support::Only(only.strip_prefix("only ")?),
         };
 
@@ -138,9 +145,18 @@ impl Definition {
         if self.operations.is_none() { self.check_support(value, "a session") } else { Ok(()) }
     }
 
+    /// Fails if a value that has an effect still refers to the environment. A script of `andiron run` replaces such references.
+    pub fn check_references(&self, value: &str) -> Result<(), SparkError> {
+        if self.support == Support::Harmless {
+            return Ok(());
+        }
+        Ok(super::check_references(value)?)
+    }
+
     /// Fails if a session cannot change the setting.
     pub fn check_modifiable(&self) -> Result<(), SparkError> {
-        if self.scope != Scope::Static || self.support == Support::Harmless {
+        // The values that any other static setting accepts change nothing.
+        if self.scope != Scope::Static || self.support != Support::Honoured {
             return Ok(());
         }
         let key = format!("\"{}\"", self.key);
@@ -154,9 +170,19 @@ impl Definition {
             Support::Only(values) if !values.split('|').any(|only| only.eq_ignore_ascii_case(value.trim())) => {
                 format!("it can only be `{}`", values.replace('|', "` or `"))
             }
+            Support::Among("~") if !value.trim().is_empty() => "it can only be empty".to_owned(),
+            Support::Among(elements) if !is_list_of(elements, value) => {
+                format!("it can only list `{}`", elements.replace('|', "`, `"))
+            }
             _ => return Ok(()),
         };
         let key = self.key;
         Err(SparkError::unsupported(format!("the value `{value}` of the setting `{key}` for {operation}: {remedy}")))
     }
+}
+
+/// Whether a list with commas has only the `supported` elements, which are separated by `|`.
+fn is_list_of(supported: &str, list: &str) -> bool {
+    let mut elements = list.split(',').map(str::trim).filter(|element| !element.is_empty());
+    elements.all(|element| supported.split('|').any(|known| known == element))
 }

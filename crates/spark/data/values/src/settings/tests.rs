@@ -1,7 +1,7 @@
 //! Checks the table against itself and against the constants.
 
 use super::table::{DEFINITIONS, rows};
-use super::{CONSTANTS, Definition, REWIND_HOUR_MS, SparkVersion, Support};
+use super::{CONSTANTS, Definition, REWIND_HOUR_MS, STORED_TEXT, SparkVersion, Support};
 use crate::conf::Conf;
 
 const VERSIONS: [SparkVersion; 2] = [SparkVersion::V3_5, SparkVersion { major: 4, minor: 3 }];
@@ -49,4 +49,37 @@ fn an_unlisted_setting_is_an_unknown_key_to_clients() {
     assert_eq!(conf.value(REWIND_HOUR_MS), 3_600_000);
     assert_eq!(conf.get_or_default(REWIND_HOUR_MS.key), None);
     assert_eq!(conf.set(REWIND_HOUR_MS.key, "short"), Ok(()));
+}
+
+#[test]
+fn a_client_cannot_set_an_internal_setting() {
+    let conf = Conf::default();
+    let error = conf.set(STORED_TEXT.key, "true").unwrap_err();
+    assert_eq!(error.class(), Some("CANNOT_MODIFY_CONFIG"));
+    assert!(!conf.value(STORED_TEXT));
+}
+
+#[test]
+fn an_extension_that_would_check_or_change_queries_is_rejected() {
+    let conf = Conf::default();
+    let delta = "io.delta.sql.DeltaSparkSessionExtension";
+    let iceberg = "org.apache.iceberg.spark.extensions.IcebergSparkSessionExtensions";
+    for list in [String::new(), format!("{delta}, {iceberg}")] {
+        assert_eq!(conf.set("spark.sql.extensions", &list), Ok(()));
+    }
+    let error = conf.set("spark.sql.extensions", &format!("{delta},org.example.RowFilters")).unwrap_err();
+    assert!(error.message().contains("org.example.RowFilters"), "{error}");
+}
+
+#[test]
+fn a_restriction_that_is_not_enforced_is_rejected() {
+    let conf = Conf::default();
+    for (key, unrestricted, restricted) in [
+        ("spark.sql.runSQLOnFiles", "true", "false"),
+        ("spark.sql.restrictedMode.enabled", "false", "true"),
+        ("spark.sql.kafka.disallowedOptions", "", "sasl.jaas.config"),
+    ] {
+        assert_eq!(conf.set(key, unrestricted), Ok(()));
+        assert_eq!(conf.set(key, restricted).unwrap_err().class(), Some("UNSUPPORTED_FEATURE.ANDIRON"));
+    }
 }

@@ -14,7 +14,8 @@ use andiron_plan::spec::{self, LocalRelation, ReadSource};
 use andiron_plan::sql::name_parts;
 use andiron_planner::Resolved;
 use andiron_planner::resolved::{OutputColumn, StreamingSource, StreamingTable, udt_of};
-use andiron_values::{Options, SparkError, types};
+use andiron_values::options::location::PATH;
+use andiron_values::{Options, SparkError, settings, types};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow::ipc::reader::StreamReader;
@@ -133,6 +134,10 @@ impl Resolver<'_> {
             predicates: read.predicates.clone(),
             source_name: read.source_name.clone(),
         };
+        // A single path replaces the option.
+        if request.paths.len() > 1 && self.session.conf().value(settings::LEGACY_PATH_OPTION) {
+            request.paths.extend(request.options.value(PATH).map(str::to_owned));
+        }
         if plugins::is_format(self.session, &request.format) {
             plugins::complete_options(self.session, &request.format, &mut request.options)?;
             request.paths =
