@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use andiron_plan::spec::{DataflowGraph, FlowMode, PipelineElement, PipelineTable, TableRead, Trigger};
 use andiron_values::conf::Conf;
 use andiron_values::options::location;
-use andiron_values::settings::DELTA_AUTO_COMPACT;
+use andiron_values::settings::{DELTA_AUTO_COMPACT, Definition};
 use andiron_values::{SparkError, units};
 
 use super::definitions::{Context, Dataset, Flow, Kind, Name};
@@ -167,6 +167,12 @@ fn check_flows(node: &Node) -> Result<(), SparkError> {
     if node.has_auto_cdc() && !matches!(kind, Kind::Table { .. }) {
         return Err(context.locate(SparkError::unsupported(format!("AUTO CDC into {name}, which is no table"))));
     }
+    if matches!(kind, Kind::Table { .. })
+        && let Some(edge) = node.edges.iter().find(|edge| endpoints(&edge.flow.context) != endpoints(context))
+    {
+        let what = format!("another endpoint of a store for a flow than for its table {name}; SET it before both");
+        return Err(edge.flow.context.locate(SparkError::unsupported(what)));
+    }
     let [_, second, ..] = &node.edges[..] else { return Ok(()) };
     let (class, what) = if node.is_materialized() {
         ("MATERIALIZED_VIEW_WITH_MULTIPLE_QUERIES", "a materialized view")
@@ -176,6 +182,12 @@ fn check_flows(node: &Node) -> Result<(), SparkError> {
         return Ok(());
     };
     Err(second.flow.context.error(class, "42000", format!("{name} is {what}, and can have only one flow.")))
+}
+
+/// The settings that decide which store a path means.
+fn endpoints(context: &Context) -> Vec<(&String, &String)> {
+    let is_endpoint = |key: &str| andiron_store::is_store_setting(key) && andiron_store::is_endpoint_setting(key);
+    context.settings.iter().filter(|(key, _)| is_endpoint(key)).collect()
 }
 
 /// The folder that a dataset can share with no other. The log of a sink of files has room for one query.
@@ -307,6 +319,10 @@ fn check_inputs(nodes: &mut [Node]) -> Result<(), SparkError> {
                     return Err(flow.context.error("INVALID_TEMP_OBJ_REFERENCE", "42K0F", message));
                 }
             }
+            let temporary_inputs = edge.upstream.iter().filter(|name| name.database.is_none());
+            for view in temporary_inputs.filter_map(|name| views.get(name)) {
+                check_same_settings(&view.flow, flow)?;
+            }
             if let Kind::Table { create, .. } = &dataset.kind {
                 create.schema.as_ref().map(andiron_plan::types::to_ddl).hash(&mut hasher);
             }
@@ -315,6 +331,18 @@ fn check_inputs(nodes: &mut [Node]) -> Result<(), SparkError> {
             if is_view {
                 views.insert(dataset.name.clone(), edge);
             }
+        }
+    }
+    Ok(())
+}
+
+/// A temporary view is a part of its reader's query, which runs with one value of each of Spark's settings.
+fn check_same_settings(view: &Flow, reader: &Flow) -> Result<(), SparkError> {
+    for (key, value) in &view.context.settings {
+        let differs = reader.context.settings.get(key).is_some_and(|other| other != value);
+        if differs && Definition::find(key).is_some() {
+            let message = format!("{} and its view {} have different values of {key}.", reader.name, view.name);
+            return Err(reader.context.error("DUPLICATE_FLOW_SQL_CONF", "42710", message));
         }
     }
     Ok(())

@@ -255,3 +255,66 @@ async fn the_topic_of_dropped_rows_is_no_setting() {
     let error = job_with_orders().await.run_pipeline(text).await.unwrap_err();
     assert!(error.message().contains("it is a property of a table"), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_changed_not_null_or_default_fails_until_the_table_has_it() {
+    let job = job_with_orders().await;
+    let pipeline = |columns: &str| {
+        format!(
+            "CREATE STREAMING TABLE t (s STRUCT<a: INT NOT NULL>, {columns})
+             TBLPROPERTIES ('delta.feature.allowColumnDefaults' = 'supported')
+             AS SELECT named_struct('a', 1) AS s, id FROM STREAM orders"
+        )
+    };
+    let first = pipeline("id INT, n INT DEFAULT 1");
+    job.run_pipeline(&first).await.unwrap();
+    job.run_pipeline(&first).await.unwrap();
+    for columns in [
+        "id INT NOT NULL, n INT DEFAULT 1",
+        "id INT, n INT DEFAULT 2",
+        "id INT, n INT",
+        "id INT, n INT DEFAULT 1, more STRUCT<a: INT NOT NULL>",
+    ] {
+        let error = job.run_pipeline(&pipeline(columns)).await.unwrap_err();
+        assert_eq!(error.class(), Some("PIPELINE_COLUMN_DEFINITION_MISMATCH"), "{columns}: {error}");
+    }
+
+    job.sql("ALTER TABLE t ALTER COLUMN n SET DEFAULT 2").await;
+    job.sql("INSERT INTO orders VALUES (3, 5)").await;
+    job.run_pipeline(&pipeline("id INT, n INT DEFAULT 2")).await.unwrap();
+    assert_eq!(job.sql("SELECT id, n FROM t").await, ["1 1", "2 1", "3 2"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_changed_not_null_of_an_iceberg_table_fails() {
+    let (job, _folder) = crate::rewind_iceberg::new_job(2).await;
+    job.sql("INSERT INTO lake.db.bronze VALUES (1)").await;
+    let pipeline = |columns: &str| {
+        format!("CREATE STREAMING TABLE lake.db.t ({columns}) AS SELECT id, id AS n FROM STREAM lake.db.bronze")
+    };
+    job.run_pipeline(&pipeline("id INT NOT NULL, n INT")).await.unwrap();
+    job.run_pipeline(&pipeline("id INT NOT NULL, n INT")).await.unwrap();
+    for columns in ["id INT NOT NULL, n INT NOT NULL", "id INT NOT NULL, n INT DEFAULT 1"] {
+        let error = job.run_pipeline(&pipeline(columns)).await.unwrap_err();
+        assert_eq!(error.class(), Some("PIPELINE_COLUMN_DEFINITION_MISMATCH"), "{columns}: {error}");
+    }
+}
+
+#[test]
+fn a_flow_cannot_have_other_settings_than_its_view_or_another_store_than_its_table() {
+    let check = |text: &str| pipeline::check("shop.sql", text, &Conf::default());
+    let with_view = |key: &str| {
+        format!(
+            "SET {key}=true; CREATE TEMPORARY VIEW v AS SELECT 1 AS n;
+             SET {key}=false; CREATE MATERIALIZED VIEW t AS SELECT * FROM v"
+        )
+    };
+    assert_eq!(check(&with_view("spark.sql.ansi.enabled")).unwrap_err().class(), Some("DUPLICATE_FLOW_SQL_CONF"));
+    assert!(check(&with_view("variable")).is_ok());
+
+    let set = "SET spark.hadoop.fs.s3a.endpoint=http://127.0.0.1:1;";
+    let table = "CREATE STREAMING TABLE t LOCATION 's3a://lake/t';";
+    let flow = "CREATE FLOW f AS INSERT INTO t BY NAME SELECT * FROM STREAM orders";
+    assert!(check(&format!("{table} {set} {flow}")).unwrap_err().message().contains("another endpoint"));
+    assert!(check(&format!("{set} {table} {flow}")).is_ok());
+}

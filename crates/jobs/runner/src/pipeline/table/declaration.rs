@@ -22,14 +22,23 @@ impl Table<'_> {
             let fits = if self.is_materialized {
                 is_computed_alike && declared.nullable == held.is_none_or(|held| held.nullable)
             } else {
-                is_computed_alike || !declared.is_computed()
+                (is_computed_alike || !declared.is_computed())
+                    && default_of(declared) == held.map(default_of).unwrap_or_default()
+                    && checks_nulls(declared, held)
             };
             if !fits {
-                let message = format!(
-                    "The table cannot have the column `{}` as declared while it has rows. It needs a full refresh first.",
-                    declared.name
-                );
-                return Err(SparkError::analysis(OTHER_DECLARATION, "42000", message));
+                return Err(other_declaration(declared));
+            }
+        }
+        Ok(())
+    }
+
+    /// The same for a table in a catalog, whose statement can give a column only NOT NULL.
+    pub(super) fn check_declaration_in_catalog(&self, existing: &StructType) -> Result<(), SparkError> {
+        for declared in self.create.schema.iter().flat_map(|columns| &columns.fields) {
+            let is_plain = computation(declared).iter().all(String::is_empty);
+            if !is_plain || !checks_nulls(declared, field(existing, &declared.name)) {
+                return Err(other_declaration(declared));
             }
         }
         Ok(())
@@ -92,6 +101,33 @@ pub(super) fn add_columns_of_auto_cdc(declared: &mut StructType, of_flow: &Struc
 
 fn field<'a>(columns: &'a StructType, name: &str) -> Option<&'a StructField> {
     columns.fields.iter().find(|field| same_name(&field.name, name))
+}
+
+fn other_declaration(declared: &StructField) -> SparkError {
+    let message = format!(
+        "The table cannot have the column `{}` as declared while it has rows. It needs a full refresh first, or ALTER TABLE.",
+        declared.name
+    );
+    SparkError::analysis(OTHER_DECLARATION, "42000", message)
+}
+
+/// Whether the table's column, or a new one, is NOT NULL wherever the declared one is.
+fn checks_nulls(declared: &StructField, held: Option<&StructField>) -> bool {
+    if !declared.nullable && held.is_none_or(|held| held.nullable) {
+        return false;
+    }
+    let DataType::Struct(parts) = &declared.data_type else { return true };
+    let held_part = |name: &str| match &held?.data_type {
+        DataType::Struct(held_parts) => field(held_parts, name),
+        _ => None,
+    };
+    parts.fields.iter().all(|part| checks_nulls(part, held_part(&part.name)))
+}
+
+/// Empty for a column without a DEFAULT.
+fn default_of(column: &StructField) -> String {
+    let [_, default, ..] = computation(column);
+    default
 }
 
 /// What gives a column its values if a query does not. Blanks and case count only if it has a string.

@@ -50,6 +50,7 @@ impl<'a> Table<'a> {
             let message = "The table has other partitions than its statement. Change them with ALTER TABLE first.";
             return Err(SparkError::analysis(OTHER_LAYOUT, "42000", message));
         }
+        self.check_declaration_in_catalog(existing)?;
 
         let leaf = |Leaves { held, incoming, .. }: Leaves<'_>| {
             let is_widened = matches!((held, incoming), (DataType::Integer, DataType::Byte | DataType::Short));
