@@ -42,6 +42,7 @@ VALUES = [
     (f"{SQL}legacy.statisticalAggregate", "true", "UNSUPPORTED_FEATURE"),
     (f"{SQL}legacy.parseQueryWithoutEof", "true", "UNSUPPORTED_FEATURE"),
     (f"{SQL}columnNameOfCorruptRecord", "${system:user.name}", "UNSUPPORTED_FEATURE"),
+    (f"{SQL}storeAssignmentPolicy", "STRICT", "UNSUPPORTED_FEATURE"),
     (f"{SQL}caseSensitive", "TRUE", None),
     (f"{SQL}shuffle.partitions", "auto", None),
     (f"{SQL}streaming.pollingDelay", "1s", None),
@@ -211,6 +212,64 @@ def test_timestamps_are_written_in_milliseconds(session, tmp_path, form):
     rows.write.format(form).save(str(tmp_path / "t"))
     read = session.read.format(form).load(str(tmp_path / "t")).selectExpr("unix_micros(t) us", "unix_micros(a[0].t)").orderBy("us")
     assert read.collect() == [(None, None), (-1000, -1000), (1000, 1000)]
+
+
+def test_the_size_of_null_can_be_null_outside_ansi_mode(session):
+    session.conf.set(f"{SQL}ansi.enabled", "false")
+    sizes = "SELECT size(a), cardinality(m) FROM VALUES (array(1, 2), map(1, 2)), (NULL, NULL) t(a, m)"
+    assert session.sql(sizes).collect() == [(2, 1), (-1, -1)]
+    session.conf.set(f"{SQL}legacy.sizeOfNull", "false")
+    assert session.sql(sizes).collect() == [(2, 1), (None, None)]
+
+
+def test_string_literals_can_keep_their_backslashes(session, tmp_path):
+    session.conf.set(f"{SQL}parser.escapedStringLiterals", "true")
+    session.sql(r"""CREATE VIEW escapes AS SELECT regexp_extract('order 42', '(\d+)', 1) a, 'a\n' "\'" b, r'\t' c""")
+    assert session.range(1).selectExpr(r"'\n'").first()[0] == r"\n"
+    with pytest.raises(PySparkException, match="a backslash with spark.sql.parser.escapedStringLiterals"):
+        session.sql(r"CREATE TABLE never (s STRING DEFAULT '\n') USING parquet")
+
+    write = session.sql(r"SELECT '\n' s").write.format("delta").mode("overwrite")
+    write.save(str(tmp_path))
+    write.option("replaceWhere", r"s = '\n'").save(str(tmp_path))
+    session.conf.unset(f"{SQL}parser.escapedStringLiterals")
+    assert session.read.format("delta").load(str(tmp_path)).collect() == [(r"\n",)]
+    assert session.table("escapes").collect() == [("42", r"a\n\'", r"\t")]
+
+
+def test_parquet_has_binary_as_strings_and_nanoseconds_as_numbers(session, tmp_path):
+    ns = 1_700_000_000_123_456_789
+    times = pa.array([ns, ns + 1], pa.timestamp("ns"))
+    pq.write_table(pa.table({"b": [b"a", b"b"], "nested": [[{"b": b"c"}], None], "fixed": pa.array([b"d", b"e"], pa.binary(1)),
+                             "ns": times, "list": pa.ListArray.from_arrays([0, 1, 2], times),
+                             "us": pa.array([1, 2], pa.timestamp("us", "UTC"))}), tmp_path / "other")
+    session.sql("SELECT X'61' b").write.parquet(str(tmp_path / "own"))
+    session.conf.set(f"{SQL}parquet.binaryAsString", "true")
+    session.conf.set(f"{SQL}legacy.parquet.nanosAsLong", "true")
+
+    rows = session.read.parquet(str(tmp_path / "other"))
+    assert [kind for _, kind in rows.dtypes] == ["string", "array<struct<b:string>>", "binary", "bigint", "array<bigint>", "timestamp"]
+    assert rows.filter(f"ns = {ns} AND b = 'a'").select("b", "nested.b", "ns", "list").collect() == [("a", ["c"], ns, [ns])]
+    assert session.read.parquet(str(tmp_path / "own")).dtypes == [("b", "binary")]
+
+
+def test_the_legacy_policy_stores_what_does_not_fit_as_a_cast_does(session):
+    for form in "parquet", "delta":
+        session.sql(f"CREATE TABLE legacy_{form} (n INT, small TINYINT) USING {form}")
+        insert = f"INSERT INTO legacy_{form} VALUES ('x', 257)"
+        session.conf.unset(f"{SQL}storeAssignmentPolicy")
+        with pytest.raises(PySparkException, match="CAST"):
+            session.sql(insert)
+        session.conf.set(f"{SQL}storeAssignmentPolicy", "legacy")
+        session.sql(insert)
+        assert session.table(f"legacy_{form}").collect() == [(None, 1)]
+
+    session.sql("UPDATE legacy_delta SET n = '1.5'")
+    session.sql("MERGE INTO legacy_delta USING (SELECT 1 k) s ON n = k WHEN MATCHED THEN UPDATE SET small = 258")
+    assert session.table("legacy_delta").collect() == [(1, 2)]
+    session.sql("CREATE TABLE iceberg.db.legacy (n INT) USING iceberg")
+    with pytest.raises(PySparkException, match="storeAssignmentPolicy"):
+        session.sql("INSERT INTO iceberg.db.legacy VALUES (1L)")
 
 
 def test_settings_of_base64_and_of_views(session):

@@ -57,7 +57,8 @@ pub(super) fn inserted_rows(
         return Ok(rows);
     }
 
-    let rules = CastRules { ansi: true, zone: Zone::of_session(&session.conf().time_zone_name())? };
+    let zone = Zone::of_session(&session.conf().time_zone_name())?;
+    let rules = CastRules { ansi: !session.conf().has_legacy_assignment(), zone };
     let ids = andiron_planner::column_ids::ColumnIds::default();
     let mut rows = ids.import(rows)?;
     let mut expressions = Vec::with_capacity(rows.columns.len());

@@ -199,7 +199,7 @@ pub(super) fn write(session: &dyn ConnectorSession, path: &str, request: &SinkWr
     let replaced = match options.value(table_write::REPLACE_WHERE) {
         Some(sql) if overwrite => {
             let sql = andiron_values::substitution::substituted(sql, session.conf())?;
-            Some(Replaced { condition: andiron_plan::sql::expression(&sql)?, sql })
+            Some(Replaced { condition: andiron_plan::sql::expression_in(&sql, session.conf().dialect())?, sql })
         }
         _ => request.table.replaced.clone(),
     };

@@ -60,6 +60,7 @@ pub struct Rules {
     zone: Zone,
     /// Whether timestamps are rounded down to milliseconds.
     writes_millis: bool,
+    has_legacy_assignment: bool,
 }
 
 /// [`Rules`] for a worker.
@@ -74,6 +75,7 @@ pub struct RulesSpec {
     scope: Blob,
     zone: Zone,
     writes_millis: bool,
+    has_legacy_assignment: bool,
 }
 
 impl RulesSpec {
@@ -91,6 +93,7 @@ impl RulesSpec {
             scope: encoder.schema(&rules.scope)?,
             zone: rules.zone,
             writes_millis: rules.writes_millis,
+            has_legacy_assignment: rules.has_legacy_assignment,
         })
     }
 
@@ -98,6 +101,7 @@ impl RulesSpec {
         let mut rules =
             Rules::of_types(schema_from_json(&self.columns)?.fields, decoder.schema(self.scope)?, self.zone);
         rules.writes_millis = self.writes_millis;
+        rules.has_legacy_assignment = self.has_legacy_assignment;
         rules.partition_texts = self.partition_texts;
         for (column, value) in self.computed {
             rules.computed.push((column, decoder.expr(value, &rules.scope)?));
@@ -295,6 +299,7 @@ impl Rules {
             partition_texts,
             checks,
             writes_millis,
+            has_legacy_assignment: session.conf().has_legacy_assignment(),
             ..Self::of_types(schema.fields.clone(), scope, zone)
         })
     }
@@ -323,6 +328,7 @@ impl Rules {
             scope,
             zone,
             writes_millis: false,
+            has_legacy_assignment: false,
         }
     }
 
@@ -331,9 +337,9 @@ impl Rules {
         Self::of_types(Vec::new(), Arc::clone(scope), Zone::UTC)
     }
 
-    /// The rules for casts to the table's types. A value that does not fit is an error in every mode.
+    /// The rules for casts to the table's types. They follow the store assignment policy, and not ANSI mode.
     pub fn casts(&self) -> CastRules {
-        CastRules { ansi: true, zone: self.zone }
+        CastRules { ansi: !self.has_legacy_assignment, zone: self.zone }
     }
 
     /// Fills in the computed columns of a batch that has the table's schema. Fails if a row violates a rule.

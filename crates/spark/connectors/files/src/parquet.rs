@@ -7,6 +7,7 @@ mod counted;
 pub mod field_ids;
 pub mod footer;
 mod intervals;
+mod legacy_types;
 pub mod listed;
 mod merge;
 mod reader;
@@ -33,13 +34,14 @@ use datafusion::logical_expr::{Expr, TableProviderFilterPushDown};
 use futures::StreamExt;
 use parquet::file::metadata::PageIndexPolicy;
 
+use self::legacy_types::LegacyTypes;
 use self::scan::ParquetScan;
 pub use self::stores::forget_footer;
 use self::stores::{object, store_of};
 pub use self::times::arrow_schema;
 use super::format::{Encoder, FileFormat};
 use super::ignored::IgnoredFiles;
-use super::legacy_calendar::RebaseModes;
+use super::legacy_calendar::{RebaseModes, SPARK_VERSION_KEY};
 use super::listing::{InferenceFiles, Listing, no_schema};
 use super::options::parquet_read;
 use super::paths::FoundFile;
@@ -153,6 +155,8 @@ async fn infer_schema(
         };
         let of_spark = schema.metadata().get(SPARK_SCHEMA_KEY).and_then(|json| schema_from_json(json).ok());
         let fields = footer::hints::with_fine_durations(&schema.fields);
+        let is_of_spark = of_spark.is_some() || schema.metadata().contains_key(SPARK_VERSION_KEY);
+        let fields = LegacyTypes::new(session.conf(), is_of_spark).apply(&fields);
         let mut columns = types::nullable_schema(&types::struct_from_arrow(&fields)?);
         if schema.flattened_fields().iter().any(|field| variants::has_variant_fields(field.data_type())) {
             let leaves = variants::annotated_leaves(footer.file_metadata().schema());

@@ -18,6 +18,8 @@ use crate::limits::{SQL_RETRIES_MAX, SQL_RETRY_TOKENS_MAX};
 pub struct Dialect {
     /// `"a"` is a name instead of a string.
     pub double_quoted_names: bool,
+    /// A string in an expression is the text between its quotes, with its backslashes.
+    pub keeps_escapes: bool,
     /// A name in backticks in a select list is a regular expression.
     pub regex_columns: bool,
     /// TIMESTAMP means TIMESTAMP_NTZ.

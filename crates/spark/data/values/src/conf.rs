@@ -112,6 +112,7 @@ impl Conf {
     pub fn dialect(&self) -> Dialect {
         Dialect {
             double_quoted_names: self.value(settings::DOUBLE_QUOTED_NAMES) && self.value(settings::ANSI),
+            keeps_escapes: self.value(settings::ESCAPED_STRING_LITERALS),
             regex_columns: self.value(settings::REGEX_COLUMNS),
             timestamp_is_ntz: self.value(settings::TIMESTAMP_TYPE) == "TIMESTAMP_NTZ",
             legacy_intervals: self.value(settings::LEGACY_INTERVAL),
@@ -297,6 +298,11 @@ impl Conf {
     /// The format of reads and writes that specify none.
     pub fn default_format(&self) -> String {
         self.value(settings::DEFAULT_FORMAT)
+    }
+
+    /// Whether a value that does not fit its column in a table becomes null or wraps around, instead of failing the write.
+    pub fn has_legacy_assignment(&self) -> bool {
+        self.value(settings::STORE_ASSIGNMENT_POLICY) == "LEGACY"
     }
 
     /// Whether an overwrite replaces only the partitions that get rows, unless its options say otherwise.

@@ -69,10 +69,12 @@ constants! {
     DOUBLE_QUOTED_NAMES: bool = "spark.sql.ansi.doubleQuotedIdentifiers";
     RELATION_PRECEDENCE: bool = "spark.sql.ansi.relationPrecedence";
     SUBSTITUTE_VARIABLES: bool = "spark.sql.variable.substitute";
+    ESCAPED_STRING_LITERALS: bool = "spark.sql.parser.escapedStringLiterals";
     REGEX_COLUMNS: bool = "spark.sql.parser.quotedRegexColumnNames";
     LEGACY_SET_PRECEDENCE: bool = "spark.sql.legacy.setopsPrecedence.enabled";
     LEGACY_INTERVAL: bool = "spark.sql.legacy.interval.enabled";
     DECIMAL_PRECISION_LOSS: bool = "spark.sql.decimalOperations.allowPrecisionLoss";
+    LEGACY_SIZE_OF_NULL: bool = "spark.sql.legacy.sizeOfNull";
     LEGACY_ARRAY_INSERT: bool = "spark.sql.legacy.negativeIndexInArrayInsert";
     LEGACY_PERCENTILE_DISC: bool = "spark.sql.legacy.percentileDiscCalculation";
     JAVA_CHARSETS: bool = "spark.sql.legacy.javaCharsets";
@@ -117,6 +119,7 @@ constants! {
     DEFAULT_FORMAT: String = "spark.sql.sources.default";
     LEGACY_PATH_OPTION: bool = "spark.sql.legacy.pathOptionBehavior.enabled";
     HIVE_TABLE_BY_DEFAULT: bool = "spark.sql.legacy.createHiveTableByDefault";
+    STORE_ASSIGNMENT_POLICY: String = "spark.sql.storeAssignmentPolicy";
     PARTITION_OVERWRITE_MODE: String = "spark.sql.sources.partitionOverwriteMode";
     INFER_PARTITION_TYPES: bool = "spark.sql.sources.partitionColumnTypeInference.enabled";
     IGNORE_MISSING_FILES: bool = "spark.sql.files.ignoreMissingFiles";
@@ -129,6 +132,8 @@ constants! {
     AVRO_REBASE_MODE: String = "spark.sql.avro.datetimeRebaseModeInRead";
     PARQUET_REBASE_MODE: String = "spark.sql.parquet.datetimeRebaseModeInRead";
     PARQUET_INT96_REBASE_MODE: String = "spark.sql.parquet.int96RebaseModeInRead";
+    PARQUET_BINARY_AS_STRING: bool = "spark.sql.parquet.binaryAsString";
+    PARQUET_NANOS_AS_LONG: bool = "spark.sql.legacy.parquet.nanosAsLong";
     PARQUET_CODEC: String = "spark.sql.parquet.compression.codec";
     PARQUET_MERGE_SCHEMA: bool = "spark.sql.parquet.mergeSchema";
     PARQUET_TIMESTAMP_TYPE: String = "spark.sql.parquet.outputTimestampType";

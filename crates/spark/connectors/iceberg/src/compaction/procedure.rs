@@ -80,7 +80,7 @@ pub(crate) async fn rewrite_data_files(
 
 async fn filter(session: &dyn ConnectorSession, table: &Table, text: &str) -> Result<Predicate, SparkError> {
     let columns = scan::without_rows(session, table)?;
-    match scan::predicate(session, table, &columns, &sql::expression(text)?).await? {
+    match scan::predicate(session, table, &columns, &sql::expression_in(text, session.conf().dialect())?).await? {
         (Predicate::True, false) => Err(SparkError::illegal_argument("It is no comparison of columns with constants.")),
         (predicate, _) => Ok(predicate),
     }

@@ -17,7 +17,7 @@ use andiron_planner::resolved::OutputColumn;
 use andiron_values::datetime::Zone;
 use andiron_values::error::quote_name;
 use andiron_values::types::is_same_name;
-use andiron_values::{SparkError, types};
+use andiron_values::{Exception, SparkError, types};
 use arrow::datatypes::{DataType, Field, FieldRef, Fields};
 use datafusion::common::{Column, ScalarValue};
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
@@ -108,6 +108,11 @@ impl<'a> Assignment<'a> {
         let returns = conversion.data_type();
         if returns == *from && keeps(&conversion, from) {
             return Ok(value);
+        }
+        if self.session.conf().has_legacy_assignment() {
+            let message = "LEGACY store assignment policy is disallowed in Spark data source V2. Please set the \
+                configuration spark.sql.storeAssignmentPolicy to other values.";
+            return Err(SparkError::plain(Exception::Analysis, message));
         }
         let rules = CastRules { ansi: true, zone: Zone::of_session(&self.session.conf().time_zone_name())? };
         Ok(SparkFunction::call("cast_for_insert", ScalarKernel::CastForInsert(conversion, rules), returns, vec![value]))

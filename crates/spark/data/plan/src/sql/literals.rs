@@ -35,6 +35,7 @@ impl Parser<'_> {
             (Kind::Number, _) => number(&self.take()),
             // The sign is part of the number: -9223372036854775808 is a BIGINT.
             (Kind::Symbol, Kind::Number) if self.eat("-") => number(&format!("-{}", self.take())),
+            (Kind::String, _) if self.dialect.keeps_escapes => Ok(string(self.string_as_written())),
             (Kind::String, _) => Ok(string(self.string()?)),
             (Kind::Symbol, _) if self.is("?") || self.peek(1).is_name() && self.eat_marker() => {
                 let value = self.state.parameters.value(self.peek(0));

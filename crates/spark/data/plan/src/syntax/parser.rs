@@ -283,6 +283,18 @@ impl<'a, S> Parser<'a, S> {
         Ok(text)
     }
 
+    /// The same, without replacing escapes.
+    pub(crate) fn string_as_written(&mut self) -> String {
+        let mut text = String::new();
+        while self.is_string() {
+            let token = self.peek(0);
+            let quoted = self.text[token.start..token.end].trim_start_matches(['r', 'R']);
+            text += &quoted[1..quoted.len() - 1];
+            self.at += 1;
+        }
+        text
+    }
+
     /// A number without sign and suffix.
     pub(crate) fn number<T: std::str::FromStr>(&mut self) -> Parsed<T> {
         let Some(Ok(number)) = (self.peek(0).kind == Kind::Number).then(|| self.peek(0).text.parse()) else {

@@ -85,7 +85,9 @@ impl KernelId {
     pub(super) fn is_lookup(self, name: &str) -> bool {
         match self {
             Self::Defined => lookups::TABLE.iter().any(|definition| definition.name == name),
-            other => matches!(other, Self::ArrayGet | Self::Size | Self::MapContainsKey | Self::MapValue),
+            other => {
+                matches!(other, Self::ArrayGet | Self::Size | Self::SizeOrNull | Self::MapContainsKey | Self::MapValue)
+            }
         }
     }
 }
@@ -137,6 +139,7 @@ kernels! {
     ArrayReverse => lists::array_reverse,
     ArrayGet => lookups::get [Fails::ForBadInputIfAnsi],
     Size => lookups::size [Fails::Never],
+    SizeOrNull => lookups::array_size [Fails::Never],
     MapConcat => maps::map_concat,
     MapContainsKey => lookups::map_contains_key,
     MapEntries => maps::map_entries [Fails::Never],

@@ -135,14 +135,14 @@ fn sizes(args: &[ArrayRef]) -> Result<Int32Array, SparkError> {
     each(args, |row| Ok(Some(collections.range(row).len() as i32)))
 }
 
-fn array_size(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+pub fn array_size(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(Arc::new(sizes(args)?))
 }
 
-/// `size` and `cardinality`: -1 for null outside ANSI mode.
-pub fn size(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+/// `size` and `cardinality` where they are -1 for null.
+pub fn size(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let sizes = sizes(&args[..1])?;
-    if call.rules.ansi || sizes.null_count() == 0 {
+    if sizes.null_count() == 0 {
         return Ok(Arc::new(sizes));
     }
     Ok(Arc::new(Int32Array::from(Vec::from_iter(sizes.iter().map(|size| size.unwrap_or(-1))))))

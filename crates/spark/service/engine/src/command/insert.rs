@@ -156,12 +156,18 @@ pub(super) async fn as_stored(
             true => Expr::attribute([field.name.clone()]),
             false => default_value(field)?,
         };
-        let cast = Expr::Cast { expr: Box::new(value), data_type: field.data_type.clone(), mode: CastMode::Ansi };
+        let cast = assigned(session, value, field);
         Ok(cast.alias(&field.name))
     });
     let expressions = expressions.collect::<Result<_, SparkError>>()?;
     let make = |input| Relation::new(RelationNode::Project { input: Box::new(input), expressions });
     andiron_analyzer::strings::tables::within_lengths(session.resolved_over(rows, make).await?, schema)
+}
+
+/// Casts a value to the type of its column, by the session's store assignment policy.
+fn assigned(session: &ResolverSession, value: Expr, column: &StructField) -> Expr {
+    let mode = if session.conf().has_legacy_assignment() { CastMode::Legacy } else { CastMode::Ansi };
+    Expr::Cast { expr: Box::new(value), data_type: column.data_type.clone(), mode }
 }
 
 /// The value of a column that a row omits.
@@ -235,7 +241,7 @@ pub(crate) async fn insert_statement(
     }
     let typed = |name: &str, value: Expr| match schema.fields.iter().find(|field| field.name.eq_ignore_ascii_case(name))
     {
-        Some(field) => Expr::Cast { expr: Box::new(value), data_type: field.data_type.clone(), mode: CastMode::Ansi },
+        Some(field) => assigned(session, value, field),
         None => value,
     };
     let static_partitions: Vec<(&str, Expr)> =

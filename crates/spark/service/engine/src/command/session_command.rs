@@ -9,7 +9,7 @@ use andiron_plan::sql::{self, name_parts};
 use andiron_values::SparkError;
 use andiron_values::conf::SparkVersion;
 use andiron_values::error::quote_name;
-use andiron_values::settings::{BUILDER_WAREHOUSE_DIR, CURRENT_NAMESPACE};
+use andiron_values::settings::{BUILDER_WAREHOUSE_DIR, CURRENT_NAMESPACE, ESCAPED_STRING_LITERALS};
 
 use super::{CommandOutcome, boxed_statement, done, function_command, indirect, table_command, variable_command};
 
@@ -73,6 +73,10 @@ pub(super) async fn check_table_rules(session: &ResolverSession, statement: &Sta
         }
         Statement::OnTable { operation: TableOperation::Alter(change), .. } => match change {
             TableChange::AddConstraint { condition, .. } => (vec![condition], Vec::new()),
+            TableChange::AddColumns(added) => {
+                let defaults = added.iter().filter_map(|new| new.field.metadata.get(StructField::DEFAULT)?.as_str());
+                (defaults.collect(), Vec::new())
+            }
             TableChange::ChangeColumns(changes) => {
                 (changes.iter().filter_map(|(_, change)| change.default.as_ref()?.as_deref()).collect(), Vec::new())
             }
@@ -82,6 +86,10 @@ pub(super) async fn check_table_rules(session: &ResolverSession, statement: &Sta
     };
 
     let refused = |what| SparkError::unsupported(format!("{what} in a constraint, generated column or default"));
+    // The table stores only the text, which its writers parse with the default of that setting.
+    if session.conf().value(ESCAPED_STRING_LITERALS) && texts.iter().any(|text| text.contains('\\')) {
+        return Err(refused(format!("a backslash with {}=true", ESCAPED_STRING_LITERALS.key)));
+    }
     for expr in texts.into_iter().flat_map(sql::expression) {
         let References { calls, attributes } = References::of(vec![&expr]);
         for (name, _) in calls.into_iter().filter(|(name, _)| !resolve::is_built_in(name)) {

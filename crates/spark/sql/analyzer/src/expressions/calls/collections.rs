@@ -221,8 +221,9 @@ fn size(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         DataType::Map(..) => args.next()?,
         _ => scope.take(args, Arg::List)?,
     };
-    let nulls = if scope.rules.ansi { Nulls::Given } else { Nulls::Never };
-    scope.apply(args.name, KernelId::Size, nulls, DataType::Int32, vec![value])
+    let is_legacy = !scope.rules.ansi && scope.session.conf().value(settings::LEGACY_SIZE_OF_NULL);
+    let (kernel, nulls) = if is_legacy { (KernelId::Size, Nulls::Never) } else { (KernelId::SizeOrNull, Nulls::Given) };
+    scope.apply(args.name, kernel, nulls, DataType::Int32, vec![value])
 }
 
 fn element_at(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
