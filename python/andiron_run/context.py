@@ -259,7 +259,7 @@ class SparkContext:
         return {}
 
     def sparkUser(self) -> str:
-        return getpass.getuser()
+        return os.environ.get("SPARK_USER") or getpass.getuser()
 
     def getConf(self) -> SparkConf:
         own = {"spark.master": self.master, "spark.app.name": self.appName, "spark.app.id": self.applicationId}

@@ -87,7 +87,8 @@ def ensure(of_builder: Texts, submitted: Texts) -> Launch:
         os.environ.update({"SPARK_REMOTE": given["remote"], VARIABLE: json.dumps(given)})
         # -Duser.timezone does not reach Python.
         own_zone = jvm.variables.get("TZ")
-        launch = Launch(jvm, {} if variables.get("TZ") == own_zone else {"TZ": own_zone or ":/etc/localtime"}, replaced)
+        of_workers = {} if variables.get("TZ") == own_zone else {"TZ": own_zone or ":/etc/localtime"}
+        launch = Launch(jvm, {**replaced_driver_variables(jvm), **of_workers}, replaced)
     else:
         launch = on_node(jvm, given, submitted)
     LAUNCHES[remote()] = launch
@@ -132,6 +133,12 @@ def changed_variables(jvm: Jvm) -> Texts:
     """Those that the program has set. A store's variable that it has removed is empty."""
     removed = {name: "" for name in INHERITED if name.startswith(STORE_VARIABLES) and name not in jvm.variables}
     return {**removed, **{name: value for name, value in jvm.variables.items() if INHERITED.get(name) != value and not name.startswith("SPARK_")}}
+
+
+def replaced_driver_variables(jvm: Jvm) -> Texts:
+    """The variables for AWS that the program has set although a setting gives them to its driver. The program's take precedence."""
+    of_driver = {key.rpartition(".")[2] for key in jvm.settings if launcher.DRIVER_VARIABLE.match(key)}
+    return {name: value for name, value in changed_variables(jvm).items() if name.startswith("AWS_") and name in of_driver}
 
 
 def on_node(jvm: Jvm, given: dict[str, Any], submitted: Texts) -> Launch:

@@ -32,6 +32,7 @@ KEEP_FOR_RESET = "spark.andiron.keepForReset"
 # A part of the error for a setting that only a server can have, in every release of Spark.
 STATIC_ERROR = "Cannot modify the value of"
 TIME_ZONE = "spark.sql.session.timeZone"
+JDBC_TIME_ZONE = "spark.andiron.jdbc.timeZone"
 PYTHON_PATH = "spark.executorEnv.PYTHONPATH"
 # The sessions that have started a query or added a listener, by the id of their context.
 STREAMING: dict[str | None, set[Any]] = {}
@@ -118,6 +119,7 @@ class Builder(connect.SparkSession.Builder):
         if origin.maker == "start":
             origin.options.update(self._options)
             session.conf.set(PARALLELISM, default_parallelism(origin.options))
+            apply_launch_settings(session, self._options)
         if origin.maker == "context":
             # The program may have changed them through `sc._conf`.
             set_all(session, dict(origin.options.items() - origin.of_context.items()))
@@ -154,6 +156,17 @@ def begin(session: Any, of_builder: dict[str, str]) -> None:
         session.conf.get(KEEP_FOR_RESET, None)
 
 
+def apply_launch_settings(session: Any, of_builder: dict[str, str]) -> None:
+    """After `andiron.start()`, the first builder comes too late for the launch. Its zone and files still reach the session."""
+    given = {key: value for key, value in of_builder.items() if value is not None}
+    zone = launcher.java_properties({}, given).get("user.timezone")
+    if zone and (launched := launch.current()):
+        # The start may have given JDBC the zone of the variable TZ.
+        session.conf.unset(JDBC_TIME_ZONE)
+        set_default_zone(session, launched.jvm._replace(zone=zone))
+    add_files(session, given)
+
+
 def of_driver(remote: str) -> dict[str, str]:
     """The settings that a context of Spark gives itself."""
     now_ms, port = int(time.time() * 1000), re.search(r":(\d+)", remote)
@@ -177,13 +190,17 @@ def set_all(session: Any, options: dict[str, str]) -> None:
 
 
 def set_default_zone(session: Any, jvm: launcher.Jvm) -> None:
-    """The JVM's zone is the session's, unless a setting names one. An engine that has started with it needs no setting."""
-    if jvm.zone is None or session.conf.get(TIME_ZONE, None) is not None or session.conf.get(TIME_ZONE) == jvm.zone:
+    """The JVM's zone is that of JDBC and of the session, unless a setting names one. A job's engine has the zone of its node."""
+    if jvm.zone is None:
         return
-    try:
-        session.conf.set(TIME_ZONE, launcher.zone_id(jvm.zone) or launcher.system_offset(jvm.variables))
-    except PySparkException:
-        session.conf.set(TIME_ZONE, launcher.system_offset(jvm.variables))
+    for key in JDBC_TIME_ZONE, TIME_ZONE:
+        # An engine that has started with this zone needs no setting.
+        if session.conf.get(key, None) is not None or key == TIME_ZONE and session.conf.get(key) == jvm.zone:
+            continue
+        try:
+            session.conf.set(key, launcher.zone_id(jvm.zone) or launcher.system_offset(jvm.variables))
+        except PySparkException:
+            session.conf.set(key, launcher.system_offset(jvm.variables))
 
 
 def add_files(session: Any, options: dict[str, str]) -> None:
@@ -237,9 +254,12 @@ def init_conf(original: Method, self: Any, loadDefaults: bool = True, *arguments
         self.setAll(list(launched.jvm.settings.items()))
 
 
-def init_client(original: Method, *arguments: Any, **keywords: Any) -> None:
+def init_client(original: Method, self: Any, *arguments: Any, **keywords: Any) -> None:
+    """The user is that of a local Spark, unless the URL names one, as that of a job does."""
     launch.avoid_proxy()
-    original(*arguments, **keywords)
+    original(self, *arguments, **keywords)
+    if os.environ.get("SPARK_USER") and self._builder.userId is None:
+        self._user_id = os.environ["SPARK_USER"]
 
 
 def adapt() -> None:

@@ -367,6 +367,18 @@ def test_a_script_has_the_profile_that_its_cluster_would_give_it(binary, account
     assert account.principals("s3") == {"ann"}
 
 
+def test_the_profile_that_a_script_sets_replaces_that_of_its_cluster(binary, account, bucket, tmp_path):
+    (tmp_path / "job.py").write_text("""import os
+from pyspark.sql import SparkSession
+os.environ["AWS_PROFILE"] = "ann"
+SparkSession.builder.getOrCreate().range(1).write.json("s3a://lake/t")
+""")
+    done = run(binary, tmp_path, "--fresh", "--conf", "spark.emr-serverless.driverEnv.AWS_PROFILE=other", "job.py",
+               AWS_ENDPOINT_URL_S3=bucket.endpoint)
+    assert done.returncode == 0, done.stderr
+    assert account.principals("s3") == {"ann"}
+
+
 def test_a_job_has_its_own_identity_and_is_not_rewound_in_the_store_of_its_node(binary, account, bucket, start, tmp_path):
     with Bucket(accepts_any_key=True) as of_node:
         settings = {"endpoint": of_node.endpoint, "access.key": "bob", "secret.key": account.known["bob"].secret}

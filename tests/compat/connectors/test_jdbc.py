@@ -8,6 +8,7 @@ import subprocess
 import pytest
 from confluent_kafka import Producer
 from demo import flights
+from job_commands import Jobs
 from load import create, eventually
 from peers import needs
 from pyspark.errors import PySparkException
@@ -416,3 +417,16 @@ def test_a_temporary_view_can_use_any_source(spark, tmp_path):
     (tmp_path / "rows.csv").write_text("1;x\n")
     spark.sql(f"CREATE OR REPLACE GLOBAL TEMP VIEW lines (a int, b string) USING csv OPTIONS (path '{tmp_path}/rows.csv', sep = ';')")
     assert spark.table("global_temp.lines").collect() == [(1, "x")]
+
+
+@postgresql
+def test_a_job_stores_times_in_the_zone_of_its_launch(binary, andiron, database, tmp_path):
+    script = f"""from pyspark.sql import SparkSession
+spark = SparkSession.builder.config("spark.sql.session.timeZone", "UTC").getOrCreate()
+spark.sql("SELECT timestamp_seconds(0) AS at").write.format("jdbc").mode("append").save(**{database.options!r}, dbtable="t")
+"""
+    database.sql("CREATE TABLE t (at TIMESTAMP)")
+    jobs = Jobs(binary, andiron.remote, tmp_path)
+    jobs.submit("times", "times.py", script, "--driver-java-options", "-Duser.timezone=Asia/Tokyo")
+    jobs.wait("times", state="done")
+    assert "1970-01-01 09:00:00" in str(database.sql("SELECT at FROM t"))

@@ -139,6 +139,8 @@ def test_mistakes_are_named_and_leave_no_job(jobs, andiron):
     assert "globalTempDatabase" in jobs.refused("a", "a.py", ENDS, "--conf", "spark.sql.globalTempDatabase=other")
     assert "${env:DAY}" in jobs.refused("a", "a.sql", "CREATE MATERIALIZED VIEW v AS SELECT '${env:DAY}' AS day")
     assert "${system:a}" in jobs.refused("a", "a.sql", "", "--conf", "spark.sql.warehouse.dir=${system:a}")
+    from_secret = "spark.kubernetes.driver.secretKeyRef.AWS_ROLE_SESSION_NAME=aws:name"
+    assert "set the variable AWS_ROLE_SESSION_NAME" in jobs.refused("a", "a.sql", "", "--conf", from_secret)
     assert "cannot read missing.py" in jobs.error("submit", "--name", "a", "missing.py")
     assert "there is no topic missing" in jobs.error("mirror", "--name", "a", "missing", "table")
     assert jobs.all() == {}

@@ -118,11 +118,16 @@ from concurrent.futures import ThreadPoolExecutor
 from pyspark.sql import DataFrameWriter, SparkSession
 from pyspark.sql.functions import udf
 from beside import shout
-import andiron
+import andiron, os
 
 loud = udf(shout)
+os.environ["SPARK_USER"] = "etl"
 started = andiron.start(fresh=True)
-spark = SparkSession.builder.master("local[3]").appName("notes").getOrCreate()
+of_launch = {"spark.driver.extraJavaOptions": "-Duser.timezone=Asia/Tokyo", "spark.files": "beside.py"}
+spark = SparkSession.builder.master("local[3]").appName("notes").config(map=of_launch).getOrCreate()
+from pyspark import SparkFiles
+assert os.path.isfile(SparkFiles.get("beside.py")) and spark.sparkContext.sparkUser() == "etl"
+assert spark.sql("SELECT hour(timestamp_seconds(0)), current_user()").first() == (9, "etl")
 print(spark is started is andiron.start(), spark.sparkContext.master, spark.sparkContext.appName)
 assert isinstance(spark, SparkSession) and type(spark.range(1).write) is DataFrameWriter and ThreadPoolExecutor.__name__ == "ThreadPoolExecutor"
 print(spark.sparkContext.parallelize([("a",)]).toDF(["word"]).select(loud("word")).first()[0])

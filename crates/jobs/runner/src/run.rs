@@ -39,6 +39,9 @@ pub(crate) const RUN_VARIABLE: &str = "ANDIRON_JOB_RUN";
 /// Tells the script and its workers the folder of the unpacked archives.
 const ARCHIVES_VARIABLE: &str = "ANDIRON_JOB_ARCHIVES";
 
+/// Followed by a variable's name, it asks Spark on Kubernetes to fill that variable from a secret.
+const KUBERNETES_SECRET_PREFIX: &str = "spark.kubernetes.driver.secretKeyRef.";
+
 pub(crate) struct Run {
     pub(crate) shared: Arc<Shared>,
     pub(crate) id: RunId,
@@ -193,6 +196,13 @@ fn check_without_launch(given: &Settings) -> Result<(), SparkError> {
     for (key, value) in given {
         if let Some(setting) = Setting::find(key) {
             setting.check_references(value)?;
+        }
+        // Without that variable, the job would silently use the credentials of its node.
+        if let Some(name) = key.strip_prefix(KUBERNETES_SECRET_PREFIX).filter(|name| name.starts_with("AWS_"))
+            && std::env::var_os(name).is_none()
+            && !given.contains_key("spark.hadoop.fs.s3a.access.key")
+        {
+            return Err(SparkError::unsupported(format!("the setting {key}; set the variable {name} on the node")));
         }
     }
     Ok(())

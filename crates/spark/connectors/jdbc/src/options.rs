@@ -6,6 +6,7 @@ use andiron_plan::spec::StructType;
 use andiron_values::conf::{Conf, machine_time_zone};
 use andiron_values::datetime::Zone;
 use andiron_values::options::OptionalText;
+use andiron_values::settings::JDBC_TIME_ZONE;
 use andiron_values::{Options, SparkError};
 
 use crate::driver::{Driver, Mapping};
@@ -40,7 +41,7 @@ impl JdbcOptions {
         let mapping = Mapping {
             is_spark_4: conf.version().major >= 4,
             prefers_ntz: options.value(jdbc::PREFER_TIMESTAMP_NTZ)?.unwrap_or_else(|| conf.prefers_ntz()),
-            zone: Zone::of_session(&machine_time_zone())?,
+            zone: Zone::of_session(&conf.value(JDBC_TIME_ZONE).unwrap_or_else(machine_time_zone))?,
         };
         Ok(Self { driver: driver(&url, mapping)?, mapping, table })
     }

@@ -166,6 +166,8 @@ constants! {
 
     // Addresses stand for others in `bootstrap.servers`: `ALIAS=ADDRESS`, separated by commas.
     KAFKA_ALIASES: Option<String> = "spark.andiron.kafka.aliases";
+    // The zone of Spark's JVM, in which JDBC drivers convert times. Without it, the machine's zone applies.
+    JDBC_TIME_ZONE: Option<String> = "spark.andiron.jdbc.timeZone";
     // A server gives its sessions this warehouse for the catalog `iceberg`.
     ICEBERG_WAREHOUSE: Option<String> = "spark.andiron.iceberg.warehouse";
     // `andiron run` passes on the static `spark.sql.warehouse.dir` of a program's builder. Unlike one that the SET of a
