@@ -63,6 +63,18 @@ def test_a_view_draws_the_random_values_of_its_definition_once(spark):
     assert spark.sql("SELECT count(*), count(DISTINCT u) FROM (TABLE by_sql UNION ALL TABLE by_frame)").first() == (40, 40)
 
 
+def test_each_read_of_a_dataframes_view_has_the_same_random_values(spark):
+    frame = spark.range(20).selectExpr("uuid() AS a", "uuid() AS b", "rand() AS r")
+    frame.createOrReplaceTempView("drawn")
+    rows = spark.table("drawn").collect()
+    assert len({row.a for row in rows} | {row.b for row in rows}) == 40
+    assert spark.table("drawn").collect() == rows
+    assert spark.sql("SELECT * FROM drawn JOIN drawn USING (a, b, r)").count() == 20
+
+    spark.sql("CREATE OR REPLACE TEMPORARY VIEW drawn AS SELECT uuid() AS a")
+    assert spark.table("drawn").collect() != spark.table("drawn").collect()
+
+
 @pytest.fixture
 def streamed(spark, tmp_path):
     """Runs a query over the stream `events`, whose two micro-batches have the ids 0 to 3 and 4 to 7."""

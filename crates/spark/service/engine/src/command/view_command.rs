@@ -1,5 +1,6 @@
 //! Creates and alters temporary and permanent views.
 
+use std::hash::RandomState;
 use std::sync::Arc;
 
 use andiron_analyzer::{ResolverSession, resolve};
@@ -22,6 +23,8 @@ pub(crate) async fn from_dataframe(
     replace: bool,
 ) -> Result<(), SparkError> {
     let (rows, key) = resolve::keyed(session, input).await?;
+    // As in Spark, each read of the view has the same random values.
+    let rows = rows.with_seeds(&RandomState::new())?;
     let view = TemporaryView { rows, definition: None, id: ViewId(Arc::new(Some(key))) };
     views::add_temporary(session, name, view, is_global, replace)
 }
