@@ -58,6 +58,8 @@ impl Column {
             ScalarBuilder::Byte(b) => integer(text).map(|v| b.append_value(v)),
             ScalarBuilder::Short(b) => integer(text).map(|v| b.append_value(v)),
             ScalarBuilder::Boolean(b) => boolean(text).map(|v| b.append_value(v)),
+            // Java's BigDecimal takes no white space, unlike a cast.
+            ScalarBuilder::Decimal { .. } if text.trim_ascii() != text => None,
             ScalarBuilder::Decimal { builder, precision, scale } => {
                 let parse = |text: &str| parse_decimal(text, *precision, *scale);
                 parse(text).or_else(|| parse(&text.replace(',', ""))).map(|v| builder.append_value(v))

@@ -203,7 +203,7 @@ impl<'a> Parser<'a, '_> {
                     "true" => LenientNode::Bool(true),
                     "false" => LenientNode::Bool(false),
                     "NaN" if self.options.non_numeric_numbers => LenientNode::Float(f64::NAN),
-                    "Infinity" | "INF" | "+INF" | "+Infinity" if self.options.non_numeric_numbers => {
+                    "Infinity" | "+INF" | "+Infinity" if self.options.non_numeric_numbers => {
                         LenientNode::Float(f64::INFINITY)
                     }
                     _ => return None,

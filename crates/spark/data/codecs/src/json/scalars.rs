@@ -90,7 +90,7 @@ fn double(token: Token<'_>, shared: &Shared) -> Option<f64> {
         Token::Number(text) => text.parse().ok(),
         Token::Text(_) if !shared.options.non_numeric_numbers => None,
         Token::Text("NaN") => Some(f64::NAN),
-        Token::Text("Infinity" | "+Infinity" | "INF" | "+INF") => Some(f64::INFINITY),
+        Token::Text("Infinity" | "+Infinity" | "+INF") => Some(f64::INFINITY),
         Token::Text("-Infinity" | "-INF") => Some(f64::NEG_INFINITY),
         _ => None,
     }
@@ -99,6 +99,8 @@ fn double(token: Token<'_>, shared: &Shared) -> Option<f64> {
 fn decimal(token: Token<'_>, precision: u8, scale: i8, shared: &mut Shared) -> Option<i128> {
     let scratch = &mut shared.scratch;
     match token {
+        // Java's BigDecimal takes no white space, unlike a cast.
+        Token::Text(text) if text.trim_ascii() != text => None,
         Token::Text(text) if text.contains(',') => {
             if !shared.options.is_us_locale {
                 shared.failure = Some(SparkError::unsupported("the option `locale` for a decimal with a comma"));

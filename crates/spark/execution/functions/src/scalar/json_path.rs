@@ -26,33 +26,41 @@ pub const TABLE: &[FunctionDef] = &[
 ];
 
 /// Parses a path such as `$.a['b'][0][*]`. Returns `None` if Spark rejects it too, in which case the result is null.
+///
+/// Like Spark, it skips white space before a name or an index and at the end, but not before `$`, `.`, `[` or `*`.
 fn parse_path(text: &str) -> Option<Vec<Step>> {
     let mut rest = text.strip_prefix('$')?;
     let mut steps = Vec::new();
-    while !rest.is_empty() {
-        if let Some(name) = rest.strip_prefix('.') {
-            let end = name.find(['.', '[']).unwrap_or(name.len());
-            if matches!(&name[..end], "" | "*") {
+    while !rest.trim_ascii_start().is_empty() {
+        if let Some(field) = rest.strip_prefix('.') {
+            let (written, after) = field.split_at(field.find(['.', '[']).unwrap_or(field.len()));
+            let name = written.trim_ascii_start();
+            if name.is_empty() || written == "*" {
                 return None;
             }
-            steps.push(Step::Field(name[..end].to_owned()));
-            rest = &name[end..];
+            steps.push(Step::Field(name.to_owned()));
+            rest = after;
             continue;
         }
 
         let inner = rest.strip_prefix('[')?;
         if let Some(quoted) = inner.strip_prefix('\'') {
-            let (name, after) = quoted.split_once("']")?;
+            let (written, after) = quoted.split_once("']")?;
+            let name = written.trim_ascii_start();
+            if name.is_empty() {
+                return None;
+            }
             steps.push(Step::Field(name.to_owned()));
             rest = after;
             continue;
         }
 
         let (key, after) = inner.split_once(']')?;
-        steps.push(match (key, key.parse()) {
-            ("*", _) => Step::Each,
-            (_, Ok(index)) => Step::Index(index),
-            _ => return None,
+        let digits = key.trim_ascii_start();
+        steps.push(match key {
+            "*" => Step::Each,
+            _ if digits.starts_with('+') => return None,
+            _ => Step::Index(digits.parse().ok()?),
         });
         rest = after;
     }

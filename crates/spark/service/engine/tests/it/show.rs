@@ -301,6 +301,8 @@ async fn only_stored_views_and_functions_may_have_what_spark_rejects() {
         ("SELECT element_at(array(7, 8), 2L) n", "8", "[DATATYPE_MISMATCH.UNEXPECTED_INPUT_TYPE]"),
         ("SELECT from_json(binary('{\"a\": 1}'), 'a INT').a n", "1", "[DATATYPE_MISMATCH.UNEXPECTED_INPUT_TYPE]"),
         ("WITH Totals AS (SELECT 9 n) SELECT totals.n FROM totals", "9", "[TABLE_OR_VIEW_NOT_FOUND]"),
+        ("SELECT * EXCEPT (nothing) FROM VALUES (4) t (n)", "4", "[UNRESOLVED_COLUMN.WITH_SUGGESTION]"),
+        ("SELECT count(t.*) n FROM VALUES (4) t (k)", "1", "[INVALID_USAGE_OF_STAR_WITH_TABLE_IDENTIFIER_IN_COUNT]"),
     ] {
         let statement = format!("CREATE OR REPLACE VIEW v AS {query}");
         let settings = serde_json::json!({"spark.sql.caseSensitive": "true"});

@@ -12,6 +12,7 @@ use andiron_functions::scalar::effects::Effects;
 use andiron_functions::scalar::properties::{Collated, DefaultArg, IntervalFields, Properties, Spelling};
 use andiron_plan::spec::{self, Function, SortOrder};
 use andiron_values::conf::SparkVersion;
+use andiron_values::error::quote_name;
 use andiron_values::{SparkError, settings};
 use arrow::datatypes::{DataType, IntervalUnit};
 use datafusion::common::ScalarValue;
@@ -363,7 +364,10 @@ impl Scope<'_> {
         let mut order = Vec::new();
         for argument in arguments.iter() {
             match argument {
-                spec::Expr::Star { .. } if name == "count" && self.counts_rows(call) => args.push(literal(1i64)),
+                spec::Expr::Star { .. } if name == "count" && self.counts_rows(call) => {
+                    self.check_counted_star(argument)?;
+                    args.push(literal(1i64));
+                }
                 spec::Expr::Star { .. } | spec::Expr::Regex { .. } => {
                     args.extend(self.star(argument)?.into_iter().map(|(_, value)| value));
                 }
@@ -428,6 +432,20 @@ impl Scope<'_> {
         let is_table = |target| !self.is_column(target) && !self.session.conf().value(settings::COUNT_OF_TABLE_STAR);
         !call.is_distinct
             && matches!(call.arguments.as_slice(), [spec::Expr::Star { target, .. }] if target.is_empty() || is_table(target))
+    }
+
+    /// Rejects `count(t.*)`, as Spark does: after an outer join it would also count the rows in which `t` has no match.
+    fn check_counted_star(&self, star: &spec::Expr) -> Result<(), SparkError> {
+        let spec::Expr::Star { target, .. } = star else { return Ok(()) };
+        if target.is_empty() || self.session.conf().value(settings::STORED_TEXT) {
+            return Ok(());
+        }
+        // An unknown table has an error of its own.
+        self.star(star)?;
+        let table = target.join(".");
+        let message = format!("count({table}.*) is not allowed. Write count(*), or name the columns to count.");
+        let error = SparkError::analysis("INVALID_USAGE_OF_STAR_WITH_TABLE_IDENTIFIER_IN_COUNT", "42000", message);
+        Err(error.with("tableName", quote_name(&table)))
     }
 
     fn aggregate_filter(&self, filter: &spec::Expr, is_over_window: bool) -> Result<Expr, SparkError> {

@@ -3,9 +3,9 @@
 use andiron_functions::scalar::regex::Patterns;
 use andiron_plan::spec::{self, NameParts};
 use andiron_planner::resolved::OutputColumn;
-use andiron_values::SparkError;
 use andiron_values::error::quote_name;
 use andiron_values::types::struct_fields;
+use andiron_values::{SparkError, settings};
 
 use super::file_properties::is_metadata_column;
 use super::items::Item;
@@ -40,7 +40,11 @@ impl Scope<'_> {
         let mut selected = self.star_target(target, *plan_id)?;
         for (index, name) in except.iter().enumerate() {
             self.check_no_overlap(name, &except[..index])?;
-            self.remove(&mut selected, name)?;
+            // UNPIVOT repeats a column that is in several of its groups.
+            let is_repeated = except[..index].iter().any(|earlier| self.same_name(&earlier[0], &name[0]));
+            if name.len() > 1 || !is_repeated {
+                self.remove(&mut selected, name)?;
+            }
         }
         Ok(selected.into_iter().map(|(item, _)| item).collect())
     }
@@ -98,14 +102,18 @@ impl Scope<'_> {
         names.iter().enumerate().map(find).collect()
     }
 
-    /// Removes a column or a nested field. A simple name that is not selected is ignored.
+    /// Removes a column or a nested field.
     fn remove(&self, selected: &mut Vec<Selected<'_>>, name: &[String]) -> Result<(), SparkError> {
         let is_named = |(item, source): &Selected<'_>, at: usize| {
             self.same_name(&item.name, &name[at]) && source.map_or(at == 0, |c| self.has_qualifier(c, &name[..at]))
         };
         let Some(at) = (0..name.len()).rev().find(|at| selected.iter().any(|one| is_named(one, *at))) else {
-            let name = (name.len() > 1).then(|| name.join("."));
-            return name.map_or(Ok(()), |name| Err(SparkError::unresolved_column(&name, &self.suggestions(&name))));
+            // Views and functions that were stored with such a name must stay readable.
+            if name.len() == 1 && self.session.conf().value(settings::STORED_TEXT) {
+                return Ok(());
+            }
+            let name = name.join(".");
+            return Err(SparkError::unresolved_column(&name, &self.suggestions(&name)));
         };
 
         let fields = &name[at + 1..];

@@ -3,7 +3,10 @@
 use andiron_functions::scalar::conditional::coalesce;
 use andiron_plan::spec::Literal;
 use andiron_planner::Resolved;
+use andiron_planner::column_ids::original;
+use andiron_planner::resolved::OutputColumn;
 use andiron_values::SparkError;
+use andiron_values::error::quote_name;
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
 
@@ -109,6 +112,16 @@ impl Resolver<'_> {
         Ok(input)
     }
 
+    /// The column that a name in the subset of `replace` refers to.
+    fn replaced_column(&self, scope: &Scope<'_>, input: &Resolved, name: &str) -> Result<OutputColumn, SparkError> {
+        let (_, found) = scope.attribute(&self.parts_of(input, name), None)?;
+        found.cloned().ok_or_else(|| {
+            let name = quote_name(name);
+            let message = format!("`replace` does not support the nested column {name}.");
+            SparkError::analysis("UNSUPPORTED_FEATURE.REPLACE_NESTED_COLUMN", "0A000", message).with("colName", name)
+        })
+    }
+
     /// `DataFrame.replace`. Each replacement applies to the selected columns of a matching type.
     pub(super) fn replace_na(
         &self,
@@ -117,14 +130,15 @@ impl Resolver<'_> {
         replacements: &[(Literal, Literal)],
     ) -> Result<Resolved, SparkError> {
         let scope = self.scope(&input);
-        let subset = Vec::from_iter(columns.iter().map(|name| self.parts_of(&input, name)));
+        let subset = columns.iter().map(|name| self.replaced_column(&scope, &input, name));
+        let subset = subset.collect::<Result<Vec<_>, _>>()?;
         let mut items = Vec::new();
         for input_column in &input.columns {
             let data_type = scope.type_of(input_column)?;
             let mut item = Item::kept(input_column, data_type.clone());
-            let is_named = |parts: &Vec<String>| {
-                matches!(&parts[..], [table @ .., name]
-                    if self.same_name(name, &input_column.name) && input_column.has_qualifier(table, |a, b| self.same_name(a, b)))
+            let is_named = |named: &OutputColumn| {
+                self.same_name(&named.name, &input_column.name)
+                    && original(&named.internal) == original(&input_column.internal)
             };
             let selected = subset.is_empty() || subset.iter().any(is_named);
             let (mut conditions, mut values) = (Vec::new(), Vec::new());
