@@ -118,7 +118,7 @@ class AzureBlobs(Service):
         return self.kind != "flat"
 
     def hadoop_keys(self) -> dict[str, str]:
-        """The settings for `url`. OneLake has no keys, and needs those of a token too."""
+        """The settings for `url`. OneLake has no keys, so it also needs the settings for a token."""
         return {f"fs.azure.endpoint.{self.host}": self.endpoint, f"fs.azure.account.key.{self.host}": KEY}
 
     def put(self, name: str, content: bytes = b"", metadata: Mapping[str, str] = NO_HEADERS) -> Blob:

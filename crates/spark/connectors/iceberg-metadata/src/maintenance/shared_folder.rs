@@ -1,4 +1,4 @@
-//! Finds a second table in a table's folder. Glue and some REST catalogs give the folder of a renamed table to the next
+//! Finds another table in a table's folder. Glue and some REST catalogs give the folder of a renamed table to the next
 //! table of its old name, and each table would take the other's files for orphans.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,7 +60,7 @@ async fn are_own(table: &Table, orphans: &[String]) -> Result<bool, SparkError> 
     Ok(true)
 }
 
-/// The metadata files among which a second table must have one, so that not all need to be read.
+/// The metadata files to read: if another table shares the folder, it has written at least one of them.
 ///
 /// The files of one table have consecutive version numbers. A file of another table therefore repeats a number, or the
 /// other table has the lowest or the highest one.
