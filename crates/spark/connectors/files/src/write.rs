@@ -15,6 +15,7 @@ use andiron_planner::Resolved;
 use andiron_planner::resolved::BatchStream;
 use andiron_store::durable::io_error;
 use andiron_store::local::{self, StagingDirectory};
+use andiron_store::replacement::STAGING_PREFIX;
 use andiron_store::{Location, REQUESTS_IN_FLIGHT_MAX, Remote, SUCCESS_MARKER, Store, blocking, catalog, exists};
 use andiron_values::conf::Conf;
 use andiron_values::datetime::Zone;
@@ -157,7 +158,7 @@ fn subfolders(files: &[WrittenFile]) -> BTreeSet<&Path> {
 }
 
 fn staging_name(job: uuid::Uuid) -> String {
-    format!("_temporary-{job}")
+    format!("{STAGING_PREFIX}{job}")
 }
 
 struct OpenFile {

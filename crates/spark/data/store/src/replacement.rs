@@ -14,6 +14,9 @@ use crate::{
     is_directory_marker, local, remote_error,
 };
 
+/// The start of the name of a folder in which plain files wait for their commit.
+pub const STAGING_PREFIX: &str = "_temporary-";
+
 /// Its paths are relative to the folder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replacement {

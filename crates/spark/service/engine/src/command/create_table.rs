@@ -82,10 +82,12 @@ pub(crate) async fn create_table(
         entry.is_like_hive = in_spark == Some(PartitionedTable::Hive);
         new_table::register(session, &create.name, entry, create.mode, existing.is_some()).await
     });
+    if existing.is_none() {
+        check_no_hidden_files(session, create, &entry).await?;
+    }
     if path.is_some() || existing.is_some() {
         return write.await.map(|()| CommandOutcome::Done);
     }
-    check_no_hidden_files(session, create, &entry).await?;
     new_table::in_own_folder(session, &create.name, &entry, write).await?;
     Ok(CommandOutcome::Done)
 }
@@ -112,10 +114,14 @@ async fn check_no_hidden_files(
         return Ok(());
     }
     let folder = entry.folder(session)?;
-    if tables::provider_at(session, &folder).await?.is_none() && folders::has_data(&folder).await? {
-        return Err(folders::not_empty(session, &create.name, entry));
+    if tables::provider_at(session, &folder).await?.is_some() || !folders::has_data(&folder).await? {
+        return Ok(());
     }
-    Ok(())
+    // The data may be a log that another session has created meanwhile. The commit then decides.
+    if tables::provider_at(session, &folder).await?.is_some() {
+        return Ok(());
+    }
+    Err(folders::not_empty(session, &create.name, entry))
 }
 
 /// Writes the log or the files of CREATE TABLE, and returns the complete entry.
@@ -167,8 +173,7 @@ pub(super) async fn of_catalog(
     match (&create.provider, given_location(&create)) {
         (Some(_), _) => {}
         (None, Some(path)) => {
-            let any_format = session.shared().default_provider;
-            let folder = folders::resolve(session, &create.name, any_format, &path, None).await?;
+            let folder = folders::resolve_folder(session, &create.name, &path, None).await?;
             create.provider = Some(default_format::of_path(session, &folder).await?);
         }
         // The schema is often that of a DataFrame, and Spark's default format does not enforce NOT NULL.

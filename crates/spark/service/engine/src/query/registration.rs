@@ -42,10 +42,7 @@ pub(super) async fn announce_table(
     {
         let path = match (&table, start.option(PATH.key)) {
             (Some(table), _) => table.location.clone(),
-            (None, Some(path)) => {
-                let any_format = session.shared().default_provider;
-                andiron_catalog::folders::resolve(session, name, any_format, path, None).await?
-            }
+            (None, Some(path)) => andiron_catalog::folders::resolve_folder(session, name, path, None).await?,
             (None, None) => andiron_catalog::tables::managed_location(session, name).await?.plain(),
         };
         check_same_table(&**job, session.conf(), earlier, &name.join("."), &path)?;

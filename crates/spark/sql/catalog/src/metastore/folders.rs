@@ -6,6 +6,7 @@
 use std::path::Path;
 
 use andiron_connector_api::connector::{Capability, catalog_plugin};
+use andiron_store::replacement::STAGING_PREFIX;
 use andiron_store::{Listing, Location, Store, catalog, local};
 use andiron_values::error::quote_name;
 use andiron_values::{Exception, SparkError};
@@ -20,8 +21,6 @@ use crate::temporary::DEFAULT_DATABASE;
 const CLAIM_MARKER: &str = "_andiron_claim";
 /// The empty file in a folder of the warehouse whose transaction log does not make it a managed table.
 const EXTERNAL_MARKER: &str = "_andiron_external";
-/// The start of the name of a folder in which plain files wait for their commit.
-const STAGING_PREFIX: &str = "_temporary-";
 
 /// Whether the rows of a format are in a folder. The option `path` of a database or a Python source means something else.
 fn has_folder(session: &CatalogSession, provider: &str) -> bool {
@@ -29,7 +28,7 @@ fn has_folder(session: &CatalogSession, provider: &str) -> bool {
     connectors.table_format(provider).is_some() || connectors.get(provider, Capability::ListsFiles).is_ok()
 }
 
-/// Resolves a table's LOCATION or `path`. As in Spark, a relative one is below the folder of the table's database.
+/// Resolves a table's LOCATION or `path`, if that is a folder for the format `provider`.
 pub async fn resolve(
     session: &CatalogSession,
     name: &[String],
@@ -37,8 +36,21 @@ pub async fn resolve(
     path: &str,
     existing: Option<&TableEntry>,
 ) -> Result<String, SparkError> {
+    if !has_folder(session, provider) {
+        return Ok(path.to_owned());
+    }
+    resolve_folder(session, name, path, existing).await
+}
+
+/// Resolves the path of a table's folder. As in Spark, a relative one is below the folder of the table's database.
+pub async fn resolve_folder(
+    session: &CatalogSession,
+    name: &[String],
+    path: &str,
+    existing: Option<&TableEntry>,
+) -> Result<String, SparkError> {
     let has_scheme = !Location::is_local(path) || path.starts_with("file:");
-    if has_scheme || path.is_empty() || Path::new(path).is_absolute() || !has_folder(session, provider) {
+    if has_scheme || path.is_empty() || Path::new(path).is_absolute() {
         return Ok(path.to_owned());
     }
     // Earlier releases resolved a relative path in the working directory, and their tables stay there.
@@ -151,8 +163,8 @@ pub struct Claim {
 
 /// Claims the folder of a table before its first file is written.
 ///
-/// That of a managed table must have no data but what another attempt to create this table has written. An external table takes
-/// any folder.
+/// A managed table's folder must have no data but what another attempt to create this table has written. An external table
+/// takes any folder.
 pub async fn claim(session: &CatalogSession, name: &[String], table: &TableEntry) -> Result<Option<Claim>, SparkError> {
     let has_log = table.format(session).is_some();
     if table.external && !has_log || session.connectors().get(&table.provider, Capability::Database).is_ok() {

@@ -71,8 +71,14 @@ async fn a_managed_table_does_not_take_a_folder_with_files() {
 async fn a_new_delta_table_does_not_hide_the_files_at_its_location() {
     let program = Program::new();
     program.put("text/000000_0", "7\n");
-    let create = format!("CREATE TABLE t (n INT) LOCATION '{}'", program.full_path("text"));
-    assert_eq!(program.error_class(&create).await, "DELTA_CREATE_TABLE_WITH_NON_EMPTY_LOCATION");
+    let folder = program.full_path("text");
+    for create in [
+        format!("CREATE TABLE t (n INT) LOCATION '{folder}'"),
+        format!("CREATE TABLE IF NOT EXISTS delta.`{folder}` (n INT)"),
+        format!("CREATE OR REPLACE TABLE delta.`{folder}` (n INT)"),
+    ] {
+        assert_eq!(program.error_class(&create).await, "DELTA_CREATE_TABLE_WITH_NON_EMPTY_LOCATION", "{create}");
+    }
     assert_eq!(program.all("CREATE TABLE t (n INT) USING csv LOCATION '@/text'; SELECT * FROM t").await, ["7"]);
 }
 
