@@ -32,6 +32,19 @@ impl Commit {
         Ok(Self { version, timestamp_ms })
     }
 
+    /// The commit of a version in the change feed; none if it has the time of its file. As in Delta's CDCReader, an in-commit
+    /// timestamp applies even if the table has turned them off since.
+    pub fn in_change_feed(
+        version: u64,
+        timestamp_ms: Option<i64>,
+        in_commit_from: u64,
+    ) -> Result<Option<Self>, SparkError> {
+        if timestamp_ms.is_none() && version < in_commit_from {
+            return Ok(None);
+        }
+        Self::with_in_commit_timestamp(version, timestamp_ms).map(Some)
+    }
+
     /// Reads the in-commit timestamp of a version.
     pub async fn read(log: &Log, version: u64) -> Result<Self, SparkError> {
         let first_action = log.first_actions(vec![version]).await?;

@@ -201,10 +201,8 @@ impl CommitHistory {
 
     /// The commit of a version whose actions the caller has read.
     pub fn commit(&self, version: u64, actions: &[Value]) -> Result<Commit, SparkError> {
-        // As in Delta's CDCReader, a commit's own timestamp applies even if the table has turned them off since.
-        let timestamp_ms = in_commit_timestamp(actions);
-        if timestamp_ms.is_some() || version >= self.in_commit_from {
-            return Commit::with_in_commit_timestamp(version, timestamp_ms);
+        if let Some(commit) = Commit::in_change_feed(version, in_commit_timestamp(actions), self.in_commit_from)? {
+            return Ok(commit);
         }
         self.file_times.get(version).ok_or_else(|| self.unavailable(version))
     }

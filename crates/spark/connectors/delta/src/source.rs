@@ -335,10 +335,9 @@ impl DeltaSource {
             let in_commit_from = in_commit_from(state);
             let last_version = parts.last().map_or(0, |(version, ..)| *version);
             for (version, timestamp_ms, files) in parts {
-                let commit = if timestamp_ms.is_some() || version >= in_commit_from {
-                    Commit::with_in_commit_timestamp(version, timestamp_ms)?
-                } else {
-                    self.commit_by_file(version, last_version).await?
+                let commit = match Commit::in_change_feed(version, timestamp_ms, in_commit_from)? {
+                    Some(commit) => commit,
+                    None => self.commit_by_file(version, last_version).await?,
                 };
                 rows.extend(feed_reader::changed_rows(&files, commit, state)?);
             }
