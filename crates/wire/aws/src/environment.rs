@@ -171,12 +171,15 @@ impl<'a> Environment<'a> {
         if self.ignores_endpoints() {
             return Ok(None);
         }
-        let of_service = format!("AWS_ENDPOINT_URL_{}", service.to_ascii_uppercase());
-        match self.first_of(&[&of_service, "AWS_ENDPOINT_URL"]) {
+        match self.first_of(&[&endpoint_variable(service), "AWS_ENDPOINT_URL"]) {
             Some(endpoint) => Ok(Some(endpoint)),
             None => Ok(self.profile_files().read()?.endpoint(&self.profile_name(), service)),
         }
     }
+}
+
+fn endpoint_variable(service: &str) -> String {
+    format!("AWS_ENDPOINT_URL_{}", service.to_ascii_uppercase())
 }
 
 /// Requests that must go to an endpoint with FIPS must not go to the ordinary one.
@@ -184,7 +187,7 @@ fn reject_fips(use_fips: Option<String>, service: &str) -> Result<(), Error> {
     if !use_fips.is_some_and(|value| value.eq_ignore_ascii_case("true")) {
         return Ok(());
     }
-    let variable = format!("AWS_ENDPOINT_URL_{}", service.to_ascii_uppercase());
+    let variable = endpoint_variable(service);
     Err(Error::Unsupported(format!("{USE_FIPS} or use_fips_endpoint (give the FIPS endpoint in {variable})")))
 }
 

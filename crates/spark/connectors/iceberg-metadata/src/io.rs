@@ -131,7 +131,7 @@ impl FileIo {
     }
 
     /// The folder of a file, and its name there.
-    fn folder<'a>(&self, path: &'a str) -> Result<(Store, &'a str), SparkError> {
+    pub(crate) fn folder<'a>(&self, path: &'a str) -> Result<(Store, &'a str), SparkError> {
         let (folder, name) = split(path);
         Ok((Store::new(self.location(folder)?), name))
     }

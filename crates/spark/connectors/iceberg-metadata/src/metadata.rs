@@ -299,6 +299,14 @@ impl TableMetadata {
             .or(self.properties.get("write.folder-storage.path"))
     }
 
+    /// The folder below which new data files go, without a final slash.
+    pub fn data_folder(&self) -> String {
+        match self.data_path() {
+            Some(folder) => written_folder(folder),
+            None => format!("{}/data", written_folder(&self.location)),
+        }
+    }
+
     /// The path of a new manifest or manifest list.
     pub fn metadata_path(&self, name: &str) -> String {
         match self.properties.get("write.metadata.path") {

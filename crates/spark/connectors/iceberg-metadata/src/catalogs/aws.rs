@@ -78,8 +78,8 @@ fn named_region(conf: &Conf, properties: &Properties) -> Result<Option<String>, 
 }
 
 /// The named region, or else the machine's. The error names the property `key`.
-fn region(conf: &Conf, properties: &Properties, key: &str) -> Result<Region, SparkError> {
-    if let Some(name) = named_region(conf, properties)? {
+fn region(conf: &Conf, named: Option<String>, key: &str) -> Result<Region, SparkError> {
+    if let Some(name) = named {
         return Ok(Region::Named(name));
     }
     let missing =
@@ -111,7 +111,7 @@ impl Signing {
                     "`glue.region`={named} in the region {used} (set `{REGION}` or AWS_REGION)"
                 )));
             }
-            _ => region(conf, properties, REGION)?,
+            (used, _) => region(conf, used?, REGION)?,
         };
         Ok(Self { source: source(conf, properties)?, region, service: "glue".to_owned() })
     }
@@ -123,7 +123,7 @@ impl Signing {
         }
         let region = match given(properties, REST_REGION) {
             Some(region) => Region::Named(region.to_owned()),
-            None => region(conf, properties, REST_REGION)?,
+            None => region(conf, named_region(conf, properties)?, REST_REGION)?,
         };
         let source = match (given(properties, "rest.access-key-id"), given(properties, "rest.secret-access-key")) {
             (Some(id), Some(key)) => Source::Keys(Credentials::new(id, key, given(properties, "rest.session-token"))),

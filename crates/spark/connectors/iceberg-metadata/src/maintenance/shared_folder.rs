@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use andiron_store::{REQUESTS_IN_FLIGHT_MAX, Store, is_denied};
+use andiron_store::{REQUESTS_IN_FLIGHT_MAX, is_denied};
 use andiron_values::SparkError;
 use futures::{StreamExt as _, stream};
 use serde::Deserialize;
@@ -80,8 +80,8 @@ fn suspects<'a>(paths: &[&'a String]) -> Vec<&'a str> {
 
 /// False for a file that has been deleted meanwhile, or that a failed writer has left incomplete.
 async fn is_of_other_table(table: &Table, path: &str) -> Result<bool, SparkError> {
-    let (folder, name) = path.rsplit_once('/').unwrap_or_default();
-    let Some(content) = Store::new(table.io.location(folder)?).get(name).await? else { return Ok(false) };
+    let (folder, name) = table.io.folder(path)?;
+    let Some(content) = folder.get(name).await? else { return Ok(false) };
     let json = decompressed(content, name).unwrap_or_default();
     let identity = serde_json::from_slice::<Identity>(&json);
     Ok(identity.is_ok_and(|identity| identity.table_uuid != table.metadata.table_uuid))
@@ -126,8 +126,7 @@ fn unless_denied<T>(result: Result<Option<T>, SparkError>) -> Result<Option<T>, 
 
 /// Whether the table's data files or metadata files go into the folder, or below it.
 fn writes_to(metadata: &TableMetadata, folder: &str) -> bool {
-    let data_folder = metadata.data_path().cloned().unwrap_or_else(|| format!("{}/data", metadata.location));
-    let own_folders = [data_folder, metadata.metadata_path("")];
+    let own_folders = [metadata.data_folder(), metadata.metadata_path("")];
     own_folders.iter().any(|own| without_scheme(own).starts_with(without_scheme(folder)))
 }
 

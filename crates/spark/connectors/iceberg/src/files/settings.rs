@@ -138,8 +138,7 @@ pub(super) struct Folders {
 impl Folders {
     pub(super) fn of(metadata: &TableMetadata) -> Self {
         let table = &*written_folder(&metadata.location);
-        let given = metadata.data_path().map(|path| written_folder(path));
-        let root = given.unwrap_or_else(|| format!("{table}/data"));
+        let root = metadata.data_folder();
         let is_hashed = metadata.flag("write.object-storage.enabled", false);
         let last_two = table.rmatch_indices('/').nth(1).map_or(table, |(slash, _)| &table[slash + 1..]);
         let after_hash =
