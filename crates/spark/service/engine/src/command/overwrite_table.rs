@@ -29,17 +29,15 @@ pub(super) async fn write(
     }
 
     // The old table would read the files of the new format, so it is dropped first, as in Spark.
-    let dropped = Some(old).filter(|old| old.is_of_files(session) && old.is_at(session, &new.location));
-    if dropped.is_some() {
+    let drops_old = old.is_of_files(session) && old.is_at(session, &new.location);
+    if drops_old {
         tables::forget(session, name).await?;
     }
     let written = write_to(session, sink, rows, &request).await;
-    match dropped {
-        _ if written.is_ok() => tables::remember(session, name, new).await?,
-        Some(old) if tables::provider_at(session, &old.folder(session)?).await?.is_none() => {
-            tables::remember(session, name, old).await?;
-        }
-        _ => {}
+    if written.is_ok() {
+        tables::remember(session, name, new).await?;
+    } else if drops_old && tables::provider_at(session, &old.folder(session)?).await?.is_none() {
+        tables::remember(session, name, old).await?;
     }
     written
 }
