@@ -16,7 +16,7 @@ jobs:
       matrix:
         machine: [ubuntu-24.04, ubuntu-24.04-arm, macos-26]
     runs-on: ${{ matrix.machine }}
-    # The package for macOS has never been linked or run. If it fails, the release goes on without it.
+    # The package for macOS is untested. If it fails, the release continues without it.
     continue-on-error: ${{ startsWith(matrix.machine, 'macos') }}
     steps:
       - uses: actions/checkout@v5
