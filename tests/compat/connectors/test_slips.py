@@ -85,16 +85,18 @@ def test_a_query_without_its_output_goes_on_with_a_warning(topic, andiron, spark
 
 
 @pytest.mark.parametrize("mode", ["--append", "--upsert"])
-def test_a_mirror_without_its_table_goes_on_with_a_warning(andiron, tmp_path, mode):
+def test_a_mirror_without_its_table_fails(andiron, tmp_path, mode):
     topic = Topic(andiron)
-    for key in "abc":
-        assert warnings(andiron, tmp_path) == []
-        if key == "c":
-            shutil.rmtree(tmp_path / "out")
+    arguments = tmp_path / "out", mode, "--checkpoint", tmp_path / "checkpoint"
+    for key in "ab":
         topic.send([(key, b'{"n": 1}')])
-        catch_up(topic, tmp_path / "out", mode, "--checkpoint", tmp_path / "checkpoint")
-    [warning] = warnings(andiron, tmp_path)
-    assert "batches that are not in" in warning
+        catch_up(topic, *arguments)
+    assert warnings(andiron, tmp_path) == []
+
+    shutil.rmtree(tmp_path / "out")
+    topic.send([("c", b'{"n": 1}')])
+    assert "is gone, and the query has written to it before" in catch_up(topic, *arguments, code=1)
+    assert not (tmp_path / "out").exists()
 
 
 def test_a_new_checkpoint_with_old_files_warns_of_the_rows_that_it_skips(topic, andiron, spark, tmp_path):

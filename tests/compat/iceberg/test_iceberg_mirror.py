@@ -239,7 +239,7 @@ def test_mistakes_are_refused(andiron, new_lake, tmp_path):
     schema = lake.spark.table(lake.name).schema
     lake.spark.sql(f"DROP TABLE {lake.name}")
     topic.send(numbers([2]))
-    assert "Delete the checkpoint to start over" in lake.mirror(topic, "--checkpoint", tmp_path, code=1)
+    assert "start over with a new checkpoint" in lake.mirror(topic, "--checkpoint", tmp_path, code=1)
 
     lake.spark.createDataFrame([], schema).writeTo(lake.name).using("iceberg").create()
     assert "lacks what the query has written" in lake.mirror(topic, "--checkpoint", tmp_path, code=1)

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use andiron_connector_api::connector::Pending;
 use andiron_engine::conf::Settings;
 use andiron_engine::job::{JobLease, JobRun, StartedQuery};
+use andiron_engine::query::StreamingQuery;
 use andiron_engine::{CommandOutcome, Engine, EngineOptions, Session, SparkError};
 use andiron_job_runner::pipeline;
 use andiron_job_runner::rewind::{self, NamedJob, RewindError, Rewinds};
@@ -177,6 +178,19 @@ impl Job {
 
     /// Runs a stream into a table until it has read what there is. The writer's options in `flags` are true.
     pub async fn stream(&self, query: &str, format: &str, table: &str, flags: &[&str]) -> Result<(), SparkError> {
+        let started = self.start_stream(query, format, table, flags, Trigger::AvailableNow).await?;
+        started.await_termination(None).await.map(drop)
+    }
+
+    /// Starts such a stream with any trigger.
+    pub async fn start_stream(
+        &self,
+        query: &str,
+        format: &str,
+        table: &str,
+        flags: &[&str],
+        trigger: Trigger,
+    ) -> Result<Arc<StreamingQuery>, SparkError> {
         let session = self.session();
         let checkpoint = self.path(&format!("shared/checkpoints/{}", table.replace('/', "-")));
         let flags = flags.iter().map(|flag| ((*flag).to_owned(), "true".to_owned()));
@@ -185,7 +199,7 @@ impl Job {
             format: format.to_owned(),
             options: flags.chain([("checkpointLocation".to_owned(), checkpoint)]).collect(),
             target: StreamTarget::Path(table.to_owned()),
-            trigger: Trigger::AvailableNow,
+            trigger,
             partitioning_columns: Vec::new(),
             clustering_columns: Vec::new(),
             output_mode: String::new(),
@@ -193,7 +207,7 @@ impl Job {
             foreach_writer: None,
             foreach_batch: None,
         };
-        andiron_engine::query::start(&session, &start).await?.query.await_termination(None).await.map(drop)
+        Ok(andiron_engine::query::start(&session, &start).await?.query)
     }
 
     /// Deletes the files that the newest version of a table does not have.

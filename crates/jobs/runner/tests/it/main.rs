@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod auto_cdc;
+mod dropped_tables;
 mod job;
 mod materialized_views;
 mod memory;

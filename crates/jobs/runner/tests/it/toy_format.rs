@@ -14,7 +14,7 @@ use andiron_engine::{EngineOptions, Resolved, SparkError};
 use andiron_operators::MemoryTable;
 use andiron_plan::spec::{DataType, Expr, MergeIntoTable, ReadSource, RelationNode, StructType};
 use andiron_store::Location;
-use andiron_tables::mirror::{DELETED_KEYS, MirrorOptions, MirrorSink, MirrorTable, merged_rows};
+use andiron_tables::mirror::{DELETED_KEYS, ExpectedTable, MirrorOptions, MirrorSink, MirrorTable, merged_rows};
 use andiron_tables::relations::projected;
 use andiron_tables::widening::{Growth, grown_fields};
 use andiron_values::types;
@@ -210,6 +210,13 @@ impl MirrorTable for ToyMirror {
     fn columns(&self) -> Pending<'_, StructType> {
         Box::pin(async { Ok(latest(&self.path).columns) })
     }
+
+    fn id(&self) -> Pending<'_, Option<String>> {
+        Box::pin(async { Ok(versions(&self.path).first().map(|_| self.path.clone())) })
+    }
+
+    /// A toy table cannot be dropped.
+    fn require(&mut self, _: ExpectedTable) {}
 
     fn begin<'a>(&'a mut self, batch: &'a Batch<'a>, _: &'a StructType) -> Pending<'a, bool> {
         Box::pin(async { Ok(latest(&self.path).batch.is_none_or(|last| last < batch.id)) })

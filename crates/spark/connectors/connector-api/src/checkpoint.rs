@@ -10,6 +10,8 @@ use andiron_store::{Location, Store, blocking, local};
 use andiron_streaming::checkpoint::{CheckpointError, CommitMetadata, Metadata, OffsetSeq, decode_initial_offset};
 use andiron_streaming::recovery::CheckpointState;
 use andiron_values::{Exception, SparkError};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 const ENOENT: i32 = 2;
 
@@ -19,6 +21,8 @@ const COMMITS: &str = "commits";
 const SOURCES: &str = "sources";
 /// Spark has no such log, and ignores it.
 const SINK: &str = "sink";
+/// A log of [`Output`]s, of which the last applies. Spark ignores it.
+const OUTPUTS: &str = "outputs";
 /// In the folder of a source. Spark ignores it.
 const IDENTIFIED: &str = "identified";
 
@@ -36,6 +40,16 @@ pub struct StagedCommit {
     batch: i64,
     file: StagedFile,
     target: PathBuf,
+}
+
+/// The output that has the batches of a query. It is stored as JSON.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Output {
+    /// Tells the output from an earlier or later one of the same name. Empty if it has no id.
+    pub id: String,
+    /// The id under which the query began to write it. A checkpoint that loses its `metadata` gets another.
+    pub query_id: String,
 }
 
 impl CheckpointStore {
@@ -94,10 +108,38 @@ impl CheckpointStore {
         })
     }
 
+    /// Whether the next batch reads all sources from their start, because the query is new or was rewound to its start.
+    pub async fn is_at_start(&self) -> Result<bool, SparkError> {
+        let (next, _) = self.next_batch().await?;
+        if next == 0 {
+            return Ok(true);
+        }
+        let previous = self.read(&entry(OFFSETS, next - 1), OffsetSeq::decode).await?;
+        Ok(previous.is_some_and(|seq| seq.sources.iter().all(Option::is_none)))
+    }
+
+    /// The last output that a run has stored.
+    pub async fn output(&self) -> Result<Option<Output>, SparkError> {
+        let (_, content) = self.last_entry(OUTPUTS).await?;
+        let output = content.map(|content| serde_json::from_slice(&content)).transpose();
+        let folder = self.root().join(OUTPUTS).plain();
+        output.map_err(|error| unreadable(&format!("the last file in {folder} is malformed: {error}")))
+    }
+
+    /// Makes this the query's [`Self::output`].
+    pub async fn write_output(&self, output: &Output) -> Result<(), SparkError> {
+        let (number, _) = self.last_entry(OUTPUTS).await?;
+        self.append(OUTPUTS, number, json!(output).to_string().into_bytes()).await
+    }
+
     /// The number that the next entry of the sink's own log gets, and the content of the last.
     pub async fn last_sink_entry(&self) -> Result<(i64, Option<Vec<u8>>), SparkError> {
-        let Some(last) = self.batches(SINK).await?.pop() else { return Ok((0, None)) };
-        Ok((last.saturating_add(1), self.store.get(&entry(SINK, last)).await?))
+        self.last_entry(SINK).await
+    }
+
+    async fn last_entry(&self, log: &str) -> Result<(i64, Option<Vec<u8>>), SparkError> {
+        let Some(last) = self.batches(log).await?.pop() else { return Ok((0, None)) };
+        Ok((last.saturating_add(1), self.store.get(&entry(log, last)).await?))
     }
 
     /// Fails if another run has written this entry.
@@ -126,7 +168,7 @@ impl CheckpointStore {
     async fn sync_names(&self) -> Result<(), SparkError> {
         let of_sources = self.store.list(SOURCES).await.unwrap_or_default().into_iter();
         let mut directories: Vec<String> = of_sources.map(|name| format!("{SOURCES}/{name}")).collect();
-        directories.extend([SOURCES, SINK, OFFSETS, COMMITS].map(str::to_owned));
+        directories.extend([SOURCES, SINK, OUTPUTS, OFFSETS, COMMITS].map(str::to_owned));
         self.store.sync_directories(&directories).await
     }
 

@@ -26,6 +26,7 @@ use std::sync::Arc;
 use andiron_store::durable::{self, io_error};
 use andiron_store::local::{self, DirectoryIdentity};
 use andiron_store::{Listing, Location, Store, blocking};
+use andiron_tables::mirror::ExpectedTable;
 use andiron_values::conf::Conf;
 use andiron_values::{Exception, Options, SparkError};
 use bytes::Bytes;
@@ -38,6 +39,7 @@ pub use self::file::{DIRECTORY, LogFile, checkpoints, commit_name};
 pub use self::reader::CommitReader;
 pub use self::snapshot::{check_loadable, with_metadata};
 pub use self::table::Table;
+use crate::commit::TableState;
 use crate::limits::LOCAL_COMMIT_LOOKUPS_MAX;
 
 const INLINE_READ_BYTES_MAX: u64 = 64 * 1024;
@@ -49,6 +51,8 @@ pub struct Log {
     root: Location,
     /// None for a local log.
     cache: Option<Arc<LogCache>>,
+    /// Set for the log of a mirror that has written to its table.
+    expected: Option<Arc<ExpectedTable>>,
 }
 
 /// Distinguishes a log from that of a table that was later created at the same path.
@@ -102,7 +106,18 @@ impl Log {
     }
 
     fn new(root: Location) -> Self {
-        Self { cache: root.remote().map(|root| Arc::new(LogCache::new(root.join(DIRECTORY)))), root }
+        let cache = root.remote().map(|root| Arc::new(LogCache::new(root.join(DIRECTORY))));
+        Self { root, cache, expected: None }
+    }
+
+    /// Makes [`Self::open`] and [`Self::cached_table`] fail if the table is missing or is another one.
+    pub fn require(&mut self, expected: ExpectedTable) {
+        self.expected = Some(Arc::new(expected));
+    }
+
+    /// Checks the table that was found against the one that is required, if there is one.
+    pub fn check_expected(&self, found: Option<&TableState>) -> Result<(), SparkError> {
+        self.expected.as_ref().map_or(Ok(()), |expected| expected.check(found.map(TableState::id)))
     }
 
     /// The table's directory.

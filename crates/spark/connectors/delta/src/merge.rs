@@ -25,6 +25,7 @@ use super::dialect::DeltaDialect;
 use super::dml::{DmlTransaction, Rewritten, write_deletions};
 use super::files::{Written, write_changed};
 use super::limits::MERGE_POSITIONS_MAX;
+use super::log::Log;
 use super::reads::ReadFiles;
 use super::scan::{RowColumn, Scan};
 use super::{options, replace, schema};
@@ -43,6 +44,8 @@ pub(super) async fn merge(
 pub(super) struct MirrorBatch<'a> {
     /// Takes the place of the session's.
     pub(super) txn: super::Txn,
+    /// The mirror's log, which knows the table that has the earlier batches.
+    pub(super) log: &'a Log,
     pub(super) compaction: &'a Deferred,
     /// Those of the table, for which the statement was made.
     pub(super) columns: Option<&'a StructType>,
@@ -62,6 +65,9 @@ pub(super) async fn merge_rows(
     let source = session.without_collations(source.at_time(now_ms)?)?;
     andiron_planner::resolved::refuse_streaming(&source)?;
     let (table, mut plan) = super::dml::open(session, target_table).await?;
+    if let Some(batch) = mirror {
+        batch.log.check_expected(plan.before.as_ref())?;
+    }
     // The metadata of an identity column changes with each batch.
     let shape = |columns: &StructType| sql_string(&DataType::Struct(columns.clone()));
     if mirror.and_then(|batch| batch.columns).is_some_and(|columns| shape(columns) != shape(&plan.schema)) {

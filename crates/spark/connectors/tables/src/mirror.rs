@@ -10,21 +10,26 @@
 //! 4. After a conflict, a batch reads the columns and rows of the table again. Its result is that of running after the other
 //!    writer.
 //! 5. Maintenance runs beside the query and commits between batches. It changes no row and cannot fail a batch.
+//! 6. All batches since the query's start go to one table. The query fails before it writes to another one of that name.
 //!
 //! A format implements [`MirrorTable`], and decides nothing about records. `upserts` decides which record of a key wins,
 //! [`crate::debezium`] does so for the changes of a database table, and [`crate::auto_cdc`] for the events of a pipeline.
 
+mod binding;
 mod maintenance;
 mod merged_rows;
 mod options;
 mod table;
 mod upserts;
 
+use andiron_connector_api::checkpoint::CheckpointStore;
 use andiron_connector_api::connector::{Batch, Endpoint, MicroBatchSink, Pending, StreamWrite};
 use andiron_plan::spec::StructType;
 use andiron_values::SparkError;
 use futures::future::BoxFuture;
 
+use self::binding::Binding;
+pub use self::binding::ExpectedTable;
 use self::maintenance::MaintenanceTask;
 pub use self::maintenance::{Maintenance, TableLock};
 pub use self::merged_rows::merged_rows;
@@ -41,6 +46,7 @@ pub struct MirrorSink {
     auto_cdc: Option<Definition>,
     description: String,
     endpoint: Endpoint,
+    binding: Binding,
     maintenance: MaintenanceTask,
 }
 
@@ -67,7 +73,8 @@ impl MirrorSink {
         if options.latest_per_key && auto_cdc.is_none() {
             upserts::check(request.rows, request.mode)?;
         }
-        Ok(Self { table, options, auto_cdc, description, endpoint, maintenance: MaintenanceTask::default() })
+        let binding = Binding::new(request.query_id, &description);
+        Ok(Self { table, options, auto_cdc, description, endpoint, binding, maintenance: MaintenanceTask::default() })
     }
 
     async fn write(&mut self, batch: &Batch<'_>) -> Result<Option<i64>, SparkError> {
@@ -164,6 +171,10 @@ impl MicroBatchSink for MirrorSink {
         self.endpoint.clone()
     }
 
+    fn open<'a>(&'a mut self, checkpoint: &'a CheckpointStore) -> Pending<'a, ()> {
+        Box::pin(self.binding.open(checkpoint, &mut *self.table))
+    }
+
     fn has_batch<'a>(&'a self, query_id: &'a str, batch: i64) -> Pending<'a, bool> {
         self.table.has_batch(query_id, batch)
     }
@@ -185,7 +196,11 @@ impl MicroBatchSink for MirrorSink {
     }
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
-        Box::pin(self.write(batch))
+        Box::pin(async move {
+            let rows = self.write(batch).await?;
+            self.binding.after_batch(&mut *self.table).await?;
+            Ok(rows)
+        })
     }
 
     fn finish_maintenance(&mut self) -> BoxFuture<'_, ()> {

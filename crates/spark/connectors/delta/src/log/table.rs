@@ -150,15 +150,16 @@ impl Log {
         state: Arc<TableState>,
         files: Option<Arc<[Arc<DataFile>]>>,
     ) -> Result<Table, SparkError> {
+        self.check_expected(Some(&state))?;
         Ok(Table { version: Some(version), state: Some(state), files, ..self.unloaded()? })
     }
 
     /// The newest version; none if there is no table.
     pub async fn open(&self) -> Result<Option<Table>, SparkError> {
-        if self.root.local().is_some_and(|root| !local::is_directory(root)) {
-            return Ok(None);
-        }
-        self.load(None).await
+        let is_missing = self.root.local().is_some_and(|root| !local::is_directory(root));
+        let table = if is_missing { None } else { self.load(None).await? };
+        self.check_expected(table.as_ref().and_then(|table| table.state.as_deref()))?;
+        Ok(table)
     }
 
     pub async fn open_at(&self, version: u64) -> Result<Table, SparkError> {

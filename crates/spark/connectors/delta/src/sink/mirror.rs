@@ -7,9 +7,10 @@ use andiron_plan::spec::{Expr, MergeActionKind, MergeIntoTable, StructField, Str
 use andiron_planner::Resolved;
 use andiron_planner::read_set::{RecordedScan, TableVersion};
 use andiron_tables::auto_cdc;
-use andiron_tables::mirror::{self, Maintenance, MirrorOptions, MirrorTable};
+use andiron_tables::mirror::{self, ExpectedTable, Maintenance, MirrorOptions, MirrorTable};
 use andiron_values::{Exception, SparkError};
 use arrow::datatypes::Schema;
+use futures::try_join;
 use parking_lot::Mutex;
 
 use super::widen::widen;
@@ -17,9 +18,10 @@ use super::{DeltaSink, txn_of};
 use crate::compaction::{AutoCompaction, Deferred, RunningMirror};
 use crate::log::Log;
 use crate::merge::MirrorBatch;
+use crate::properties::{Properties, TRANSACTION_RETENTION};
 use crate::reads::version_of;
 use crate::scan::Scan;
-use crate::write::prepare_at;
+use crate::write::{Prepared, prepare_at};
 use crate::{DeltaWrite, defaults, merge, replace, rules, schema, transaction};
 
 pub(super) struct DeltaMirror {
@@ -101,18 +103,45 @@ impl DeltaMirror {
         if self.options.latest_per_key {
             // An append of no rows creates the table or adds columns, by the rules for streams.
             let write = DeltaWrite { txn: None, ..self.sink.write_of(batch) };
-            if let Some(columns) = write_rows(batch.session, log, &mirror::no_rows(batch).await?, &write, false).await?
-            {
+            let no_rows = mirror::no_rows(batch).await?;
+            if let Some(prepared) = prepare(batch.session, log, &no_rows, &write).await? {
+                let columns = prepared.plan.schema.clone();
+                run(batch.session, prepared, &no_rows).await?;
                 return Ok(columns);
             }
         }
         self.schema().await
+    }
+
+    /// One attempt to append to the table of deleted keys.
+    async fn append_keys(
+        &self,
+        session: &dyn ConnectorSession,
+        keys: &Resolved,
+        compacts: bool,
+    ) -> Result<(), SparkError> {
+        let write = DeltaWrite { merge_schema: true, ..super::append(&self.deleted_path) };
+        // The batch may not have looked up the mirror's table yet, and another table at its path must not get these keys.
+        let (_, prepared) = try_join!(self.sink.state(), prepare(session, &self.deleted_log, keys, &write))?;
+        let Some(mut prepared) = prepared else { return Ok(()) };
+        if compacts {
+            prepared.compaction = Some(AutoCompaction::of_tiny_files(session)?);
+        }
+        run(session, prepared, keys).await
     }
 }
 
 impl MirrorTable for DeltaMirror {
     fn columns(&self) -> Pending<'_, StructType> {
         self.sink.stored_schema()
+    }
+
+    fn id(&self) -> Pending<'_, Option<String>> {
+        Box::pin(async move { Ok(self.sink.state().await?.map(|state| state.id().to_owned())) })
+    }
+
+    fn require(&mut self, expected: ExpectedTable) {
+        self.sink.log.require(expected);
     }
 
     fn prepare_batch<'a>(&'a mut self, query_id: &'a str, batch: i64) -> Pending<'a, ()> {
@@ -180,6 +209,7 @@ impl MirrorTable for DeltaMirror {
             let columns = self.fitted.as_ref().map(|fitted| &fitted.table);
             let mirror = MirrorBatch {
                 txn: txn_of(batch),
+                log: &self.sink.log,
                 compaction: &self.compaction,
                 columns,
                 has_distinct_keys: !is_folded,
@@ -208,17 +238,16 @@ impl MirrorTable for DeltaMirror {
         Box::pin(async move {
             // This is a statement of its own, so it is a blind append although the batch has scanned the keys.
             let session = &*session.with_own_reads();
-            let write = DeltaWrite { merge_schema: true, ..super::append(&self.deleted_path) };
             let is_of_auto_cdc = self.sink.options.get(auto_cdc::OPTION).is_some();
-            let append = || write_rows(session, &self.deleted_log, keys, &write, is_of_auto_cdc);
+            let append = || self.append_keys(session, keys, is_of_auto_cdc);
             match transaction::rerun_after_conflict(session, append).await {
                 // The events of AUTO CDC have the types of their table, which may have been widened.
                 Err(error) if is_of_auto_cdc && error.class() == Some("DELTA_FAILED_TO_MERGE_FIELDS") => {
                     Box::pin(widen(&*session.with_own_reads(), &self.deleted_log, &self.deleted_path, &keys.schema()?))
                         .await?;
-                    transaction::rerun_after_conflict(session, append).await.map(drop)
+                    transaction::rerun_after_conflict(session, append).await
                 }
-                outcome => outcome.map(drop),
+                outcome => outcome,
             }
         })
     }
@@ -228,10 +257,11 @@ impl MirrorTable for DeltaMirror {
     }
 
     fn has_output<'a>(&'a self, query_id: &'a str) -> Pending<'a, bool> {
-        if self.options.latest_per_key {
-            return Box::pin(async move { Ok(self.sink.state().await?.is_some()) });
-        }
-        self.sink.has_output(query_id)
+        Box::pin(async move {
+            let Some(state) = self.sink.state().await? else { return Ok(false) };
+            let may_have_expired = Properties::of(&state).get(TRANSACTION_RETENTION).is_some();
+            Ok(self.options.latest_per_key || may_have_expired || self.sink.has_output(query_id).await?)
+        })
     }
 
     fn recover(&mut self, error: SparkError) -> Pending<'_, ()> {
@@ -261,23 +291,16 @@ async fn scan(session: &dyn ConnectorSession, log: &Log) -> Result<Option<Resolv
     }
 }
 
-/// Returns the columns of the table after the write, unless that is skipped.
-fn write_rows<'a>(
+/// None if the write is skipped.
+fn prepare<'a>(
     session: &'a dyn ConnectorSession,
     log: &'a Log,
     rows: &'a Resolved,
     write: &'a DeltaWrite,
-    compacts: bool,
-) -> Pending<'a, Option<StructType>> {
-    Box::pin(async move {
-        let Some(mut prepared) = prepare_at(session, log, None, &rows.schema()?.without_udts(), write).await? else {
-            return Ok(None);
-        };
-        if compacts {
-            prepared.compaction = Some(AutoCompaction::of_tiny_files(session)?);
-        }
-        let columns = prepared.plan.schema.clone();
-        prepared.run(WriteInput::new(session, rows).await?).await?;
-        Ok(Some(columns))
-    })
+) -> Pending<'a, Option<Prepared<'a>>> {
+    Box::pin(async move { prepare_at(session, log, None, &rows.schema()?.without_udts(), write).await })
+}
+
+fn run<'a>(session: &'a dyn ConnectorSession, prepared: Prepared<'a>, rows: &'a Resolved) -> Pending<'a, ()> {
+    Box::pin(async move { prepared.run(WriteInput::new(session, rows).await?).await.map(drop) })
 }

@@ -13,7 +13,7 @@ use andiron_plan::spec::{CreateTable, MergeIntoTable, SaveMode, StructType, Tran
 use andiron_plan::sql;
 use andiron_planner::Resolved;
 use andiron_tables::mirror::{
-    LATEST_PER_KEY, Maintenance, MirrorOptions, MirrorSink, MirrorTable, SCHEMA_EVOLUTION, merge_target,
+    ExpectedTable, LATEST_PER_KEY, Maintenance, MirrorOptions, MirrorSink, MirrorTable, SCHEMA_EVOLUTION, merge_target,
 };
 use andiron_tables::widening::Growth;
 use andiron_values::conf::Conf;
@@ -56,6 +56,7 @@ pub(super) async fn open(
         growth: write::merges_schema(session.conf(), options).then_some(mirror.growth()),
         upserts: mirror.latest_per_key,
         table,
+        expected: None,
         refreshed: None,
         attempted: None,
         reruns: 0,
@@ -76,6 +77,7 @@ struct IcebergMirror {
     upserts: bool,
     /// The latest version that the sink has seen, once the table exists.
     table: Option<Table>,
+    expected: Option<ExpectedTable>,
     /// The version that was found for the current batch while its offsets were written.
     refreshed: Option<Table>,
     /// The version on which the current attempt began.
@@ -98,23 +100,12 @@ impl IcebergMirror {
     }
 
     async fn find(&self) -> Result<Option<Table>, SparkError> {
-        match &self.table {
-            Some(table) => table.refresh().await.map(Some),
-            None => reference::find(&self.conf, &self.reference).await,
-        }
-    }
-
-    /// Fails if the table lacks the batches of earlier runs, because it was dropped and created again. Upserts cannot tell,
-    /// since a batch that changes no row makes no commit.
-    fn check_continues(&self, batch: &Batch<'_>, table: &Table) -> Result<(), SparkError> {
-        let starts_over = batch.session.statement().writes().is_some_and(|writes| writes.starts_over());
-        if batch.id == 0 || starts_over || self.upserts || has_written(&table.metadata, batch.query_id) {
-            return Ok(());
-        }
-        Err(SparkError::illegal_argument(format!(
-            "The table {} lacks what the query has written to it before. Delete the checkpoint to start over.",
-            self.reference
-        )))
+        let Some(table) = &self.table else { return reference::find(&self.conf, &self.reference).await };
+        let Some(expected) = &self.expected else { return table.refresh().await.map(Some) };
+        // `Table::refresh` would reject another table too, but its error names no remedy.
+        let latest = table.catalog.refresh(table).await?;
+        expected.check(latest.as_ref().map(|latest| latest.metadata.table_uuid.as_str()))?;
+        Ok(latest)
     }
 
     /// The latest version. The first batch creates the table.
@@ -123,11 +114,6 @@ impl IcebergMirror {
         let reference = &self.reference;
         if let Some(table) = self.find().await? {
             return Ok(table);
-        }
-        if batch.id > 0 {
-            return Err(SparkError::illegal_argument(format!(
-                "The table {reference} is gone, and the query has written to it before. Delete the checkpoint to start over."
-            )));
         }
         let transform = |text: &String| {
             if columns.fields.iter().any(|it| it.name.eq_ignore_ascii_case(text)) {
@@ -162,6 +148,15 @@ impl MirrorTable for IcebergMirror {
         })
     }
 
+    fn id(&self) -> Pending<'_, Option<String>> {
+        let uuid = self.table.as_ref().map(|table| table.metadata.table_uuid.clone());
+        Box::pin(std::future::ready(Ok(uuid)))
+    }
+
+    fn require(&mut self, expected: ExpectedTable) {
+        self.expected = Some(expected);
+    }
+
     fn prepare_batch<'a>(&'a mut self, _query_id: &'a str, _batch: i64) -> Pending<'a, ()> {
         Box::pin(async move {
             if self.table.as_ref().is_some_and(Table::is_remote) {
@@ -177,14 +172,14 @@ impl MirrorTable for IcebergMirror {
                 Some(table) => table,
                 None => self.latest(batch, columns).await?,
             };
-            self.check_continues(batch, &latest)?;
             let table = self.table.insert(latest);
             super::note_sink(batch.session, table).await?;
             if is_written(batch, table).await? {
                 return Ok(false);
             }
             if self.upserts {
-                if batch.id == 0 && table.metadata.snapshots.is_empty() {
+                let starts_over = batch.session.statement().writes().is_some_and(|writes| writes.starts_over());
+                if (batch.id == 0 || starts_over) && table.metadata.snapshots.is_empty() {
                     *table = DeletedTable::start(table.clone()).await?;
                 }
                 self.deleted = Some(DeletedTable::of(table));

@@ -5,6 +5,7 @@ use andiron_plan::spec::{MergeIntoTable, StructType};
 use andiron_planner::Resolved;
 use andiron_values::SparkError;
 
+use super::binding::ExpectedTable;
 use super::maintenance::Maintenance;
 
 /// The folder of the deleted keys, within the table's. VACUUM and the removal of orphans skip names that begin with an
@@ -27,6 +28,13 @@ pub fn merge_target(path: &str) -> TargetTable {
 pub trait MirrorTable: Send {
     /// Returns the latest columns; a missing table has none. One of the type NULL stands for a name that the format reserves.
     fn columns(&self) -> Pending<'_, StructType>;
+
+    /// Returns what tells the table from an earlier or later one of its name, or none if it is missing. It is empty if the table
+    /// has no id.
+    fn id(&self) -> Pending<'_, Option<String>>;
+
+    /// From now on, each lookup of the table must pass [`ExpectedTable::check`], and a batch must make one before it writes.
+    fn require(&mut self, expected: ExpectedTable);
 
     /// May read what `begin` needs, as the method of a sink with this name does.
     fn prepare_batch<'a>(&'a mut self, _query_id: &'a str, _batch: i64) -> Pending<'a, ()> {
