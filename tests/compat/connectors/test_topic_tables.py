@@ -134,7 +134,7 @@ def test_a_users_database_hides_the_topics(andiron, spark):
     spark.sql("DROP TABLE IF EXISTS kafka.events")
 
     spark.sql("CREATE DATABASE kafka")
-    with pytest.raises(AnalysisException, match="TABLE_OR_VIEW_NOT_FOUND"):
+    with pytest.raises(AnalysisException, match="(?s)TABLE_OR_VIEW_NOT_FOUND.*Your database `kafka` hides the topics"):
         rows(spark, "SELECT * FROM kafka.events")
     spark.sql("CREATE TABLE kafka.events AS SELECT 'mine' AS value")
     assert rows(spark, "SELECT value FROM kafka.events") == [("mine",)]

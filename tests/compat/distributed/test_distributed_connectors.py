@@ -177,6 +177,16 @@ def test_delta_scans_keep_their_order_values_and_versions(same, spark, root, map
     assert len(same(lambda spark, _: spark.read.load(path, "delta").select("k"))) == 240
 
 
+def test_a_cache_keeps_the_seeded_values_of_its_dataframe(three_workers, tmp_path):
+    spark = three_workers.session()
+    rows(spark).write.parquet(str(tmp_path / "rows"))
+    for frame in spark.read.parquet(str(tmp_path / "rows")), spark.range(120).groupBy("id").count():
+        seeded = frame.selectExpr("id", "rand(1)", "monotonically_increasing_id()")
+        before = sorted(seeded.collect())
+        assert sorted(seeded.cache().collect()) == before
+        seeded.unpersist()
+
+
 def test_a_join_of_delta_tables_keeps_its_order(same, spark, tmp_path):
     rows(spark).write.save(f"{tmp_path}/large", "delta")
     spark.range(100, 0, -9).write.save(f"{tmp_path}/small", "delta")

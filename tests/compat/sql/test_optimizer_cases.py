@@ -84,7 +84,7 @@ def test_a_random_subquery_has_the_same_rows_for_a_whole_statement(spark, tmp_pa
 
 @pytest.mark.parametrize("query, key_count, value_count", [
     (lambda rows: rows.groupBy("id").pivot("id", [0, 1]).agg(functions.expr("max(string(id))")), 1, 4),
-    (lambda rows: rows.rollup("id", rows.id.alias("again")).agg(functions.max("id")), 2, 2),
+    (lambda rows: rows.rollup("id", "id").agg(functions.max("id")), 2, 2),
 ], ids=["pivot", "equal keys"])
 def test_the_state_of_a_stream_keeps_its_columns(spark, tmp_path, query, key_count, value_count):
     """Stored checkpoints have these, although a batch query has other keys and calls."""

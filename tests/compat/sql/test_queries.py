@@ -97,6 +97,76 @@ def test_a_stream_draws_the_random_values_of_a_definition_once(streamed):
         streamed(RANDOM.format("events") + "SELECT * FROM r a JOIN r b ON a.u = b.u")
 
 
+def test_a_static_table_has_one_sample_for_all_batches(streamed):
+    rows = streamed("SELECT e.id, s.id AS chosen FROM events e CROSS JOIN (SELECT * FROM range(100) TABLESAMPLE (50 PERCENT)) s")
+    assert rows.groupBy("chosen").count().select("count").distinct().collect() == [(8,)]
+
+
+def test_the_seed_decides_the_sample_of_a_stream(streamed):
+    def sample(clause):
+        return sorted(streamed(f"SELECT * FROM (SELECT id, explode(sequence(1, 20)) AS n FROM events) TABLESAMPLE (50 PERCENT) {clause}").collect())
+
+    seeded = sample("REPEATABLE (1)")
+    assert seeded == sample("REPEATABLE (1)") != sample("REPEATABLE (2)")
+    for rows in seeded, sample(""):
+        assert [(id, n) for id, n in rows if id < 4] != [(id - 4, n) for id, n in rows if id >= 4]
+
+
+def test_a_stream_draws_the_subquery_of_in_once_in_each_batch(streamed):
+    one_or_null = "SELECT x FROM VALUES 1, NULL AS t (x) ORDER BY rand() LIMIT 1"
+    tests = ", ".join(f"sign(id + {number}) IN ({one_or_null})" for number in range(1, 9))
+    rows = streamed(f"SELECT explode(array({tests})) AS found FROM events a JOIN events b USING (id)")
+    assert rows.selectExpr("count(*)", "count_if(NOT found)").first() == (64, 0)
+
+
+@pytest.mark.parametrize("query, message", [
+    ("SELECT rand() AS x, rand() AS y, count(*) FROM events GROUP BY x, y", "`x` and `y`, which have the same expression"),
+    ("SELECT id AS x, id AS y, count(*) FROM events GROUP BY ROLLUP (x, y)", "`x` and `y`, which have the same expression"),
+    ("SELECT u.id FROM events e JOIN (events t LEFT JOIN range(2) u USING (id)) ON e.id = t.id", "on the right of a join of streams"),
+    ("SELECT u.* FROM events e JOIN (events t LEFT JOIN range(2) u USING (id)) ON e.id = t.id", "on the right of a join of streams"),
+])
+def test_a_stream_refuses_keys_that_its_state_lacks(streamed, query, message):
+    with pytest.raises(PySparkException, match=message):
+        streamed(query)
+
+
+def test_a_dataframe_as_a_subquery_sees_the_qualified_key_of_a_join(spark):
+    if spark.version < "4":
+        pytest.skip("DataFrames are subqueries from PySpark 4 on")
+    joined = spark.range(3).alias("t").join(spark.range(2).alias("u"), "id", "left")
+    is_unmatched = spark.range(1).toDF("n").where(F.col("u.id").outer().isNull()).exists()
+    assert joined.where(is_unmatched).collect() == [(2,)]
+
+
+@pytest.mark.parametrize("changes", [
+    ["DROP COLUMN b", "ADD COLUMN b INT"],
+    ["RENAME COLUMN b TO old", "RENAME COLUMN c TO b", "RENAME COLUMN old TO c"],
+    ["DROP COLUMN s.y", "ADD COLUMN s.y INT"],
+])
+def test_a_dataframes_view_fails_for_another_column_of_the_same_name(spark, tmp_path, changes):
+    table = f"delta.`{tmp_path}`"
+    spark.sql(f"CREATE TABLE {table} USING delta AS SELECT * FROM VALUES (1, 2, named_struct('x', 3, 'y', 4)), (NULL, NULL, NULL) t (b, c, s)")
+    spark.table(table).createOrReplaceTempView("mapped")
+    for harmless in "SET TBLPROPERTIES (delta.columnMapping.mode = 'name')", *["ADD COLUMN d INT", "DROP COLUMN d"] * 2:
+        spark.sql(f"ALTER TABLE {table} {harmless}")
+        assert spark.sql("SELECT max(b) FROM mapped").first() == (1,)
+
+    for change in changes:
+        spark.sql(f"ALTER TABLE {table} {change}")
+    with pytest.raises(PySparkException, match="DELTA_SCHEMA_CHANGE_SINCE_ANALYSIS"):
+        spark.table("mapped").collect()
+
+
+def test_each_call_of_a_function_draws_its_subquery(spark):
+    spark.sql("CREATE OR REPLACE TEMPORARY FUNCTION drawn() RETURNS DOUBLE RETURN (SELECT max(r) FROM (SELECT rand() AS r FROM range(2)))")
+    assert spark.sql("SELECT drawn() = drawn()").first() == (False,)
+
+
+def test_a_function_can_aggregate_its_parameter(spark):
+    spark.sql("CREATE OR REPLACE TEMPORARY FUNCTION thrice(x INT) RETURNS BIGINT RETURN (SELECT sum(x) FROM range(3))")
+    assert spark.sql("SELECT thrice(2)").first() == (6,)
+
+
 def test_sessions_are_merged_for_one_grouping_set_only(spark):
     query = """SELECT count(*) FROM (SELECT id % 2 AS k, timestamp_seconds(id * 40) AS t FROM range(4))
         GROUP BY GROUPING SETS ((session_window(t, '1 minute')), ({}))"""

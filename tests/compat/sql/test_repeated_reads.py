@@ -1,5 +1,6 @@
 """Where the plan of a subquery or a statement reads a relation twice, both reads have the same rows, whichever ties win."""
 import pytest
+from pyspark.errors import PySparkException
 
 pytestmark = pytest.mark.spark
 
@@ -74,6 +75,33 @@ def test_a_statement_changes_as_many_rows_as_its_subquery_has(spark, tmp_path, f
         spark.sql(f"UPDATE {table} SET changes = changes + 1 WHERE id IN (SELECT id FROM tied WHERE v = 0 GROUP BY id ORDER BY count(*) LIMIT 10)")
         spark.sql(f"DELETE FROM {table} WHERE id IN (SELECT id FROM tied WHERE v = {run + 1} GROUP BY id ORDER BY count(*) LIMIT 10)")
     assert spark.table(table).selectExpr("sum(changes)", "count(*)").first() == (10 * RUNS, 60000 - 10 * RUNS)
+
+
+@pytest.mark.parametrize("format", ["delta", "iceberg"])
+def test_a_correlated_subquery_chooses_the_same_ties_for_a_whole_statement(spark, tmp_path, format):
+    table = f"delta.`{tmp_path}`" if format == "delta" else "iceberg.ties.correlated"
+    spark.sql(f"CREATE TABLE {table} USING {format} PARTITIONED BY (part) AS SELECT *, id DIV 5000 AS part FROM tied")
+    spark.sql(f"UPDATE {table} t SET v = -1 WHERE id = (SELECT id FROM tied s WHERE s.k = t.k ORDER BY s.v LIMIT 1)")
+    numbered = "SELECT id, row_number() OVER (PARTITION BY k ORDER BY v DESC) AS n FROM tied"
+    spark.sql(f"DELETE FROM {table} t WHERE EXISTS (SELECT 1 FROM ({numbered}) s WHERE s.id = t.id AND n = 1)")
+    assert spark.table(table).selectExpr("count_if(v = -1)", "count(*)").first() == (1000, 59000)
+
+
+def test_a_delete_draws_a_correlated_subquery_once_or_fails(spark, tmp_path):
+    table = f"delta.`{tmp_path}`"
+    spark.sql(f"CREATE TABLE {table} USING delta PARTITIONED BY (part) AS SELECT id, id % 10 AS part FROM range(20)")
+    spark.sql(f"DELETE FROM {table} t WHERE id = (SELECT id FROM range(20) s WHERE s.id % 5 = t.id % 5 ORDER BY rand() LIMIT 1)")
+    assert spark.table(table).count() == 15
+    with pytest.raises(PySparkException, match="a random value in a correlated subquery"):
+        spark.sql(f"DELETE FROM {table} t WHERE id NOT IN (SELECT nullif(s.id, 3) FROM range(20) s WHERE s.id >= t.id AND rand() < 0.5)")
+
+
+@pytest.mark.parametrize("format", ["delta", "iceberg"])
+def test_a_star_in_a_statement_has_exactly_the_columns_of_the_table(spark, tmp_path, format):
+    table = f"delta.`{tmp_path}`" if format == "delta" else "iceberg.ties.starred"
+    spark.sql(f"CREATE TABLE {table} USING {format} AS SELECT '' AS text, 1 AS __andiron_own")
+    spark.sql(f"""UPDATE {table} SET text = to_json(struct(*)) WHERE size(json_object_keys(to_json(struct(*)))) = 2""")
+    assert spark.table(table).first().text == '{"text":"","__andiron_own":1}'
 
 
 @pytest.mark.parametrize("vectors", ["true", "false"])

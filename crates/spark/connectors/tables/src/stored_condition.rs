@@ -1,10 +1,12 @@
 //! DELETE and UPDATE evaluate their condition several times: to find the files, to rewrite them, and for the change feed.
 //! A subquery such as `.. ORDER BY priority LIMIT 3` must have the same rows each time, also if they are random or have ties.
 
+use std::cell::RefCell;
+
 use andiron_connector_api::connector::ConnectorSession;
 use andiron_plan::spec::walk::{map_children, parts};
 use andiron_plan::spec::{Expr, Relation, RelationNode, SubqueryKind, SubqueryRef};
-use andiron_planner::once::is_repeatable;
+use andiron_planner::once::{FIXED_TIES_HINT, is_repeatable};
 use andiron_values::SparkError;
 
 use crate::merge::{StoredSource, store_source};
@@ -40,22 +42,27 @@ impl<'a> StoredCondition<'a> {
     }
 
     pub fn expr(&self) -> Expr {
-        self.with_stored_subqueries(self.condition)
+        let unused = self.stored.iter().map(|(query, id, _)| (query, id.as_str())).collect();
+        with_stored_subqueries(self.condition, &RefCell::new(unused))
     }
+}
 
-    fn with_stored_subqueries(&self, expr: &Expr) -> Expr {
-        if self.stored.is_empty() {
-            return expr.clone();
-        }
-        let mut expr = map_children(expr, &|part| self.with_stored_subqueries(part));
-        if let Some(needed) = needed_rows(&expr)
-            && let Expr::Subquery { query: SubqueryRef::Relation(query), .. } = &mut expr
-            && let Some((_, id, _)) = self.stored.iter().find(|(known, ..)| *known == needed)
-        {
-            **query = Relation::new(RelationNode::CachedRemoteRelation { relation_id: id.clone() });
-        }
-        expr
+/// Replaces each subquery with rows that it takes from `unused`, so that equal subqueries have their own random values.
+fn with_stored_subqueries(expr: &Expr, unused: &RefCell<Vec<(&Relation, &str)>>) -> Expr {
+    let mut expr = map_children(expr, &|part| with_stored_subqueries(part, unused));
+    if let Some(needed) = needed_rows(&expr)
+        && let Expr::Subquery { query: SubqueryRef::Relation(query), .. } = &mut expr
+    {
+        let mut unused = unused.borrow_mut();
+        **query = Relation::new(match unused.iter().position(|(known, _)| **known == needed) {
+            Some(at) => RelationNode::CachedRemoteRelation { relation_id: unused.remove(at).1.to_owned() },
+            // The rows of a correlated subquery cannot be stored.
+            None => {
+                RelationNode::Hint { input: query.clone(), name: FIXED_TIES_HINT.to_owned(), parameters: Vec::new() }
+            }
+        });
     }
+    expr
 }
 
 /// The rows of a subquery. EXISTS computes none of their columns.

@@ -11,7 +11,7 @@ use datafusion::common::{DFSchemaRef, Result};
 use datafusion::logical_expr::{Distinct, Expr, ExprSchemable as _, LogicalPlan, UserDefinedLogicalNodeCore};
 
 use crate::streaming::{extension, is_stream, only_input, plan_of};
-use crate::summary::Summaries;
+use crate::summary::{Summaries, is_deterministic_operator};
 
 /// The nodes with one number have equal inputs, of which one runs. Nothing moves below them.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Hash)]
@@ -56,6 +56,23 @@ impl UserDefinedLogicalNodeCore for Shared {
 pub fn is_deterministic(plan: &LogicalPlan) -> Result<bool> {
     Ok(Summaries::default().of(plan)?.is_deterministic)
 }
+
+/// Whether each copy of a plan would draw its own random values, because [`Once`] has not marked them.
+pub fn has_unshared_random_values(plan: &LogicalPlan) -> Result<bool> {
+    let end = plan.apply(|node| {
+        Ok(if extension::<Shared>(node).is_some() {
+            TreeNodeRecursion::Jump
+        } else if is_deterministic_operator(node)? {
+            TreeNodeRecursion::Continue
+        } else {
+            TreeNodeRecursion::Stop
+        })
+    })?;
+    Ok(end == TreeNodeRecursion::Stop)
+}
+
+/// The name of a hint above a subquery that a statement runs several times. Each run then chooses the same rows among ties.
+pub const FIXED_TIES_HINT: &str = "andiron: fixed ties";
 
 /// Whether a plan has the same rows each time it runs.
 pub fn is_repeatable(plan: &LogicalPlan) -> Result<bool> {
@@ -135,6 +152,9 @@ impl Once {
         *plan = marked.data;
         Ok(marks)
     }
+
+    /// Leaves the marks in the plan, however often it reads the relation.
+    pub fn keep(self) {}
 
     fn next_number(&mut self) -> u64 {
         if self.0.is_empty() {

@@ -3,6 +3,7 @@
 //! plan.
 
 pub mod batch_time;
+pub mod seeds;
 
 use std::any::Any;
 use std::hash::{BuildHasher as _, RandomState};
@@ -167,16 +168,12 @@ impl Resolved {
     }
 
     /// Gives each random function without a seed one of its own. The same plan and `seeds` give the same values again.
+    /// In a stream only the samples of static tables get one, because other values must differ between batches.
     pub fn with_seeds(self, seeds: &RandomState) -> Result<Self, SparkError> {
-        if self.is_streaming() {
-            return Ok(self);
-        }
+        let is_streaming = self.is_streaming();
         let mut count = 0;
         let seeded = |mut expr: Expr| {
-            if let Expr::ScalarFunction(call) = &mut expr
-                && andiron_functions::scalar::udf::is_random(call.name())
-                && let Some(Expr::Literal(ScalarValue::Int64(seed @ None), _)) = call.args.last_mut()
-            {
+            if let Some(seed) = seeds::missing(&mut expr, is_streaming) {
                 count += 1;
                 *seed = Some(seeds.hash_one(count).cast_signed());
                 return Ok(Transformed::yes(expr));
@@ -184,6 +181,12 @@ impl Resolved {
             Ok(Transformed::no(expr))
         };
         Ok(Self { plan: with_replaced(self.plan, seeded)?.data, columns: self.columns })
+    }
+
+    /// Completes the seeds of a stream's samples for one micro-batch. Without this they draw new ones for each run.
+    pub fn with_batch_id(self, batch_id: i64) -> Result<Self, SparkError> {
+        let plan = with_replaced(self.plan, |expr| Ok(seeds::in_batch(expr, batch_id)))?.data;
+        Ok(Self { plan, columns: self.columns })
     }
 }
 

@@ -76,7 +76,7 @@ impl Known {
     }
 }
 
-fn is_deterministic_operator(node: &LogicalPlan) -> Result<bool> {
+pub(crate) fn is_deterministic_operator(node: &LogicalPlan) -> Result<bool> {
     let found = node.apply_exprs(|expr| {
         let is_deterministic = matches!(expr, Expr::Column(_)) || Effects::of(expr).is_deterministic();
         Ok(if is_deterministic { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })

@@ -147,7 +147,7 @@ impl ConnectorSession for ResolverSession {
                 ids.push(id);
             }
 
-            let resolved = self.resolve(relation).await;
+            let resolved = resolve::for_connector(self, relation).await;
             for id in &ids {
                 self.catalog().forget(id);
             }

@@ -28,6 +28,7 @@ mod pivot;
 mod project;
 mod python;
 mod python_state;
+mod random_subqueries;
 mod recursion;
 mod routines;
 mod scans;
@@ -84,12 +85,18 @@ pub use python::foreach;
 pub use routines::new_function;
 use scope::Scope;
 pub use slices::seeded_functions;
+
 /// Resolves a relation within a session.
 pub fn relation<'a>(session: &'a ResolverSession, relation: &'a Relation) -> Pending<'a, Resolved> {
     Box::pin(async move {
         let resolver = Resolver::new(session)?;
         resolver.relation(relation, &Names::default(), 0).await
     })
+}
+
+/// Resolves a relation that a connector has built over rows to which it may have added columns.
+pub(crate) async fn for_connector(session: &ResolverSession, relation: &Relation) -> Result<Resolved, SparkError> {
+    Resolver { has_internal_columns: true, ..Resolver::new(session)? }.relation(relation, &Names::default(), 0).await
 }
 
 /// Resolves a relation that is about to run, so that no later filter can give a join its condition.
@@ -103,7 +110,9 @@ pub fn action<'a>(session: &'a ResolverSession, relation: &'a Relation) -> Pendi
 /// Resolves a relation whose plan is kept, and brought up to date by [`andiron_catalog::bindings::current`] whenever it runs.
 pub fn stored<'a>(session: &'a ResolverSession, relation: &'a Relation) -> Pending<'a, Resolved> {
     Box::pin(async move {
-        Resolver::new(session)?.relation(relation, &Names { is_stored: true, ..Names::default() }, 0).await
+        let names = Names { is_stored: true, ..Names::default() };
+        let rows = Resolver::new(session)?.relation(relation, &names, 0).await?;
+        if rows.is_streaming() { rows.with_seeds(&std::hash::RandomState::new()) } else { Ok(rows) }
     })
 }
 
@@ -182,6 +191,7 @@ pub(crate) struct Resolver<'a> {
     /// A state that is known to be the session's.
     own_state: Mutex<Option<Arc<FrameState>>>,
     routines: Routines,
+    has_internal_columns: bool,
     size: Arc<size::PlanSize>,
     summaries: Arc<Summaries>,
 }
@@ -201,6 +211,7 @@ impl<'a> Resolver<'a> {
             frames: Arc::default(),
             own_state: Mutex::default(),
             routines: Routines::default(),
+            has_internal_columns: false,
             size: Arc::default(),
             summaries: Arc::default(),
         })
@@ -229,6 +240,7 @@ impl<'a> Resolver<'a> {
             known: &self.known,
             frames: &self.frames,
             routines: &self.routines,
+            has_internal_columns: self.has_internal_columns,
         }
     }
 
@@ -350,12 +362,13 @@ impl<'a> Resolver<'a> {
             let before = input.columns.clone();
             let expressions = node.expressions();
 
+            let input = self.reveal_keys(input, &hidden, &subqueries::names_in_frames(&expressions, names))?;
             let input = self.reveal_hidden(input, &hidden, node, &expressions)?;
             self.check_frame_columns(node, &input)?;
             crate::strings::groups::check_input(node, &input.plan)?;
             let input = self.with_file_properties(input, &expressions).boxed().await?;
-            let aggregate = if let Node::Aggregate(aggregate) = node { Some(&**aggregate) } else { None };
-            self.subqueries(&input, &expressions, aggregate, names, depth).boxed().await?;
+            let separated = self.subqueries_of(node, &input, names, depth).boxed().await?;
+            let node = separated.as_deref().unwrap_or(node);
             let output = hidden::trimmed(self.unary(node, input, below, names, depth).boxed().await?)?;
             let hidden = Hidden { aggregated, ..hidden.above(node, before, &output.columns) };
             Ok((output, hidden))
@@ -423,7 +436,7 @@ impl<'a> Resolver<'a> {
                 let values =
                     Vec::from_iter(arguments.iter().filter(|argument| python_calls::as_table(argument).is_none()));
                 self.note_outer_columns(self.outer.noted(), &self.one_row()?, &values);
-                self.subqueries(&self.one_row()?, &values, None, names, depth).boxed().await?;
+                self.subqueries(&self.one_row()?, &values, names, depth).boxed().await?;
                 if let Some(rows) = self.sql_table_function(name, arguments)? {
                     return Ok(rows);
                 }
@@ -529,7 +542,7 @@ impl<'a> Resolver<'a> {
             Node::RepartitionByExpression { expressions, num_partitions, .. } => {
                 self.repartition(input, expressions, *num_partitions)
             }
-            Node::Hint { .. } => Ok(input),
+            Node::Hint { name, .. } => subqueries::hinted(input, name),
             Node::WithWatermark { event_time, delay_threshold, .. } => {
                 self.with_watermark(input, event_time, delay_threshold)
             }
@@ -570,23 +583,6 @@ impl<'a> Resolver<'a> {
     /// A key that is equal for the names that [`Self::same_name`] takes for equal.
     fn folded_name(&self, name: &str) -> String {
         if self.case_sensitive { name.to_owned() } else { name.to_lowercase() }
-    }
-
-    /// Evaluates the argument of LIMIT or OFFSET, which must be a non-negative constant.
-    fn row_count(&self, input: &Resolved, expr: &spec::Expr) -> Result<usize, SparkError> {
-        let scope = self.scope(input);
-        let value = scope.expr(expr)?;
-        let (subclass, rule) =
-            match scope.constant_value(&value.expr)?.map(|value| scope::Typed::literal(value).as_integer()) {
-                None => ("IS_UNFOLDABLE", "evaluate to a constant value"),
-                _ if !value.data_type.is_integer() => ("DATA_TYPE", "be integer type"),
-                Some(None) => ("IS_NULL", "not be null"),
-                Some(Some(..0)) => ("IS_NEGATIVE", "be equal to or greater than 0"),
-                Some(Some(rows)) => return Ok(usize::try_from(rows).unwrap_or(usize::MAX)),
-            };
-        let message =
-            format!("The limit like expression \"{}\" is invalid. The limit expression must {rule}.", pretty(expr));
-        Err(SparkError::analysis(&format!("INVALID_LIMIT_LIKE_EXPRESSION.{subclass}"), "42K0E", message))
     }
 }
 

@@ -6,4 +6,5 @@ pub mod decorrelate;
 pub mod equivalence;
 pub mod grouping_sets;
 pub mod shared_calls;
+pub mod ties;
 pub mod windows;

@@ -33,6 +33,9 @@ use parking_lot::Mutex;
 
 use crate::metastore::tables::TableEntry;
 
+/// The key of a field's metadata under which Delta's column mapping has its name in the files.
+const PHYSICAL_NAME: &str = "delta.columnMapping.physicalName";
+
 /// A session in which reads are opened again.
 pub trait BindingSession: ConnectorSession {
     /// The same session with the settings of an earlier read.
@@ -182,6 +185,19 @@ impl BoundTable {
             }
             return Err(schema_changed(&change));
         }
+        let declared = |opened: &Opened| self.binding.connector.stored_schema(&*opened.table);
+        if format.is_some()
+            && let (Some(mut before), Some(latest)) = (declared(&cached), declared(&opened))
+        {
+            before
+                .fields
+                .retain(|field| self.schema.fields().iter().any(|read| read.name().eq_ignore_ascii_case(&field.name)));
+            if let Some(name) = replaced_field(&before, &latest) {
+                return Err(schema_changed(&format!(
+                    "Field {name} was dropped or renamed, and another field has its name."
+                )));
+            }
+        }
 
         *self.opened.lock() = opened.clone();
         Ok(opened)
@@ -297,6 +313,32 @@ fn incompatibility(existing: &StructType, latest: &StructType) -> Option<String>
             Some(_) => None,
         }
     })
+}
+
+/// The name of a column or nested field that is stored under another physical name than before.
+fn replaced_field(before: &StructType, latest: &StructType) -> Option<String> {
+    before.fields.iter().find_map(|old| {
+        let new = latest.fields.iter().find(|new| new.name.eq_ignore_ascii_case(&old.name))?;
+        // A table that turns on column mapping keeps its names as the physical ones.
+        let old_name = old.metadata.get(PHYSICAL_NAME).and_then(|name| name.as_str()).unwrap_or(&old.name);
+        if new.metadata.get(PHYSICAL_NAME).is_some_and(|new_name| new_name != old_name) {
+            return Some(old.name.clone());
+        }
+        replaced_within(&old.data_type, &new.data_type).map(|field| format!("{}.{field}", old.name))
+    })
+}
+
+fn replaced_within(before: &SparkType, latest: &SparkType) -> Option<String> {
+    match (before, latest) {
+        (SparkType::Struct(before), SparkType::Struct(latest)) => replaced_field(before, latest),
+        (SparkType::Array { element: before, .. }, SparkType::Array { element: latest, .. }) => {
+            replaced_within(before, latest)
+        }
+        (SparkType::Map { key, value, .. }, SparkType::Map { key: new_key, value: new_value, .. }) => {
+            replaced_within(key, new_key).or_else(|| replaced_within(value, new_value))
+        }
+        _ => None,
+    }
 }
 
 fn is_readable_as(latest: &SparkType, existing: &SparkType) -> bool {

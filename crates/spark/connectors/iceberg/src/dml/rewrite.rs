@@ -93,7 +93,13 @@ impl<'a> Rewrite<'a> {
 
     /// [`Self::rows`] with [`FILE_COLUMN`].
     pub(super) fn rows_with_file(&self, files: &[ScanFile]) -> Result<Resolved, SparkError> {
-        self.named(scan::of_files(&self.table, files.to_vec(), Some(FILE_COLUMN))?)
+        let mut rows = self.named(scan::of_files(&self.table, files.to_vec(), Some(FILE_COLUMN))?)?;
+        // A star after the table's name does not select it.
+        rows.columns
+            .iter_mut()
+            .filter(|column| column.name == FILE_COLUMN)
+            .for_each(|column| column.qualifiers.clear());
+        Ok(rows)
     }
 
     fn named(&self, scan: Arc<dyn TableProvider>) -> Result<Resolved, SparkError> {

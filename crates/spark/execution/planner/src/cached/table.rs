@@ -10,12 +10,15 @@ use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::{DFSchema, Result as DataFusionResult, internal_datafusion_err};
 use datafusion::datasource::{TableType, provider_as_source};
-use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection, TableScanBuilder};
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties as _};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
+
+use crate::cluster;
+use crate::once::is_deterministic;
 
 pub(super) struct CachedTable {
     schema: SchemaRef,
@@ -71,7 +74,7 @@ impl CachedTable {
                 None => {
                     let input =
                         self.input.as_ref().ok_or_else(|| internal_datafusion_err!("a checkpoint has no rows"))?;
-                    let plan = state.create_physical_plan(input).await?;
+                    let plan = physical_plan(input, state).await?;
                     (plan.output_partitioning().partition_count(), self.filled(plan, state.task_ctx()))
                 }
             };
@@ -82,6 +85,15 @@ impl CachedTable {
             Ok(Arc::new(StreamingTableExec::try_new(self.schema(), partitions, projection, Vec::new(), false, None)?)
                 as _)
         })
+    }
+}
+
+/// Plans the rows of a cache in the driver. Seeded values and row ids depend on the partitions, so a relation with those
+/// is planned where it would run without the cache.
+async fn physical_plan(input: &LogicalPlan, session: &dyn Session) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
+    match session.as_any().downcast_ref::<SessionState>() {
+        Some(state) if !is_deterministic(input)? => cluster::physical_plan(&state.optimize(input)?, state).await,
+        _ => session.create_physical_plan(input).await,
     }
 }
 

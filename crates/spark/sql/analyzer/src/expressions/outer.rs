@@ -10,7 +10,7 @@ use andiron_planner::Resolved;
 use andiron_planner::plans::projected;
 use andiron_planner::resolved::OutputColumn;
 use andiron_traversal::Traverse as _;
-use andiron_values::SparkError;
+use andiron_values::{SparkError, settings};
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema};
@@ -26,6 +26,9 @@ use super::operands::mismatch;
 use super::scope::{Aggregates, Scope, Typed, column};
 use crate::rewrites::decorrelate::arguments::{self, Argument};
 use crate::rewrites::decorrelate::{always_has_a_row, has_one_row_at_most, membership, subquery};
+
+/// A qualifier of the columns that are the parameters of a function in SQL.
+pub const PARAMETER: &str = "\u{1}parameter";
 
 /// The columns of the outer query.
 #[derive(Debug, Clone, Default)]
@@ -110,6 +113,9 @@ impl Scope<'_> {
         }
         let is_of_alias = self.columns.is_empty() && self.aggregates.is_none();
         let is_outer = (is_of_alias || call.expr.contains_outer()) && !call.expr.any_column_refs();
+        if is_outer && self.outer.aggregates.is_none() && self.aggregates.is_some() {
+            self.check_only_parameters(&call.expr)?;
+        }
         let Some(aggregates) = self.outer.aggregates.as_ref().filter(|_| is_outer) else { return Ok(None) };
         let bound = call.expr.clone().transform_up(|part| match part {
             Expr::OuterReferenceColumn(_, outer) => Ok(Transformed::yes(Expr::Column(outer))),
@@ -120,6 +126,27 @@ impl Scope<'_> {
         let name = aggregates.lock().add(Typed { expr: bound.data, data_type: data_type.clone() }, self.ids);
         let field = Arc::new(Field::new(&name, data_type.clone(), true));
         Ok(Some(Typed { expr: Expr::OuterReferenceColumn(field, Column::new_unqualified(name)), data_type }))
+    }
+
+    /// Refuses an aggregate of outer columns, which SQL computes over the outer query. The parameters of a function are
+    /// constants for its body.
+    fn check_only_parameters(&self, call: &Expr) -> Result<(), SparkError> {
+        let is_read = |outer: &&OutputColumn| {
+            let is_reference =
+                |part: &Expr| matches!(part, Expr::OuterReferenceColumn(_, c) if c.name == outer.internal);
+            call.exists(|part| Ok(is_reference(part))).unwrap_or(true)
+        };
+        let mut columns = self.outer.columns().filter(|outer| !outer.qualifiers.iter().any(|it| it == PARAMETER));
+        // Views and functions that were stored with such a call must stay readable.
+        let Some(outer) = columns.find(is_read).filter(|_| !self.session.conf().value(settings::STORED_TEXT)) else {
+            return Ok(());
+        };
+        let message = format!(
+            "Unsupported subquery expression: An aggregate function of only outer columns, such as `{}`, is allowed only in a \
+             subquery of HAVING.",
+            outer.name
+        );
+        Err(SparkError::analysis("UNSUPPORTED_SUBQUERY_EXPRESSION_CATEGORY.CORRELATED_REFERENCE", "0A000", message))
     }
 
     /// The columns of a relation of the outer query.

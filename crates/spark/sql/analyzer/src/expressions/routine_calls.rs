@@ -1,12 +1,18 @@
 //! Calls of functions in SQL, and session variables.
 
-use andiron_plan::spec::{self, CastMode, DataType as SparkType};
+use std::collections::HashMap;
 
+use andiron_plan::spec::{self, CastMode, DataType as SparkType};
+use andiron_planner::plans::{column, projected};
+use andiron_traversal::Traverse as _;
 use andiron_values::{SparkError, collation};
+use datafusion::common::tree_node::Transformed;
+use datafusion::logical_expr::{Expr, LogicalPlan};
 
 use super::aggregates::unsupported_syntax;
 use super::scope::{Scope, Typed};
 use crate::rewrites::decorrelate::arguments::{self, Argument};
+use crate::rewrites::decorrelate::subquery;
 use crate::routines::body::{Body, Output};
 use crate::routines::calls;
 use crate::strings::Strength;
@@ -24,8 +30,23 @@ impl Scope<'_> {
         if !self.variables.is_empty() && arguments::has_subquery(value) {
             return Err(SparkError::unsupported("a SQL function with a subquery inside a lambda function"));
         }
-        let expr = arguments::value(value.clone(), data_type, self.arguments(body, &call.arguments)?)?;
+        let value = if body.is_deterministic() { value.clone() } else { self.with_own_draws(value.clone())? };
+        let expr = arguments::value(value, data_type, self.arguments(body, &call.arguments)?)?;
         Ok(Some(Typed { expr, data_type: data_type.clone() }))
+    }
+
+    /// Renames the results of scalar subqueries, because DataFusion evaluates equal ones once.
+    fn with_own_draws(&self, value: Expr) -> Result<Expr, SparkError> {
+        let mut names = HashMap::new();
+        let renamed = value.transform_up(|part| {
+            let Expr::ScalarSubquery(rows) = &part else { return Ok(Transformed::no(part)) };
+            // Copies within one call stay equal.
+            let result = rows.subquery.schema().field(0).name();
+            let name = names.entry(result.clone()).or_insert_with(|| self.ids.column());
+            let plan = projected(LogicalPlan::clone(&rows.subquery), [column(result).alias(&*name)]);
+            Ok(Transformed::yes(Expr::ScalarSubquery(subquery(plan.map_err(SparkError::into_datafusion)?))))
+        });
+        Ok(renamed?.data)
     }
 
     pub fn arguments(&self, body: &Body, given: &[spec::Expr]) -> Result<Vec<Argument>, SparkError> {

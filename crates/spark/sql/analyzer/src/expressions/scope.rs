@@ -212,6 +212,8 @@ pub struct Scope<'a> {
     /// The names of the columns of each DataFrame that is resolved already, by its plan id.
     pub frames: &'a Mutex<HashMap<i64, Vec<String>>>,
     pub routines: &'a crate::routines::Routines,
+    /// Whether the input may have the columns that DELETE, UPDATE and MERGE add to a table's rows.
+    pub has_internal_columns: bool,
 }
 
 impl Scope<'_> {

@@ -27,7 +27,11 @@ impl Scope<'_> {
     /// A select list passes internal columns on, but a function must not see them.
     pub(super) fn star_arguments(&self, star: &spec::Expr) -> Result<Vec<Item>, SparkError> {
         let mut items = self.star_items(star)?;
-        items.retain(|item| !item.name.starts_with(INTERNAL_PREFIX));
+        // The user's columns have the name of their table.
+        let is_internal = |item: &Item| {
+            std::iter::once(&item.name).chain(&item.qualifiers).all(|name| name.starts_with(INTERNAL_PREFIX))
+        };
+        items.retain(|item| !(self.has_internal_columns && is_internal(item)));
         Ok(items)
     }
 

@@ -238,6 +238,11 @@ impl WindowCall<'_> {
 impl Scope<'_> {
     /// Resolves a window expression.
     pub(crate) fn window(&self, window: &spec::Window) -> Built {
+        let value = self.window_call(window)?;
+        Ok(Typed { expr: crate::rewrites::windows::with_own_random_keys(self.ids, value.expr)?, ..value })
+    }
+
+    fn window_call(&self, window: &spec::Window) -> Built {
         let sql = pretty(&window.function);
         let unsupported = || {
             let message = format!("Expression \"{sql}\" not supported within a window function.");

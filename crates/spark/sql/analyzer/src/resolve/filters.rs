@@ -1,13 +1,14 @@
-//! Filters, and random samples.
+//! Filters, the sizes of limits, and random samples.
 
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::Nulls;
 use andiron_plan::spec::{Expr as E, Literal};
+use andiron_planner::resolved::seeds;
 use andiron_planner::{Resolved, layout};
 use andiron_values::{SparkError, keys};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Expr, cast, lit};
+use datafusion::logical_expr::{Expr, lit};
 
 use super::coerce::sql_name;
 use super::generator_calls;
@@ -41,6 +42,23 @@ impl Resolver<'_> {
         Ok(input)
     }
 
+    /// Evaluates the argument of LIMIT or OFFSET, which must be a non-negative constant.
+    pub(super) fn row_count(&self, input: &Resolved, expr: &E) -> Result<usize, SparkError> {
+        let scope = self.scope(input);
+        let value = scope.expr(expr)?;
+        let (subclass, rule) = match scope.constant_value(&value.expr)?.map(|value| Typed::literal(value).as_integer())
+        {
+            None => ("IS_UNFOLDABLE", "evaluate to a constant value"),
+            _ if !value.data_type.is_integer() => ("DATA_TYPE", "be integer type"),
+            Some(None) => ("IS_NULL", "not be null"),
+            Some(Some(..0)) => ("IS_NEGATIVE", "be equal to or greater than 0"),
+            Some(Some(rows)) => return Ok(usize::try_from(rows).unwrap_or(usize::MAX)),
+        };
+        let message =
+            format!("The limit like expression \"{}\" is invalid. The limit expression must {rule}.", pretty(expr));
+        Err(SparkError::analysis(&format!("INVALID_LIMIT_LIKE_EXPRESSION.{subclass}"), "42K0E", message))
+    }
+
     /// Sorts each partition, so that the parts of `randomSplit` see the rows in the same order.
     pub(super) fn in_fixed_order(&self, input: Resolved) -> Resolved {
         let sortable = input.plan.schema().fields().iter().filter(|field| !keys::has_map(field.data_type()));
@@ -65,13 +83,15 @@ impl Resolver<'_> {
         self.filter(input, &E::function("and", vec![compared(">=", from), compared("<", to)]))
     }
 
-    /// The random number of a row. A static table has the same sample in each micro-batch, which removes literal seeds.
+    /// The random number of a row.
     fn sample_number(&self, input: &Resolved, seed: Option<i64>) -> Result<Typed, SparkError> {
-        let mut number = self.scope(input).expr(&random(seed))?;
-        if let (Expr::ScalarFunction(call), Some(seed)) = (&mut number.expr, seed)
-            && !self.reads_stream(&input.plan)?
-        {
-            call.args = vec![cast(lit(seed), DataType::Int64)];
+        let mut number = self.scope(input).expr(&random(None))?;
+        if let Expr::ScalarFunction(call) = &mut number.expr {
+            match (self.reads_stream(&input.plan)?, seed) {
+                (false, _) => call.args = vec![seeds::of_static_sample(seed)],
+                (true, Some(seed)) => call.args = vec![seeds::of_stream_sample(seed)],
+                (true, None) => {}
+            }
         }
         Ok(number)
     }

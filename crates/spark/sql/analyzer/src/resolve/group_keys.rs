@@ -8,10 +8,14 @@ use std::collections::HashSet;
 use andiron_functions::scalar::effects::{Effects, has_subquery};
 use andiron_plan::spec::{self, GroupKind, Literal};
 use andiron_planner::resolved::OutputColumn;
+use andiron_values::SparkError;
 use datafusion::logical_expr::Expr;
 
+use super::aggregates::has_aggregate;
+use super::aliases::replace_aliases;
 use super::items::Item;
 use super::names::column_name;
+use super::scope::Scope;
 use super::subqueries;
 use crate::rewrites::decorrelate::arguments;
 use crate::rewrites::equivalence::is_same;
@@ -23,20 +27,42 @@ pub(super) fn has_sets(aggregate: &spec::Aggregate) -> bool {
     !aggregate.grouping.is_empty() && !matches!(aggregate.kind, GroupKind::GroupBy | GroupKind::Pivot { .. })
 }
 
-/// Whether a further grouping expression with this value and name is a known key again. The stored state of a stream has
-/// each value once.
-pub(super) fn is_repetition(
-    (key, column): &Key,
-    value: &Expr,
-    name: &str,
-    aggregate: &spec::Aggregate,
-    is_stream: bool,
-) -> bool {
+/// Whether a further grouping expression with this value and name is a known key again.
+pub(super) fn is_repetition((key, column): &Key, value: &Expr, name: &str, aggregate: &spec::Aggregate) -> bool {
     let has_alias = || has_sets(aggregate) && (is_alias(name, aggregate) || is_alias(&column.name, aggregate));
     is_same(key, value)
-        && (is_stream
-            || column.name.eq_ignore_ascii_case(name)
-            || (Effects::of(key).is_deterministic() && !has_alias()))
+        && (column.name.eq_ignore_ascii_case(name) || (Effects::of(key).is_deterministic() && !has_alias()))
+}
+
+/// Refuses separate keys with equal expressions, because the stored state of a stream has each expression once.
+pub(super) fn check_stream_keys(keys: &[Key]) -> Result<(), SparkError> {
+    for (at, (key, column)) in keys.iter().enumerate() {
+        if let Some((_, first)) = keys[..at].iter().find(|(earlier, _)| is_same(earlier, key)) {
+            let what =
+                format!("grouping a stream by `{}` and `{}`, which have the same expression", first.name, column.name);
+            return Err(SparkError::unsupported(what).with_note("Compute them as columns before the aggregation."));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a lateral alias of a key of sets whose expression another element has too, because a copy could mean either.
+pub(super) fn check_lateral_keys(scope: &Scope<'_>, aggregate: &spec::Aggregate) -> Result<(), SparkError> {
+    let list = if has_sets(aggregate) { aggregate.aggregates.as_slice() } else { &[] };
+    for (at, element) in list.iter().enumerate() {
+        let spec::Expr::Alias { expr, .. } = element else { continue };
+        let is_equal = |other: &&spec::Expr| matches!(other, spec::Expr::Alias { expr: value, .. } if value == expr);
+        if has_aggregate(expr) || list.iter().filter(is_equal).count() == 1 {
+            continue;
+        }
+        let is_column = |name: &[String]| scope.is_column(name);
+        if list[at + 1..].iter().any(|later| replace_aliases(later, &list[at..=at], &is_column) != *later) {
+            return Err(SparkError::unsupported(
+                "a lateral column alias of an expression that grouping sets select twice",
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// The keys of all grouping expressions, one for each column.

@@ -19,10 +19,13 @@ use datafusion::logical_expr::{Aggregate, Expr, GroupingSet, LogicalPlan, Logica
 
 use super::aggregates::has_aggregate;
 use super::aliases::replace_aliases;
-use super::group_keys::{Key, distinct, has_sets, is_repetition, key_of, share_subqueries};
+use super::group_keys::{
+    Key, check_lateral_keys, check_stream_keys, distinct, has_sets, is_repetition, key_of, share_subqueries,
+};
 use super::grouping_sets::bind_grouping_call;
 use super::items::Item;
 use super::names::pretty;
+use super::project::Grouping;
 use super::python_calls::has_part;
 use super::scope::{Aggregates, HIDDEN, Scope, column};
 use super::sorting::is_all;
@@ -50,7 +53,9 @@ impl Resolver<'_> {
 
     pub(super) fn aggregate(&self, input: Resolved, aggregate: &spec::Aggregate) -> Result<Resolved, SparkError> {
         self.check_python_aggregates(&input, aggregate)?;
-        self.with_laterals(input, &aggregate.aggregates, true, |input, list| {
+        check_lateral_keys(&self.scope(&input), aggregate)?;
+        let grouping = if has_sets(aggregate) { Grouping::Sets } else { Grouping::Plain };
+        self.with_laterals(input, &aggregate.aggregates, grouping, |input, list| {
             self.with_generators(input, list, |input, list| {
                 // The input is resolved, and a copy of it would take time for each level below.
                 let aggregate = spec::Aggregate {
@@ -95,14 +100,17 @@ impl Resolver<'_> {
         let scope = self.scope(&input);
         let is_plain = !has_sets(aggregate);
         let is_stream = self.reads_stream(&input.plan)?;
-        let mut keys_by_expression = self.grouping_keys(&scope, aggregate, is_stream)?;
+        let mut keys_by_expression = self.grouping_keys(&scope, aggregate)?;
+        if is_stream {
+            check_stream_keys(&distinct(&keys_by_expression))?;
+        }
         let all_keys = if is_stream { distinct(&keys_by_expression) } else { keys_by_expression.concat() };
         let key_values = all_keys.into_iter().map(|(key, _)| key);
         let aggregates = RefCell::new(Aggregates::by_keys(key_values.collect(), !is_plain));
         let aggregate_scope = scope.with_aggregates(&aggregates);
         if aggregates.borrow().has_nested_keys() {
             // A key must have the type that it has in the select list, where the keys inside it may be null.
-            keys_by_expression = self.grouping_keys(&aggregate_scope, aggregate, is_stream)?;
+            keys_by_expression = self.grouping_keys(&aggregate_scope, aggregate)?;
         }
         let keys = distinct(&keys_by_expression);
 
@@ -205,12 +213,7 @@ impl Resolver<'_> {
     }
 
     /// The keys of each grouping expression. Equal keys share a column.
-    fn grouping_keys(
-        &self,
-        scope: &Scope<'_>,
-        aggregate: &spec::Aggregate,
-        is_stream: bool,
-    ) -> Result<Vec<Vec<Key>>, SparkError> {
+    fn grouping_keys(&self, scope: &Scope<'_>, aggregate: &spec::Aggregate) -> Result<Vec<Vec<Key>>, SparkError> {
         let is_plain = !has_sets(aggregate);
         let mut all: Vec<Vec<Key>> = Vec::new();
         for expression in &aggregate.grouping {
@@ -233,7 +236,7 @@ impl Resolver<'_> {
             items.iter().try_for_each(|item| check_group_key(&item.name, &item.value.data_type))?;
             let keys =
                 items.into_iter().map(|Item { value, name, qualifiers, plan_ids, metadata, interval_fields, udt }| {
-                    let is_repeated = |known: &&Key| is_repetition(known, &value.expr, &name, aggregate, is_stream);
+                    let is_repeated = |known: &&Key| is_repetition(known, &value.expr, &name, aggregate);
                     let internal = match (all.iter().flatten().find(is_repeated), scope.key(value.clone()).expr) {
                         (Some((_, known)), _) => known.internal.clone(),
                         (None, Expr::Column(plain)) if is_plain => plain.name,

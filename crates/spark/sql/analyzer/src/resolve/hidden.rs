@@ -144,6 +144,9 @@ impl Resolver<'_> {
                 if input.columns.iter().any(|c| self.same_name(&c.name, &referenced.name) && self.refers_to(expr, c)) {
                     continue;
                 }
+                if !super::joins::is_reachable(referenced, expr)? {
+                    continue;
+                }
                 // Otherwise `frame.name` would mean another column of that name.
                 let is_of_frame = matches!(expr, spec::Expr::Attribute { plan_id: Some(_), .. });
                 let is_key = hidden.join_keys.iter().any(|key| key.internal == referenced.internal);

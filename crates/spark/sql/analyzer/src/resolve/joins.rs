@@ -15,11 +15,28 @@ use super::hidden::{Hidden, qualified_names, trimmed};
 use super::items::Item;
 use super::python_calls::as_table;
 use super::scope::{column, is_visible};
-use super::{Names, Resolver, pretty, windows};
+use super::{Names, Resolver, pretty, subqueries, windows};
 use crate::rewrites::decorrelate;
 
 /// The left and the right column for one name in USING.
 type KeyPair = [OutputColumn; 2];
+
+/// A qualifier of the hidden keys on the right side of a join of streams, whose stored state has no column for them.
+const NOT_IN_STATE: &str = "\u{1}not in state";
+
+/// Whether a hidden column can be read. Fails if it cannot, and the reference must not mean another column of its name.
+pub(super) fn is_reachable(hidden: &OutputColumn, reference: &spec::Expr) -> Result<bool, SparkError> {
+    if !hidden.qualifiers.iter().any(|qualifier| qualifier == NOT_IN_STATE) {
+        return Ok(true);
+    }
+    if matches!(reference, spec::Expr::Attribute { name, plan_id: None, .. } if name.len() == 1) {
+        return Ok(false);
+    }
+    let what =
+        format!("reading one side's key `{}` of a join with USING on the right of a join of streams", hidden.name);
+    Err(SparkError::unsupported(what)
+        .with_note("Use the key's plain name, or select it under an alias before the second join."))
+}
 
 /// Whether a node can have a condition that the optimizer moves into a join below it.
 pub(super) fn may_add_condition(node: &Node) -> bool {
@@ -66,10 +83,11 @@ impl Resolver<'_> {
         let noted = self.outer.noted();
         let (left, hidden) = self.with_hidden(&join.left, names, depth).await?;
         let mut hidden = Hidden { dropped: Vec::new(), aggregated: None, ..hidden };
-        let left = self.reveal_keys(left, &hidden, &on)?;
+        let in_condition = [&on[..], &subqueries::names_in_frames(&on, names)].concat();
+        let left = self.reveal_keys(left, &hidden, &in_condition)?;
         let mut left = Box::pin(self.with_file_metadata(left, &on)).await?;
 
-        let (right, right_hidden) = if join.is_lateral {
+        let (right, mut right_hidden) = if join.is_lateral {
             left = self.reveal_keys(left, &hidden, &qualified_names(&join.right))?;
             if let Some(rows) = self.lateral_generator(&left, join, kind)? {
                 return Ok((trimmed(rows)?, hidden));
@@ -77,21 +95,21 @@ impl Resolver<'_> {
             (self.subquery_resolver(&left)?.relation(&join.right, names, depth).await?, Hidden::default())
         } else {
             let (right, hidden) = self.with_hidden(&join.right, names, depth).await?;
-            (self.reveal_keys(right, &hidden, &on)?, hidden)
+            (self.reveal_keys(right, &hidden, &in_condition)?, hidden)
         };
         let right = Box::pin(self.with_file_metadata(right, &on)).await?;
         // A relation that is joined with itself has the same internal names on both sides.
         let right = self.renumbered(right)?;
         let joins_streams = self.reads_stream(&left.plan)? && is_stream(&left.plan) && is_stream(&right.plan);
-        // The stored state of a join of streams has no column for such a key.
-        if !joins_streams {
-            hidden.add_right_side(right_hidden, &right, &self.ids);
+        if joins_streams {
+            right_hidden.join_keys.iter_mut().for_each(|key| key.qualifiers.push(NOT_IN_STATE.to_owned()));
         }
+        hidden.add_right_side(right_hidden, &right, &self.ids);
 
         let columns = left.columns.iter().chain(&right.columns).cloned().collect();
         let both = Resolved { plan: joined(left.plan.clone(), right.plan.clone(), JoinType::Inner, None)?, columns };
         self.note_outer_columns(noted, &both, &on);
-        self.subqueries(&both, &on, None, names, depth).await?;
+        self.subqueries(&both, &on, names, depth).await?;
         let keys = self.using(&join.criteria, &left, &right)?;
         let is_legacy = self.has_null_in_empty_subquery();
         let legacy = on.first().filter(|_| is_legacy && kind != JoinType::Inner).map(|on| with_null_in_empty(on));

@@ -26,7 +26,8 @@ use crate::rewrites::{decorrelate, shared_calls};
 /// Whether an expression may have a different value each time it is evaluated.
 fn is_random(expr: &spec::Expr) -> bool {
     let random = ["rand", "random", "randn", "uuid", "shuffle"];
-    matches!(expr, spec::Expr::Function(f) if random.iter().any(|name| f.name.eq_ignore_ascii_case(name)))
+    let is_unseeded = |f: &spec::Function| matches!((&*f.name, f.arguments.len()), ("randstr", 1) | ("uniform", 2));
+    matches!(expr, spec::Expr::Function(f) if is_unseeded(f) || random.iter().any(|name| f.name.eq_ignore_ascii_case(name)))
         || matches!(expr, spec::Expr::PythonUdf(udf) if !udf.deterministic)
         || parts(expr).into_iter().any(is_random)
 }
@@ -45,10 +46,28 @@ fn with_lateral_references(expr: &spec::Expr, is_column: &dyn Fn(&[String]) -> b
     }
 }
 
+/// How the rows of a select list are grouped.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Grouping {
+    None,
+    Plain,
+    Sets,
+}
+
+/// An element with its value in a call that changes nothing. An expression around a copy of it then matches no key of
+/// grouping sets, which would be null in other rows.
+fn enclosed(element: &spec::Expr) -> spec::Expr {
+    let same = |value: &spec::Expr| match value {
+        spec::Expr::Literal(_) => value.clone(),
+        _ => spec::Expr::function("coalesce", vec![value.clone()]),
+    };
+    if let spec::Expr::Alias { .. } = element { map_children(element, &same) } else { element.clone() }
+}
+
 impl Resolver<'_> {
     pub(super) fn project(&self, input: Resolved, expressions: &[spec::Expr]) -> Result<Resolved, SparkError> {
-        let is_grouped = self.is_grouped(expressions);
-        self.with_laterals(input, expressions, is_grouped, |input, list| self.project_list(input, list))
+        let grouping = if self.is_grouped(expressions) { Grouping::Plain } else { Grouping::None };
+        self.with_laterals(input, expressions, grouping, |input, list| self.project_list(input, list))
     }
 
     fn is_grouped(&self, list: &[spec::Expr]) -> bool {
@@ -62,7 +81,7 @@ impl Resolver<'_> {
         &self,
         input: Resolved,
         list: &[spec::Expr],
-        is_grouped: bool,
+        grouping: Grouping,
         select: impl Fn(Resolved, &[spec::Expr]) -> Result<Resolved, SparkError>,
     ) -> Result<Resolved, SparkError> {
         let scope = self.scope(&input);
@@ -94,9 +113,9 @@ impl Resolver<'_> {
             return Ok(rows);
         }
         let (mut rows, mut expanded, mut is_lateral) = (input.clone(), Vec::with_capacity(list.len()), false);
-        let mut random = Vec::new();
+        let (mut random, mut copies) = (Vec::new(), Vec::new());
         for element in list {
-            let replaced = replace_aliases(element, &expanded, &is_column);
+            let replaced = replace_aliases(element, &copies, &is_column);
             let is_changed = replaced != *element;
             if is_changed && node_count(&replaced) > EXPANDED_ALIAS_NODES_MAX {
                 return Err(SparkError::too_large(
@@ -119,13 +138,14 @@ impl Resolver<'_> {
             // An expression that must not be copied into later elements becomes a column first. That fails for a
             // generator, which then stays as it is.
             if let spec::Expr::Alias { expr, .. } = &mut replaced
-                && !is_grouped
+                && grouping == Grouping::None
                 && (self.is_volatile(expr) || node_count(expr) > COPIED_OPERAND_NODES_MAX)
                 && let Ok((extended, column)) = self.with_hidden_column(rows.clone(), &self.ids.alias(), expr)
             {
                 (rows, **expr) = (extended, column);
             }
             random.extend(self.is_random(&replaced).then(|| replaced.clone()));
+            copies.push(if grouping == Grouping::Sets { enclosed(&replaced) } else { replaced.clone() });
             expanded.push(replaced);
         }
 
@@ -137,9 +157,10 @@ impl Resolver<'_> {
 
     /// Whether a copy of an expression may have other values.
     pub(super) fn is_volatile(&self, expr: &spec::Expr) -> bool {
-        // An aggregation copies a lateral alias of these, where it refuses one of the others.
+        // An aggregation can copy a lateral alias of these: with a seed, a copy in the same projection has equal values.
         let copied = ["monotonically_increasing_id", "randstr", "uniform"];
         self.is_random(expr)
+            || self.has_random_subquery(expr)
             || has_part(expr, &|part| matches!(part, spec::Expr::Function(call) if copied.contains(&&*call.name)))
     }
 

@@ -80,7 +80,8 @@ impl Resolver<'_> {
 
     async fn own_body(&self, function: Arc<Function>, names: &Names, depth: usize) -> Result<Body, SparkError> {
         let definition = &function.definition;
-        let parameters = self.relation(&body::parameters(definition), names, depth).await?;
+        let mut parameters = self.relation(&body::parameters(definition), names, depth).await?;
+        parameters.columns.iter_mut().for_each(|column| column.qualifiers.push(super::outer::PARAMETER.to_owned()));
         let defaults = body::defaults(definition);
         let row = self.one_row()?;
         self.bind(References::of(defaults.iter().flatten().collect()), names, depth).await?;
@@ -98,7 +99,7 @@ impl Resolver<'_> {
         } else {
             let value = body::value(definition, &is_complex)?.alias("value");
             self.bind(References::of(vec![&value]), names, depth).await?;
-            self.subqueries(&parameters, &[&value], None, names, depth).boxed().await?;
+            self.subqueries(&parameters, &[&value], names, depth).boxed().await?;
             let Typed { expr, data_type } = self.scope(&parameters).expr(&value)?;
             if self.routines.has_functions() && body::size(&expr)? > EXPANDED_FUNCTION_NODES_MAX {
                 return Err(SparkError::too_large(

@@ -5,12 +5,15 @@ use std::sync::Arc;
 
 use andiron_plan::spec::{self, GroupKind, SubqueryKind, SubqueryRef};
 use andiron_planner::Resolved;
+use andiron_planner::once::FIXED_TIES_HINT;
 use andiron_values::SparkError;
 
 use super::aggregates::has_aggregate;
+use super::hidden::qualified_names;
 use super::outer::{Outer, ResolvedSubquery};
 use super::walk::parts;
 use super::{Names, Resolver};
+use crate::rewrites::ties;
 
 /// Collects the subqueries of an expression, but not those nested in other subqueries.
 pub(super) fn find<'e>(expr: &'e spec::Expr, found: &mut Vec<&'e spec::Expr>) {
@@ -25,6 +28,28 @@ pub(super) fn occurs_in(expr: &spec::Expr) -> bool {
     let mut found = Vec::new();
     find(expr, &mut found);
     !found.is_empty()
+}
+
+/// The qualified names in the DataFrames that are subqueries of these expressions. Some may be columns of the outer query.
+pub(super) fn names_in_frames<'n>(expressions: &[&spec::Expr], names: &'n Names) -> Vec<&'n spec::Expr> {
+    let mut found = Vec::new();
+    if !names.references.is_empty() {
+        expressions.iter().for_each(|expr| find(expr, &mut found));
+    }
+    let frame = |expr: &spec::Expr| {
+        let spec::Expr::Subquery { query: SubqueryRef::PlanId(id), .. } = expr else { return None };
+        names.references.iter().find(|frame| frame.plan_id == Some(*id))
+    };
+    found.into_iter().filter_map(frame).flat_map(qualified_names).collect()
+}
+
+/// Applies a hint. Those of users have no effect.
+pub(super) fn hinted(rows: Resolved, hint: &str) -> Result<Resolved, SparkError> {
+    if hint == FIXED_TIES_HINT { Ok(Resolved { plan: ties::all_fixed(rows.plan)?, ..rows }) } else { Ok(rows) }
+}
+
+fn as_aggregate(node: &spec::RelationNode) -> Option<&spec::Aggregate> {
+    if let spec::RelationNode::Aggregate(aggregate) = node { Some(aggregate) } else { None }
 }
 
 impl Resolver<'_> {
@@ -45,8 +70,35 @@ impl Resolver<'_> {
         if self.outer.columns.is_empty() { Ok(rows) } else { self.renumbered(rows) }
     }
 
+    /// Resolves the subqueries of a unary node. Returns the node to resolve in its place, if it needs a change.
+    pub(super) async fn subqueries_of(
+        &self,
+        node: &spec::RelationNode,
+        input: &Resolved,
+        names: &Names,
+        depth: usize,
+    ) -> Result<Option<Box<spec::RelationNode>>, SparkError> {
+        self.resolve_subqueries(input, &node.expressions(), as_aggregate(node), names, depth).await?;
+        let separated = self.with_separate_draws(node)?;
+        if let Some(node) = &separated {
+            self.resolve_subqueries(input, &node.expressions(), as_aggregate(node), names, depth).await?;
+        }
+        Ok(separated)
+    }
+
     /// Resolves the subqueries of expressions over a relation. This must precede resolving the expressions.
     pub(super) async fn subqueries(
+        &self,
+        over: &Resolved,
+        expressions: &[&spec::Expr],
+        names: &Names,
+        depth: usize,
+    ) -> Result<(), SparkError> {
+        self.resolve_subqueries(over, expressions, None, names, depth).await?;
+        self.refuse_shared_draws(expressions)
+    }
+
+    async fn resolve_subqueries(
         &self,
         over: &Resolved,
         expressions: &[&spec::Expr],

@@ -15,7 +15,7 @@ use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Expr, ExprSchemable as _, FetchType, JoinType, LogicalPlan, lit};
 
 use andiron_planner::column_ids::ColumnIds;
-use andiron_planner::once::Once;
+use andiron_planner::once::{Once, has_unshared_random_values};
 use andiron_planner::plans::{column, columns, extended, joined, projected};
 use andiron_planner::streaming::is_stream;
 use domain::Domain;
@@ -31,9 +31,18 @@ pub fn lateral_join(
     kind: JoinType,
     condition: Option<Expr>,
 ) -> Result<LogicalPlan, SparkError> {
-    let mut left = left.clone();
+    let mut left = super::ties::correlated_fixed(left.clone())?;
     let once = Once::mark_before_copies(&mut left)?;
     once.finish(DependentJoin { ids, left: &left, outer: &left }.rows(right, kind, condition)?)
+}
+
+/// Refuses to copy a plan whose copies would draw other random values. Those that refer to no outer query are shared.
+fn check_copy(plan: &LogicalPlan) -> Result<(), SparkError> {
+    if has_unshared_random_values(plan)? {
+        let error = SparkError::unsupported("a random value in a correlated subquery that must be computed twice");
+        return Err(error.with_note("Compute the value in a common table expression that refers to no outer query."));
+    }
+    Ok(())
 }
 
 /// Whether a plan cannot have several rows. DataFusion's `max_rows` counts no row for a SELECT without FROM.
@@ -116,6 +125,7 @@ impl DependentJoin<'_> {
                 "a subquery that refers to a stream below a union, or other than by `=` below an aggregation, a window or a limit",
             ));
         }
+        check_copy(self.outer)?;
         Domain::new(self.ids, self.outer, right)
     }
 

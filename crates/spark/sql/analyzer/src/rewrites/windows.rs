@@ -13,6 +13,28 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Window};
 
 use crate::rewrites::columns::{evaluated_once, with_input_order};
 
+/// Gives the random keys of one written window a name, so that no other window is equal to it and shares their values.
+/// `value` may have several calls over that window.
+pub fn with_own_random_keys(ids: &ColumnIds, value: Expr) -> Result<Expr, SparkError> {
+    let mut name = None;
+    let named = value.transform_up(|mut part| {
+        if let Expr::WindowFunction(call) = &mut part {
+            let order = call.params.order_by.iter_mut().map(|key| &mut key.expr);
+            for key in call.params.partition_by.iter_mut().chain(order).filter(|key| is_unnamed_and_random(key)) {
+                *key = std::mem::take(key).alias(&*name.get_or_insert_with(|| ids.column()));
+            }
+        }
+        Ok(Transformed::yes(part))
+    });
+    Ok(named?.data)
+}
+
+/// Row ids and seeded functions have the same values in equal windows.
+fn is_unnamed_and_random(key: &Expr) -> bool {
+    let effects = Effects::of(key);
+    !matches!(key, Expr::Alias(_)) && !effects.is_deterministic() && (!effects.is_stateful() || effects.calls_python)
+}
+
 /// Computes the window functions of the expressions above a plan, and replaces them with their columns.
 pub fn computed(ids: &ColumnIds, mut plan: LogicalPlan, exprs: &mut [&mut Expr]) -> Result<LogicalPlan, SparkError> {
     let mut calls: Vec<(WindowFunction, String)> = Vec::new();
@@ -44,6 +66,9 @@ pub fn computed(ids: &ColumnIds, mut plan: LogicalPlan, exprs: &mut [&mut Expr])
         };
         let mut node: Vec<_> = calls.extract_if(.., fits).collect();
 
+        for key in first.partition_by.iter_mut().chain(first.order_by.iter_mut().map(|sort| &mut sort.expr)) {
+            *key = std::mem::take(key).unalias();
+        }
         // DataFusion cannot plan a partitioning by constants.
         first.partition_by.retain(|key| key.any_column_refs() || !Effects::of(key).is_deterministic());
         // Spark keeps the order of the input within the partitions of a window.

@@ -5,3 +5,4 @@ mod growth;
 mod physical;
 mod resolution;
 mod session;
+mod subqueries;

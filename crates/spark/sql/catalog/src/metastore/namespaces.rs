@@ -16,6 +16,16 @@ pub async fn find(session: &CatalogSession, database: &[String]) -> Result<Optio
     Ok((!is_hidden).then_some(namespace))
 }
 
+/// Explains why a table was not found, if its database is one that hides a namespace.
+pub async fn hidden_note(session: &CatalogSession, name: &[String]) -> Option<String> {
+    let (database, _) = tables::parts(session, name).ok()?;
+    session.connectors().iter().find(|connector| connector.name() == database)?.namespace()?;
+    let is_hidden = find(session, std::slice::from_ref(&database)).await.ok()?.is_none();
+    is_hidden.then(|| {
+        format!("Your database `{database}` hides the topics. Drop it, or read them with format(\"{database}\").")
+    })
+}
+
 /// The namespace that the name of a table refers to, whether or not it has that table.
 pub async fn of_table(session: &CatalogSession, name: &[String]) -> Result<Option<&'static dyn Namespace>, SparkError> {
     let Ok((database, _)) = tables::parts(session, name) else { return Ok(None) };

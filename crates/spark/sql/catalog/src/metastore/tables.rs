@@ -177,6 +177,7 @@ pub async fn not_found(session: &CatalogSession, name: &[String]) -> SparkError 
     match bare_name_note(session, name).await {
         Some(note) => error.with_note(&note),
         None if matches!(namespaces::of_table(session, name).await, Ok(Some(_))) => error.with_note(READ_ONLY),
+        None if let Some(note) = namespaces::hidden_note(session, name).await => error.with_note(&note),
         None if name.len() == 1 => {
             error.with_note("The table of a topic is kafka.TOPIC; SHOW TABLES IN kafka lists them.")
         }

@@ -121,7 +121,11 @@ impl Driver {
     async fn bind_plan(&mut self) -> Result<(), SparkError> {
         if self.state.varies_by_batch() {
             let Resolved { plan, columns } = bindings::current(&self.start_session, &self.rows, false).await?;
-            let rows = Resolved { plan: self.current.observations.attached_to(plan)?, columns };
+            let mut rows = Resolved { plan: self.current.observations.attached_to(plan)?, columns };
+            // A batch in real time runs its plan many times, and each run would repeat the same numbers.
+            if let (Some(batch_id), None) = (self.batch, &self.real_time) {
+                rows = rows.with_batch_id(batch_id)?;
+            }
             let connectors = self.start_session.connectors();
             self.state.begin_batch(rows, self.batch_time_ms, &|table| {
                 connectors.iter().find_map(|connector| connector.table_format()?.rows_version(table))

@@ -18,13 +18,14 @@ use datafusion::logical_expr::{
 };
 
 use super::operators::{aggregated, filtered, first_row, is_correlated, provides, rewritten};
-use super::{DependentJoin, arguments, is_over_one_row};
+use super::{DependentJoin, arguments, check_copy, is_over_one_row};
 use andiron_planner::column_ids::ColumnIds;
 use andiron_planner::once::Once;
 use andiron_planner::plans::{column, columns, extended, joined, projected};
 use andiron_planner::streaming::is_stream;
 
 use crate::rewrites::columns::{is_limited, sorted_again, with_input_order};
+use crate::rewrites::ties;
 
 /// For so many nullable columns of IN, each combination of nulls has a join of its own.
 const NULLABLE_KEYS_MAX: usize = 3;
@@ -193,6 +194,18 @@ pub fn membership(
     negated: bool,
     schema: &DFSchema,
 ) -> Result<Expr, SparkError> {
+    marked_membership(ids, values, rows, negated, schema, false)
+}
+
+/// Like [`membership`]. With `is_marked`, the caller has applied [`Once`] to the rows.
+fn marked_membership(
+    ids: &ColumnIds,
+    values: &[Expr],
+    rows: &LogicalPlan,
+    negated: bool,
+    schema: &DFSchema,
+    is_marked: bool,
+) -> Result<Expr, SparkError> {
     let outer = |value: &Expr| {
         rewritten(value.clone(), |part| match part {
             Expr::Column(c) => Ok(Expr::OuterReferenceColumn(Arc::clone(schema.field_from_column(&c)?), c)),
@@ -203,11 +216,17 @@ pub fn membership(
     let pairs = outputs.iter().zip(values).map(|(output, value)| Ok((output.clone(), outer(value)?)));
     let pairs = pairs.collect::<Result<Vec<_>, SparkError>>()?;
     let equal = conjunction(pairs.iter().cloned().map(|(output, value)| output.eq(value))).unwrap_or_else(|| lit(true));
-    let found = exists(rows, [equal.clone()])?;
     if !equal.nullable(rows.schema())? {
-        return Ok(not_if(negated, found));
+        return Ok(not_if(negated, exists(rows, [equal])?));
     }
 
+    // The test for nulls reads the rows again.
+    let mut rows = rows.clone();
+    if !is_marked {
+        Once::mark_before_copies(&mut rows)?.keep();
+    }
+    let rows = &rows;
+    let found = exists(rows, [equal])?;
     let unknown = match (values, outputs.as_slice()) {
         // This form needs no comparison of all pairs. `has_null` is null without rows, and true is greater than false.
         ([value], [output]) => {
@@ -254,6 +273,20 @@ fn found_and_unknown(expr: &Expr) -> Option<(Expr, Expr)> {
     let Expr::BinaryExpr(BinaryExpr { left: found, op: Operator::Or, right }) = expr else { return None };
     let Expr::BinaryExpr(BinaryExpr { left: unknown, op: Operator::And, right }) = &**right else { return None };
     (**right == NULL).then(|| ((**found).clone(), (**unknown).clone()))
+}
+
+/// Makes the subqueries within a result of [`membership`] agree on their rows. Other expressions are unchanged.
+fn with_equal_copies(test: Expr) -> Result<Expr, SparkError> {
+    if !matches!(found_and_unknown(&test), Some((Expr::Exists(_), _))) {
+        return Ok(test);
+    }
+    rewritten(test, |mut part| {
+        if let Expr::Exists(Exists { subquery: rows, .. }) | Expr::ScalarSubquery(rows) = &mut part {
+            check_copy(&rows.subquery)?;
+            *rows = subquery(ties::correlated_fixed(LogicalPlan::clone(&rows.subquery))?);
+        }
+        Ok(part)
+    })
 }
 
 /// The conjuncts for which NOT IN is true.
@@ -305,7 +338,7 @@ struct OuterQuery<'a> {
 
 impl<'a> OuterQuery<'a> {
     fn new(ids: &'a ColumnIds, plan: LogicalPlan) -> Result<Self, SparkError> {
-        let (mut plan, order) = with_input_order(plan)?;
+        let (mut plan, order) = with_input_order(ties::correlated_fixed(plan)?)?;
         let marks = vec![Once::mark_before_copies(&mut plan)?];
         Ok(Self { ids, input: plan.clone(), plan, marks, order })
     }
@@ -343,7 +376,7 @@ impl<'a> OuterQuery<'a> {
     /// Simplifies the uses of IN in a condition for which null is as good as false.
     fn two_valued(&mut self, condition: Expr) -> Result<Expr, SparkError> {
         let (negated, condition) = match condition {
-            Expr::Not(inner) => (true, *inner),
+            Expr::Not(inner) => (true, with_equal_copies(*inner)?),
             other => (false, other),
         };
         if let Some((found, unknown)) = found_and_unknown(&condition) {
@@ -368,10 +401,12 @@ impl<'a> OuterQuery<'a> {
             value = column(&self.add_column(value)?);
         }
         let mut rows = Arc::unwrap_or_clone(test.subquery.subquery);
-        if !is_stream(&self.input) {
+        // `finish` would refuse the marks above an operator with state.
+        let is_marked = !is_stream(&self.input);
+        if is_marked {
             self.marks.push(Once::mark_before_copies(&mut rows)?);
         }
-        membership(self.ids, &[value], &rows, test.negated, self.plan.schema())
+        marked_membership(self.ids, &[value], &rows, test.negated, self.plan.schema(), is_marked)
     }
 
     /// Computes a value as a column, and returns its name.
@@ -389,7 +424,7 @@ impl<'a> OuterQuery<'a> {
     /// Replaces the subqueries of an expression with columns.
     fn value(&mut self, expr: Expr) -> Result<Expr, SparkError> {
         let expr = arguments::as_columns(expr, &mut |value| self.add_column(value))?;
-        rewritten(expr, |part| match part {
+        rewritten(rewritten(expr, with_equal_copies)?, |part| match part {
             Expr::InSubquery(test) => self.membership(test).and_then(|test| self.value(test)),
             Expr::Exists(Exists { subquery, negated }) => {
                 Ok(not_if(negated, self.exists(tested_rows(&subquery.subquery))?))
