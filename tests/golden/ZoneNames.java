@@ -25,7 +25,7 @@ public class ZoneNames {
 
         System.out.println("# Written by tests/golden/ZoneNames.java. The names are those of the Unicode CLDR.");
         System.out.println("# zones: short names (standard, daylight, generic), long names, ids");
-        System.out.println("# short, long: a name, its zone, and its offset in seconds for the legacy parser");
+        System.out.println("# short, long: a name, its zone, and for the legacy parser its offset in seconds and its zone");
         zonesByNames.forEach((names, ids) -> System.out.println("zones\t" + names + "\t" + String.join(" ", ids)));
         shortNames.forEach(name -> printMeaning("short", "z", name));
         longNames.forEach(name -> printMeaning("long", "zzzz", name));
@@ -45,17 +45,19 @@ public class ZoneNames {
         if (name.matches("GMT[+-].*")) {
             return;
         }
-        String zone = "", offset = "";
+        String zone = "", offset = "", legacyZone = "";
         try {
             zone = ZoneId.from(formatter(pattern).parse(name)).getId();
         } catch (DateTimeException unknown) {
             // Only the legacy parser knows this name.
         }
         ParsePosition position = new ParsePosition(0);
-        Date date = new SimpleDateFormat("yyyy z", Locale.US).parse("2024 " + name, position);
+        SimpleDateFormat legacy = new SimpleDateFormat("yyyy z", Locale.US);
+        Date date = legacy.parse("2024 " + name, position);
         if (date != null && position.getIndex() == 5 + name.length()) {
             offset = "" + (Instant.parse("2024-01-01T00:00:00Z").getEpochSecond() - date.getTime() / 1000);
+            legacyZone = legacy.getTimeZone().toZoneId().getId();
         }
-        System.out.println(String.join("\t", style, name, zone, offset).stripTrailing());
+        System.out.println(String.join("\t", style, name, zone, offset, legacyZone).stripTrailing());
     }
 }

@@ -113,20 +113,39 @@ def test_parquet_files_keep_a_collation_and_text_files_the_text(spark, tmp_path)
 def test_a_delta_table_gets_the_text_without_its_collation(spark, tmp_path):
     frame = spark.sql(MIXED_CASE).selectExpr("id", "name", "array(name) AS names")
     frame.createOrReplaceTempView("mixed")
-    frame.write.format("delta").saveAsTable("saved")
-    spark.sql("CREATE TABLE created USING delta AS SELECT * FROM mixed")
-    spark.sql("CREATE TABLE changed (id INT, name STRING, names ARRAY<STRING>) USING delta")
+    for name in ["saved", "changed"]:
+        spark.sql(f"CREATE TABLE {name} (id INT, name STRING, names ARRAY<STRING>) USING delta")
+    frame.write.format("delta").mode("append").saveAsTable("saved")
     spark.sql("INSERT INTO changed SELECT * FROM mixed WHERE id < 2")
     spark.sql("MERGE INTO changed USING mixed ON changed.id = mixed.id WHEN MATCHED THEN UPDATE SET name = mixed.name WHEN NOT MATCHED THEN INSERT *")
-    for table in map(spark.table, ["saved", "created", "changed"]):
+    for table in map(spark.table, ["saved", "changed"]):
         assert rows(table) == rows(frame)
         assert rows(table.where("name = 'Ada'")) == [(1, "Ada", ["Ada"])]
 
+    spark.sql("MERGE INTO changed USING mixed ON changed.id = mixed.id WHEN MATCHED AND mixed.name = 'ada' THEN DELETE")
+    assert rows(spark.table("changed").select("id")) == [(3,), (4,)]
+
     stream = streamed(spark, spark.sql("VALUES ('Ada', 'x') AS t(c, v)"), tmp_path / "in").selectExpr("c COLLATE UTF8_LCASE AS c")
+    spark.sql("CREATE TABLE streamed (c STRING) USING delta")
     run(stream.writeStream.format("delta"), tmp_path / "checkpoint", "streamed")
     assert rows(spark.table("streamed")) == [("Ada",)]
-    with pytest.raises(PySparkException, match="not supported: .*UTF8_LCASE"):
-        spark.sql("CREATE TABLE declared (name STRING COLLATE UTF8_LCASE) USING delta")
+
+
+def test_a_new_column_of_a_delta_table_cannot_be_collated(spark, tmp_path):
+    frame = spark.sql(MIXED_CASE)
+    stream = streamed(spark, spark.sql("VALUES ('Ada', 'x') AS t(c, v)"), tmp_path / "in").selectExpr("c COLLATE UTF8_LCASE AS c")
+    frame.select("id").write.format("delta").save(str(tmp_path / "narrow"))
+    for write in [
+        lambda: spark.sql("CREATE TABLE collated (name STRING COLLATE UTF8_LCASE) USING delta"),
+        lambda: spark.sql(f"CREATE TABLE collated USING delta AS {MIXED_CASE}"),
+        lambda: frame.write.format("delta").saveAsTable("collated"),
+        lambda: frame.write.format("delta").save(str(tmp_path / "new")),
+        lambda: frame.write.format("delta").mode("append").option("mergeSchema", "true").save(str(tmp_path / "narrow")),
+        lambda: run(stream.writeStream.format("delta"), tmp_path / "checkpoint", "collated"),
+    ]:
+        with pytest.raises(PySparkException, match="not supported: .*UTF8_LCASE"):
+            write()
+    assert not spark.catalog.tableExists("collated")
 
 
 def test_kafka_gets_the_bytes_of_the_text(andiron, spark):

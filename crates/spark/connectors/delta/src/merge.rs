@@ -62,7 +62,7 @@ pub(super) async fn merge_rows(
     mirror: Option<&MirrorBatch<'_>>,
 ) -> Result<Option<RowCounts>, SparkError> {
     let now_ms = andiron_values::datetime::now_ms();
-    let source = session.without_collations(source.at_time(now_ms)?)?;
+    let source = source.at_time(now_ms)?;
     andiron_planner::resolved::refuse_streaming(&source)?;
     let (table, mut plan) = super::dml::open(session, target_table).await?;
     if let Some(batch) = mirror {
@@ -77,7 +77,7 @@ pub(super) async fn merge_rows(
     let evolves = options::merge_schema(session, &Options::default())? || merge.with_schema_evolution;
     let target = replace::no_rows(session, &table, target_table).await?;
     let columns = without_rows(session, &source)?;
-    let incoming = columns.schema()?.without_udts();
+    let incoming = columns.schema()?.without_udts().without_collations();
     let [update_star, insert_star] =
         &[Action::Update, Action::Insert].map(|action| evolution::star(&plan.schema, &incoming, action, evolves));
     let analyzer = Analyzer {

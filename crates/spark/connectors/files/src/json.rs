@@ -81,7 +81,8 @@ impl FileFormat for Json {
         }
 
         let lines = JsonLines { writer: JsonWriter::new(values), separator: line_separator(options) };
-        text_encoder(Arc::new(WithIntervalTexts(lines, SparkType::Struct(columns.clone()))), "json", options)
+        let declared = andiron_values::intervals::formatted_in_json(&SparkType::Struct(columns.clone()));
+        text_encoder(Arc::new(WithIntervalTexts(lines, declared)), "json", options)
     }
 }
 

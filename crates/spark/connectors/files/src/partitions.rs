@@ -1,9 +1,11 @@
 //! Partition discovery: folders named `k=1` form a column `k`, whose type is inferred as in Spark.
 
+use std::sync::LazyLock;
+
 use andiron_codecs::csv::number;
 use andiron_functions::scalar::cast::cast_array;
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
-use andiron_values::datetime::{TimeFormats, Zone};
+use andiron_values::datetime::{ParserPolicy, Pattern, Purpose, TimeFormats, Zone};
 use andiron_values::{Exception, Options, SparkError, settings, types};
 use arrow::array::StringViewArray;
 use arrow::datatypes::DataType;
@@ -11,6 +13,12 @@ use datafusion::common::ScalarValue;
 
 use super::paths::FoundFile;
 use andiron_connector_api::connector::ConnectorSession;
+
+/// The only form in which Spark infers a timestamp. With more digits of a second, a value is a string.
+static TIMESTAMP: LazyLock<Pattern> = LazyLock::new(|| {
+    let purpose = Purpose { policy: ParserPolicy::Corrected, is_parsing: true, is_ntz: false, is_option: false };
+    Pattern::new("yyyy-MM-dd HH:mm:ss[.S]", purpose)
+});
 
 /// The partition columns of some files, with their inferred types.
 pub fn columns(files: &[FoundFile], session: &dyn ConnectorSession) -> Result<StructType, SparkError> {
@@ -51,13 +59,13 @@ fn type_of(value: &str, times: &TimeFormats) -> SparkType {
         SparkType::Integer
     } else if value.parse::<i64>().is_ok() {
         SparkType::Long
-    } else if let Some(precision) = number::whole_digits(value) {
+    } else if let Some(precision) = whole_digits(value) {
         SparkType::Decimal { precision, scale: 0 }
     } else if number::double(value).is_some() {
         SparkType::Double
     } else if times.is_date(value) {
         SparkType::Date
-    } else if value.len() >= 16
+    } else if matches!(TIMESTAMP.parse(value, times.zone), Ok(Some(_)))
         && let Some(timestamp) = times.timestamp_type(value)
     {
         timestamp
@@ -66,13 +74,23 @@ fn type_of(value: &str, times: &TimeFormats) -> SparkType {
     }
 }
 
+/// The digits of a number that is written without a fraction, such as `1.0E10`, if a decimal can hold them.
+fn whole_digits(value: &str) -> Option<u8> {
+    let (precision, scale) = number::precision_and_scale(value).filter(|(_, scale)| *scale <= 0)?;
+    let digits = i64::from(precision).checked_sub(scale)?;
+    u8::try_from(digits).ok().filter(|digits| *digits <= 38)
+}
+
 fn common_type(a: SparkType, b: SparkType) -> SparkType {
     use SparkType::{Date, Decimal, Double, Integer, Long, String, Timestamp, TimestampNtz};
     match (a, b) {
         (a, b) if a == b => a,
         (Integer, Long) | (Long, Integer) => Long,
         (Integer, Double) | (Double, Integer) => Double,
-        (Decimal { precision, .. }, Integer | Long) | (Integer | Long, Decimal { precision, .. }) => {
+        (Decimal { precision, .. }, Integer) | (Integer, Decimal { precision, .. }) => {
+            Decimal { precision: precision.max(10), scale: 0 }
+        }
+        (Decimal { precision, .. }, Long) | (Long, Decimal { precision, .. }) => {
             Decimal { precision: precision.max(20), scale: 0 }
         }
         (Decimal { precision: a, .. }, Decimal { precision: b, .. }) => Decimal { precision: a.max(b), scale: 0 },

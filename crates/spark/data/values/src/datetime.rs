@@ -136,9 +136,18 @@ impl Reader<'_> {
     }
 }
 
+/// Trims what Spark skips around a date, an integer or a boolean: the spaces and control characters of ASCII.
+#[inline]
+pub fn trimmed(text: &str) -> &str {
+    match text.as_bytes() {
+        [first, .., last] if first.is_ascii_graphic() && last.is_ascii_graphic() => text,
+        _ => text.trim_matches(|c: char| c == ' ' || c.is_ascii_control()),
+    }
+}
+
 /// Casts a string to a date, in days since 1970-01-01. Anything after `T` or a space is ignored.
 pub fn parse_date(text: &str) -> Option<i32> {
-    let mut reader = Reader { rest: text.trim().as_bytes() };
+    let mut reader = Reader { rest: trimmed(text).as_bytes() };
     let (days, has_day) = reader.date()?;
     let is_complete = reader.rest.is_empty() || (has_day && matches!(reader.rest[0], b' ' | b'T'));
     is_complete.then_some(days)
@@ -146,7 +155,7 @@ pub fn parse_date(text: &str) -> Option<i32> {
 
 /// Parses a timestamp into its local time and its optional time zone.
 pub fn parse_parts(text: &str) -> Option<(i64, Option<Zone>)> {
-    let mut reader = Reader { rest: text.trim().as_bytes() };
+    let mut reader = Reader { rest: trimmed(text).as_bytes() };
     let (days, has_day) = reader.date()?;
     let mut us = i64::from(days).checked_mul(DAY_US)?;
 
@@ -164,7 +173,7 @@ pub fn parse_parts(text: &str) -> Option<(i64, Option<Zone>)> {
         return None;
     }
 
-    let rest = std::str::from_utf8(reader.rest).ok()?.trim();
+    let rest = trimmed(std::str::from_utf8(reader.rest).ok()?);
     let zone = if rest.is_empty() { None } else { Some(Zone::parse(rest)?) };
     Some((us, zone))
 }
@@ -182,13 +191,14 @@ pub fn parse_timestamp(text: &str, zone: Zone) -> Option<i64> {
 
 /// `[T]h[h]:m[m][:s[s][.fraction]]` and, if the text has one, its zone.
 fn parse_time(text: &str) -> Option<(i64, Option<Zone>)> {
-    let text = text.trim().strip_prefix('T').unwrap_or(text.trim());
+    let text = trimmed(text);
+    let text = text.strip_prefix('T').unwrap_or(text);
     if !matches!(text.find(':'), Some(1 | 2)) {
         return None;
     }
     let mut reader = Reader { rest: text.as_bytes() };
     let time = reader.time()?;
-    let rest = std::str::from_utf8(reader.rest).ok()?.trim();
+    let rest = trimmed(std::str::from_utf8(reader.rest).ok()?);
     let zone = if rest.is_empty() { None } else { Some(Zone::parse(rest)?) };
     Some((time, zone))
 }

@@ -18,6 +18,15 @@ pub fn has_ansi_interval(data_type: &DataType) -> bool {
     has_leaf(data_type, |part| matches!(part, DataType::Interval(IntervalUnit::YearMonth) | DataType::Duration(_)))
 }
 
+/// The type by which the intervals of a value are formatted for JSON. Spark writes an interval in the key of a map as
+/// its months or microseconds, so keys become VOID, which is not formatted.
+pub fn formatted_in_json(declared: &SparkType) -> SparkType {
+    declared.replaced(&|part| match part {
+        SparkType::Map { value, .. } => Some(SparkType::map(SparkType::Null, formatted_in_json(value), true)),
+        _ => None,
+    })
+}
+
 /// The fields of the common type of two intervals.
 pub fn widest_fields(a: Option<IntervalFields>, b: Option<IntervalFields>) -> Option<IntervalFields> {
     a.zip(b).map(|(a, b)| [a[0].min(b[0]), a[1].max(b[1])])

@@ -4,6 +4,8 @@
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
+
 pub use andiron_java::number::{write_double, write_float};
 
 /// The powers of ten that a decimal can have.
@@ -90,6 +92,29 @@ pub fn write_decimal(out: &mut String, unscaled: i128, scale: i8) {
     }
 }
 
+/// The zero of each script's digits, up to U+FFFF. The other nine digits follow it.
+const ZEROS: [u32; 37] = [
+    0x30, 0x660, 0x6f0, 0x7c0, 0x966, 0x9e6, 0xa66, 0xae6, 0xb66, 0xbe6, 0xc66, 0xce6, 0xd66, 0xde6, 0xe50, 0xed0,
+    0xf20, 0x1040, 0x1090, 0x17e0, 0x1810, 0x1946, 0x19d0, 0x1a80, 0x1a90, 0x1b50, 0x1bb0, 0x1c40, 0x1c50, 0xa620,
+    0xa8d0, 0xa900, 0xa9d0, 0xa9f0, 0xaa50, 0xabf0, 0xff10,
+];
+
+/// The value of a digit of any script, as Java's `Character.digit` finds it in one UTF-16 unit.
+pub fn decimal_digit(c: char) -> Option<u32> {
+    let zero = ZEROS.iter().rfind(|zero| **zero <= u32::from(c))?;
+    Some(u32::from(c) - zero).filter(|value| *value < 10)
+}
+
+/// Replaces the digits of other scripts, which Java's parsers of integers and decimals accept.
+#[inline]
+pub fn with_ascii_digits(text: &str) -> Cow<'_, str> {
+    if text.is_ascii() {
+        return Cow::Borrowed(text);
+    }
+    let to_ascii = |c: char| decimal_digit(c).and_then(|value| char::from_digit(value, 10)).unwrap_or(c);
+    text.chars().map(to_ascii).collect()
+}
+
 /// Parses a decimal such as `-12.50` or `1e3` to its unscaled value, rounding half up. Returns `None` if it is
 /// malformed or exceeds the precision.
 pub fn parse_decimal(text: &str, precision: u8, scale: i8) -> Option<i128> {
@@ -113,7 +138,8 @@ fn parse_short_decimal(text: &str) -> Option<(i64, i32)> {
 }
 
 fn parse_any_decimal(text: &str, precision: u8, scale: i8) -> Option<i128> {
-    let bytes = text.trim_ascii().as_bytes();
+    let text = with_ascii_digits(text.trim_ascii());
+    let bytes = text.as_bytes();
     let (negative, mut rest) = match bytes.first()? {
         b'-' => (true, &bytes[1..]),
         b'+' => (false, &bytes[1..]),
@@ -333,12 +359,13 @@ pub fn rescale(unscaled: i128, from: i32, to: i32, half: Half) -> Option<i128> {
     Some(quotient + i128::from(up) * unscaled.signum())
 }
 
-/// Appends a decimal as `BigDecimal.toString` prints it, in scientific notation below 0.000001.
+/// Appends a decimal as `BigDecimal.toString` prints it, in scientific notation below 0.000001 and for a negative scale.
 pub fn write_java_decimal(out: &mut String, unscaled: i128, scale: i8) {
     let leading_exponent = unscaled.unsigned_abs().checked_ilog10().unwrap_or(0) as i8;
     let exponent = i32::from(leading_exponent) - i32::from(scale);
-    write_decimal(out, unscaled, if exponent < -6 { leading_exponent } else { scale });
-    if exponent < -6 {
-        out.push_str(&format!("E{exponent}"));
+    let is_scientific = exponent < -6 || scale < 0;
+    write_decimal(out, unscaled, if is_scientific { leading_exponent } else { scale });
+    if is_scientific {
+        out.push_str(&format!("E{exponent:+}"));
     }
 }

@@ -79,9 +79,11 @@ pub fn calendar_interval_text(months: i32, days: i32, us: i64) -> String {
     if parts.is_empty() { "0 seconds".to_owned() } else { parts.join(" ") }
 }
 
-/// Formats a year-month or day-time interval with the fields of `declared`. Other columns are returned unchanged.
+/// Formats a year-month or day-time interval with the fields of `declared`. Other columns are returned unchanged, and so
+/// is one that is declared as VOID.
 pub fn interval_texts(column: &ArrayRef, declared: &SparkType) -> Result<ArrayRef, SparkError> {
     let amounts: PrimitiveArray<Int64Type> = match column.data_type() {
+        _ if *declared == SparkType::Null => return Ok(Arc::clone(column)),
         DataType::Interval(IntervalUnit::YearMonth) => column.as_primitive::<IntervalYearMonthType>().unary(i64::from),
         DataType::Duration(_) => {
             let micros = compute::cast(column, &DataType::Duration(TimeUnit::Microsecond))?;

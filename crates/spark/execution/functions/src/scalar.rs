@@ -37,6 +37,7 @@ pub mod random;
 mod records;
 pub mod regex;
 mod search;
+mod sentences;
 pub mod shared_json;
 pub mod simplify;
 pub mod string_types;

@@ -161,6 +161,7 @@ async fn write_to(
             return Err(SparkError::unresolved_column(column, &known));
         }
     }
+    crate::connectors::check_new_collations(sink, rows, request.options.value(PATH), session.conf()).await?;
     let rows = crate::connectors::writable(sink, rows.clone())?;
     if sink.table_format().is_some() {
         in_turn(session, |_| sink.write(session, &rows, request)).await?;

@@ -11,8 +11,10 @@ use andiron_delta as delta;
 use andiron_files::{self as files, Files};
 use andiron_nosql as nosql;
 use andiron_operators::codec::Codec;
+use andiron_plan::spec::StructType;
 use andiron_planner::Resolved;
-use andiron_values::SparkError;
+use andiron_values::conf::Conf;
+use andiron_values::{SparkError, collation};
 
 pub(crate) const ALL: Connectors = Connectors::new(&[
     &console::Console,
@@ -57,6 +59,33 @@ pub(crate) const CODECS: &[&[Codec]] = &[
     rate::CODECS,
     andiron_stateful::CODECS,
 ];
+
+/// Refuses a collated column that would be new in a table with a log, which would then compare it by bytes. A column
+/// that the table at `path` has already keeps its own type.
+pub(crate) async fn check_new_collations(
+    sink: &dyn Connector,
+    rows: &Resolved,
+    path: Option<&str>,
+    conf: &Conf,
+) -> Result<(), SparkError> {
+    let columns = rows.columns.iter().zip(rows.plan.schema().fields());
+    let collated = Vec::from_iter(columns.filter(|(_, field)| collation::occurs_in(field.data_type())));
+    // The tables of a format with its own catalogs need not have a path.
+    let Some(format) = sink.table_format().filter(|format| !collated.is_empty() && format.catalogs().is_none()) else {
+        return Ok(());
+    };
+    let held = match path {
+        Some(path) => format.schema(path, conf).await?.unwrap_or_default(),
+        None => StructType::default(),
+    };
+    for (column, field) in collated {
+        if !held.fields.iter().any(|held| held.name.eq_ignore_ascii_case(&column.name)) {
+            let operation = format!("the new column `{}` of this table format", column.name);
+            collation::refuse(&operation, [field.data_type()])?;
+        }
+    }
+    Ok(())
+}
 
 /// The rows as a sink takes them: with the text of collated strings, unless it knows collations.
 pub(crate) fn writable(sink: &dyn Connector, rows: Resolved) -> Result<Resolved, SparkError> {

@@ -59,7 +59,7 @@ async fn merged(
     source: Resolved,
 ) -> Result<(Change<'static>, u64), SparkError> {
     let (session, now_ms) = (rewrite.session, andiron_values::datetime::now_ms());
-    let source = session.without_collations(source.at_time(now_ms)?)?;
+    let source = source.at_time(now_ms)?;
     andiron_planner::resolved::refuse_streaming(&source)?;
     let (target, columns) = (rewrite.rows(&[])?, without_rows(session, &source)?);
     let mut clauses = analyze(rewrite, merge, &target, &columns).await?;

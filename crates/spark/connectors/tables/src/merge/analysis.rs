@@ -3,7 +3,7 @@
 use andiron_connector_api::connector::ConnectorSession;
 use andiron_plan::spec::{Expr, JoinCriteria, JoinKind, MergeAction, MergeActionKind, MergeIntoTable};
 use andiron_planner::Resolved;
-use andiron_values::{Exception, SparkError};
+use andiron_values::{Exception, SparkError, collation};
 
 use super::queries::SOURCE;
 use crate::Dialect;
@@ -112,7 +112,7 @@ impl Analyzer<'_> {
         }
 
         let clause_name = format!("{name} clause");
-        let items = match &clause.kind {
+        let mut items = match &clause.kind {
             MergeActionKind::Delete => Vec::new(),
             MergeActionKind::Update(list) | MergeActionKind::Insert(list) => {
                 self.listed_items(when, list, scope, &clause_name).await?
@@ -120,6 +120,10 @@ impl Analyzer<'_> {
             MergeActionKind::UpdateStar => self.star_items(self.update_star, &clause_name).await?,
             MergeActionKind::InsertStar => self.star_items(self.insert_star, &clause_name).await?,
         };
+        // The expressions compare by the source's collations, but the table gets only the text.
+        for item in &mut items {
+            item.data_type = collation::plain(&item.data_type);
+        }
         if let Some(condition) = &clause.condition {
             self.check_condition(condition, scope, name).await?;
         }

@@ -207,7 +207,8 @@ impl Queries<'_> {
 
         numbers.push(otherwise);
         let columns = [Expr::function("coalesce", numbers)].into_iter().chain(values).chain(old).collect();
-        self.session.resolved_over(rows, |rows| projected(rows, columns)).await?.at_time(self.now_ms)
+        let rows = self.session.resolved_over(rows, |rows| projected(rows, columns)).await?;
+        self.session.without_collations(rows.at_time(self.now_ms)?)
     }
 
     /// Appends columns whose expressions cannot see the side that this kind of clause lacks.

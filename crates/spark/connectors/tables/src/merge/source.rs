@@ -49,7 +49,7 @@ pub async fn store(session: &dyn ConnectorSession, source: &Resolved) -> Result<
         .run(source)
         .await?
         .inspect_ok(move |batch| _ = counted.fetch_add(batch.num_rows() as u64, Ordering::Relaxed));
-    let mut rows = rows.map(move |batch| types::to_client(&batch?, &renamed)).boxed();
+    let mut rows = rows.map(move |batch| types::conformed(&batch?, &renamed)).boxed();
     let (mut batches, mut counter) = (Vec::new(), RecordBatchMemoryCounter::new());
     while let Some(batch) = rows.try_next().await? {
         let bytes = counter.count_batch(&batch);

@@ -1,5 +1,7 @@
 //! Parses numbers as Java does.
 
+use andiron_values::number::with_ascii_digits;
+
 /// Parses an integer: an optional sign and digits, without whitespace.
 #[inline]
 pub fn integer<T: TryFrom<i64>>(text: &str) -> Option<T> {
@@ -19,7 +21,7 @@ pub fn integer<T: TryFrom<i64>>(text: &str) -> Option<T> {
         for digit in digits {
             let digit = digit.wrapping_sub(b'0');
             if digit > 9 {
-                return None;
+                return integer_of_other_digits(text).and_then(|value| T::try_from(value).ok());
             }
             value = value * 10 + i64::from(digit);
         }
@@ -31,11 +33,16 @@ pub fn integer<T: TryFrom<i64>>(text: &str) -> Option<T> {
     for digit in digits {
         let digit = digit.wrapping_sub(b'0');
         if digit > 9 {
-            return None;
+            return integer_of_other_digits(text).and_then(|value| T::try_from(value).ok());
         }
         value = value.checked_mul(10)?.checked_sub(i64::from(digit))?;
     }
     T::try_from(if negative { value } else { value.checked_neg()? }).ok()
+}
+
+#[cold]
+fn integer_of_other_digits(text: &str) -> Option<i64> {
+    with_ascii_digits(text).parse().ok()
 }
 
 /// Parses like `Double.parseDouble`, which ignores surrounding whitespace and a suffix `d` or `f`.

@@ -37,7 +37,7 @@ pub struct Shared {
     pub options: JsonReadOptions,
     /// A buffer for values that are formatted before they are appended.
     pub(super) scratch: String,
-    /// Whether a string should have had the text of a value, which the tape does not keep.
+    /// Whether a string or a float needs the text of a value, which the tape does not keep.
     pub(super) lacks_source: bool,
     /// An error that fails the query in every parse mode. The caller checks it after each malformed row.
     pub failure: Option<SparkError>,
@@ -406,9 +406,13 @@ impl StructColumn {
                 if field != UNKNOWN {
                     // Of the values of a repeated key, the last one that has the field's type wins.
                     let field = field as usize;
-                    if self.value_indexes[field] != ABSENT && self.is_mismatch(field, &tape[next + 1..], shared) {
+                    let earlier = self.value_indexes[field];
+                    if earlier != ABSENT && self.is_mismatch(field, &tape[next + 1..], shared) {
                         fit = Fit::Partial;
                     } else {
+                        if earlier != ABSENT && self.try_value(field, &tape[earlier as usize..], shared) != Fit::Full {
+                            fit = Fit::Partial;
+                        }
                         self.value_indexes[field] = u32::try_from(next + 1).unwrap_or(ABSENT);
                     }
                 }
@@ -438,10 +442,15 @@ impl StructColumn {
     fn is_mismatch<N: TapeNode>(&self, field: usize, tape: &[N], shared: &mut Shared) -> bool {
         match (&self.columns[field], tape[0].token()) {
             (Column::Struct(_) | Column::Map(_), Token::Object(_)) | (Column::List(_), Token::Array(_)) => false,
-            _ => types::from_arrow_type(self.fields[field].data_type())
-                .and_then(|data_type| Column::new(&data_type, 1))
-                .is_ok_and(|mut column| column.append(tape, 0, shared) == Fit::Mismatch),
+            _ => self.try_value(field, tape, shared) == Fit::Mismatch,
         }
+    }
+
+    /// How the first value of a tape would fit a field.
+    #[cold]
+    fn try_value<N: TapeNode>(&self, field: usize, tape: &[N], shared: &mut Shared) -> Fit {
+        let column = types::from_arrow_type(self.fields[field].data_type()).and_then(|of| Column::new(&of, 1));
+        column.map_or(Fit::Full, |mut column| column.append(tape, 0, shared))
     }
 
     /// Appends what the flat parser has found.

@@ -190,25 +190,34 @@ fn struct_type(fields: BTreeMap<String, Inferred>, rules: &InferRules) -> Struct
     StructType { fields: fields.collect() }
 }
 
-/// Merges in an object, or each object of an array. Returns false if the record is malformed.
+/// Merges in an object, or the objects within arrays. Returns false, and merges nothing, if the record is malformed.
 fn merge_record<N: TapeNode>(root: &mut Inferred, tape: &[N], rules: &InferRules) -> bool {
     match tape.first().map(TapeNode::token) {
-        Some(Token::Object(_)) => root.see(tape, 0, rules),
-        Some(Token::Array(len)) => {
-            let mut next = 1;
+        None => return false,
+        Some(Token::Object(_)) => {
+            root.see(tape, 0, rules);
+            return true;
+        }
+        Some(_) => {}
+    }
+
+    // The values at one depth must be all objects or all arrays.
+    let mut values = vec![0];
+    loop {
+        values.retain(|at| !matches!(tape[*at].token(), Token::Null | Token::Text("")));
+        if values.iter().all(|at| matches!(tape[*at].token(), Token::Object(_))) {
+            values.into_iter().for_each(|at| root.see(tape, at, rules));
+            return true;
+        }
+        for at in std::mem::take(&mut values) {
+            let Token::Array(len) = tape[at].token() else { return false };
+            let mut next = at + 1;
             for _ in 0..len {
-                match tape[next].token() {
-                    Token::Object(_) => root.see(tape, next, rules),
-                    Token::Null => {}
-                    _ => return false,
-                }
+                values.push(next);
                 next += tape[next].size();
             }
         }
-        Some(Token::Null) => {}
-        _ => return false,
     }
-    true
 }
 
 /// Infers the type of one value.

@@ -43,6 +43,13 @@ enum Root {
     Other(Column),
 }
 
+/// The rows of a batch.
+struct Appended {
+    root: Root,
+    /// Whether they must be read again without the strict parser.
+    lacks_source: bool,
+}
+
 impl JsonReader {
     /// Creates a reader. Every field is nullable, whatever the schema declares.
     pub fn new(schema: &SparkType, options: JsonReadOptions) -> Result<Self, SparkError> {
@@ -121,6 +128,16 @@ impl JsonReader {
     }
 
     fn read_values(&self, input: &dyn Array) -> Result<ArrayRef, SparkError> {
+        match self.append_column(input)? {
+            Appended { lacks_source: true, .. } if !self.exact => {
+                Self { exact: true, ..self.clone() }.read_values(input)
+            }
+            Appended { root: Root::Struct(mut columns), .. } => Ok(Arc::new(columns.finish()?)),
+            Appended { root: Root::Other(mut column), .. } => column.finish(),
+        }
+    }
+
+    fn append_column(&self, input: &dyn Array) -> Result<Appended, SparkError> {
         match input.data_type() {
             DataType::Utf8View => {
                 self.read_rows(input.as_string_view().iter().map(|v| v.map(str::as_bytes)), input.len())
@@ -139,11 +156,8 @@ impl JsonReader {
         }
     }
 
-    fn read_rows<'a>(&self, rows: impl Iterator<Item = Option<&'a [u8]>>, len: usize) -> Result<ArrayRef, SparkError> {
-        match self.append_rows(rows, len, |_, error| Err(error))? {
-            Root::Struct(mut columns) => Ok(Arc::new(columns.finish()?)),
-            Root::Other(mut column) => column.finish(),
-        }
+    fn read_rows<'a>(&self, rows: impl Iterator<Item = Option<&'a [u8]>>, len: usize) -> Result<Appended, SparkError> {
+        self.append_rows(rows, len, |_, error| Err(error))
     }
 
     /// Adds the rows that are blank, that FAILFAST mode rejects, or of which it drops a part, to `failures`.
@@ -195,7 +209,7 @@ impl JsonReader {
         rows: impl Iterator<Item = Option<&'a [u8]>>,
         len: usize,
         mut on_error: impl FnMut(usize, SparkError) -> Result<(), SparkError>,
-    ) -> Result<Root, SparkError> {
+    ) -> Result<Appended, SparkError> {
         let mut root = match &self.schema {
             SparkType::Struct(schema) => Root::Struct(StructColumn::new(schema, self.corrupt_field(schema), len)?),
             other => Root::Other(Column::new(other, len)?),
@@ -235,7 +249,7 @@ impl JsonReader {
             };
             appended.or_else(|error| on_error(index, error))?;
         }
-        Ok(root)
+        Ok(Appended { root, lacks_source: shared.lacks_source })
     }
 
     #[inline]

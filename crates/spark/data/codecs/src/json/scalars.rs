@@ -53,8 +53,7 @@ pub(super) fn append_scalar<N: TapeNode>(
             integer::<i8>(token).or_else(|| integer::<u8>(token).map(u8::cast_signed)).map(|v| b.append_value(v))
         }
         ScalarBuilder::Short(b) => integer::<i16>(token).map(|v| b.append_value(v)),
-        #[allow(clippy::cast_possible_truncation, reason = "Java's getFloatValue narrows too")]
-        ScalarBuilder::Float(b) => double(token, shared).map(|v| b.append_value(v as f32)),
+        ScalarBuilder::Float(b) => float(token, shared).map(|v| b.append_value(v)),
         ScalarBuilder::Decimal { builder, precision, scale } => {
             decimal(token, *precision, *scale, shared).map(|v| builder.append_value(v))
         }
@@ -93,6 +92,22 @@ fn double(token: Token<'_>, shared: &Shared) -> Option<f64> {
         Token::Text("Infinity" | "+Infinity" | "+INF") => Some(f64::INFINITY),
         Token::Text("-Infinity" | "-INF") => Some(f64::NEG_INFINITY),
         _ => None,
+    }
+}
+
+/// Rounds once: a number that is first rounded to a double can end up exactly between two floats.
+#[allow(clippy::cast_possible_truncation, clippy::cast_precision_loss, reason = "Java's getFloatValue rounds too")]
+fn float(token: Token<'_>, shared: &mut Shared) -> Option<f32> {
+    match token {
+        Token::Int(value) => Some(value as f32),
+        Token::UInt(value) => Some(value as f32),
+        Token::Number(text) => text.parse().ok(),
+        Token::Float(value) => {
+            let (below, above) = (value.next_down() as f32, value.next_up() as f32);
+            shared.lacks_source |= below < above;
+            Some(value as f32)
+        }
+        _ => double(token, shared).map(|value| value as f32),
     }
 }
 

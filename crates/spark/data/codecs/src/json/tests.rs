@@ -7,7 +7,7 @@ use andiron_values::seeded::Random;
 use andiron_values::{Options, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, StringViewArray};
 
-use super::{JsonReadOptions, JsonReader, JsonWriteOptions, JsonWriter};
+use super::{InferRules, Inference, JsonReadOptions, JsonReader, JsonWriteOptions, JsonWriter};
 
 const SCHEMA: &str =
     "a int, b string, c double, d timestamp, e array<int>, f struct<x:int>, g boolean, _corrupt_record string";
@@ -161,6 +161,38 @@ fn nested_decimal_date_and_binary_values_are_parsed() {
         ("a double", r#"{"a":123456789012345678901234567890}"#, "{1.2345678901234568E29}"),
     ] {
         assert_eq!(parse_row(schema, row), expected, "{schema} of {row}");
+    }
+}
+
+#[test]
+fn only_the_white_space_of_ascii_may_surround_a_date() {
+    for (text, expected) in [
+        (r"\u0001 2024-01-02\u007f", "{2024-01-02, 2024-01-02 00:00:00, 2024-01-02 00:00:00}"),
+        (r"\u00a02024-01-02", "{NULL, NULL, NULL}"),
+        (r"2024-01-02\u2003", "{NULL, NULL, NULL}"),
+        (r"2024-01-02 03:04:05\u00a0", "{2024-01-02, NULL, NULL}"),
+    ] {
+        let row = format!(r#"{{"a":"{text}","b":"{text}","c":"{text}"}}"#);
+        assert_eq!(parse_row("a date, b timestamp, c timestamp_ntz", &row), expected, "{text}");
+    }
+}
+
+#[test]
+fn columns_are_inferred_from_arrays_whose_objects_have_one_depth() {
+    let rules = InferRules::parse(&Options::default(), JsonReadOptions::new(Zone::UTC)).unwrap();
+    for (record, expected) in [
+        (r#"[[{"a":1}]]"#, "a"),
+        (r#"[[{"a":1}],null,[{"b":1},""]]"#, "a b"),
+        ("[[]]", ""),
+        (r#""""#, ""),
+        (r#"[{"a":1},2]"#, "_corrupt_record"),
+        (r#"[{"a":1},[]]"#, "_corrupt_record"),
+        ("[[1]]", "_corrupt_record"),
+    ] {
+        let mut inference = Inference::new(&rules);
+        inference.see(record.as_bytes()).unwrap();
+        let names = Vec::from_iter(inference.finish().fields.into_iter().map(|field| field.name));
+        assert_eq!(names.join(" "), expected, "{record}");
     }
 }
 

@@ -10,6 +10,8 @@ use crate::SparkError;
 /// The largest offset from UTC, in seconds.
 pub(super) const OFFSET_SECONDS_MAX: i32 = 18 * 3600;
 
+const YEAR_1972_US: i64 = 730 * DAY_US;
+
 /// A time zone, of a session or from a timestamp string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
@@ -189,13 +191,23 @@ impl Zone {
 
     /// Whether daylight saving time applies at an instant.
     pub(super) fn is_daylight(self, utc_us: i64) -> bool {
-        const YEAR_1972_US: i64 = 730 * DAY_US;
         match self {
             Self::Fixed(..) => false,
             // The database counts Ireland's winter as negative daylight saving time; Java does not.
             Self::Named(Tz::Europe__Dublin | Tz::Eire) if utc_us > YEAR_1972_US => self.offset_at(utc_us) > 0,
             Self::Named(tz) => {
                 naive(utc_us).is_some_and(|utc| tz.offset_from_utc_datetime(&utc).dst_offset().num_seconds() > 0)
+            }
+        }
+    }
+
+    /// The offset at an instant without daylight saving time, in seconds.
+    pub(super) fn standard_offset_at(self, utc_us: i64) -> i32 {
+        match self {
+            Self::Fixed(seconds, _) => seconds,
+            Self::Named(Tz::Europe__Dublin | Tz::Eire) if utc_us > YEAR_1972_US => 0,
+            Self::Named(tz) => {
+                naive(utc_us).map_or(0, |utc| tz.offset_from_utc_datetime(&utc).base_utc_offset().num_seconds() as i32)
             }
         }
     }

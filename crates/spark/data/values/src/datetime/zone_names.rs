@@ -19,6 +19,15 @@ impl NameLength {
     }
 }
 
+/// What a zone's name means to the legacy parser.
+#[derive(Clone, Copy)]
+pub(super) struct NamedOffset {
+    /// Today's offset, in seconds.
+    pub offset: i32,
+    /// The zone whose history the offset follows.
+    pub region: Option<Zone>,
+}
+
 /// A map with case-insensitive keys.
 struct Dictionary<T> {
     values: HashMap<Vec<u8>, T>,
@@ -48,7 +57,7 @@ struct Table {
     ids: Dictionary<Zone>,
     short: Dictionary<Zone>,
     long: Dictionary<Zone>,
-    legacy_offsets: Dictionary<i32>,
+    legacy_offsets: Dictionary<NamedOffset>,
 }
 
 static TABLE: LazyLock<Table> = LazyLock::new(|| {
@@ -72,13 +81,15 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
                     }
                 }
             }
-            [length @ ("short" | "long"), name, id, ref offset @ ..] => {
+            [length @ ("short" | "long"), name, id, ref legacy @ ..] => {
                 if let Some(zone) = Zone::parse(id) {
                     let dictionary = if length == "short" { &mut table.short } else { &mut table.long };
                     dictionary.insert(name, zone);
                 }
-                if let Some(offset) = offset.first().and_then(|offset| offset.parse().ok()) {
-                    table.legacy_offsets.insert(name, offset);
+                if let [offset, id] = legacy
+                    && let Ok(offset) = offset.parse()
+                {
+                    table.legacy_offsets.insert(name, NamedOffset { offset, region: Zone::parse(id) });
                 }
             }
             _ => {}
@@ -107,6 +118,6 @@ pub(super) fn zone_at_start(text: &[u8], names: Option<NameLength>) -> Option<(Z
 }
 
 /// Finds the zone name that is a prefix of `text`. Returns the legacy parser's offset for it and its length in bytes.
-pub(super) fn legacy_offset_at_start(text: &[u8]) -> Option<(i32, usize)> {
+pub(super) fn legacy_offset_at_start(text: &[u8]) -> Option<(NamedOffset, usize)> {
     TABLE.legacy_offsets.longest_prefix(text)
 }

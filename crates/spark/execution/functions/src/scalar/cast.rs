@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 pub use andiron_function_def::modes::CastRules;
 use andiron_values::collation;
-use andiron_values::datetime::{DAY_US, SECOND_US, Zone, parse_date, parse_parts, parse_timestamp};
+use andiron_values::datetime::{DAY_US, SECOND_US, Zone, parse_date, parse_parts, parse_timestamp, trimmed};
 use andiron_values::leaves::{has_leaf, map_leaves};
 use andiron_values::nulls::masked;
 use andiron_values::number::{Half, divide, parse_decimal, rescale, unscaled_of_double};
@@ -164,7 +164,7 @@ impl Cast<'_> {
     fn fail(&self, row: usize) -> Result<(), SparkError> {
         let (from, printed) = (self.input.data_type(), to_text(&self.input.slice(row, 1), self.zone)?);
         let printed = printed.value(0);
-        let is_number = trimmed(printed).parse::<f64>().is_ok_and(f64::is_finite);
+        let is_number = java_trimmed(printed).parse::<f64>().is_ok_and(f64::is_finite);
         let suffix = match from {
             DataType::Int16 => "S",
             DataType::Int64 => "L",
@@ -326,29 +326,24 @@ impl Cast<'_> {
     fn parse(&self) -> ArrayResult {
         let values = text(self.input)?;
         let value = |row: usize| trimmed(values.value(row));
-
-        // The parsers of times skip all of Unicode's white space, and Spark only that of ASCII.
-        let time = |row: usize| Some(value(row)).filter(|text| text.is_ascii());
-        let date = |row: usize| {
-            time(row).or_else(|| value(row).split_inclusive([' ', 'T']).next().filter(|day| day.is_ascii()))
-        };
+        let number = |row: usize| java_trimmed(values.value(row));
         let integer = |row: usize| parse_integer(value(row), self.mode != Mode::Legacy);
         match self.to {
             DataType::Int8 => self.each::<Int8Type>(|row| integer(row)?.try_into().ok()),
             DataType::Int16 => self.each::<Int16Type>(|row| integer(row)?.try_into().ok()),
             DataType::Int32 => self.each::<Int32Type>(|row| integer(row)?.try_into().ok()),
             DataType::Int64 => self.each::<Int64Type>(integer),
-            DataType::Float32 => self.each::<Float32Type>(|row| parse_floating(value(row))),
-            DataType::Float64 => self.each::<Float64Type>(|row| parse_floating(value(row))),
+            DataType::Float32 => self.each::<Float32Type>(|row| parse_floating(number(row))),
+            DataType::Float64 => self.each::<Float64Type>(|row| parse_floating(number(row))),
             DataType::Decimal128(precision, scale) => {
-                self.each::<Decimal128Type>(|row| parse_decimal(value(row), *precision, *scale))
+                self.each::<Decimal128Type>(|row| parse_decimal(number(row), *precision, *scale))
             }
-            DataType::Date32 => self.each::<Date32Type>(|row| parse_date(date(row)?)),
+            DataType::Date32 => self.each::<Date32Type>(|row| parse_date(values.value(row))),
             DataType::Timestamp(TimeUnit::Microsecond, Some(_)) => {
-                self.each::<TimestampMicrosecondType>(|row| parse_timestamp(time(row)?, self.zone))
+                self.each::<TimestampMicrosecondType>(|row| parse_timestamp(values.value(row), self.zone))
             }
             DataType::Timestamp(TimeUnit::Microsecond, None) => {
-                self.each::<TimestampMicrosecondType>(|row| Some(parse_parts(time(row)?)?.0))
+                self.each::<TimestampMicrosecondType>(|row| Some(parse_parts(values.value(row))?.0))
             }
             DataType::Boolean => {
                 each_boolean(std::slice::from_ref(self.input), |row| self.or_failure(parse_boolean(value(row)), row))
@@ -359,12 +354,12 @@ impl Cast<'_> {
     }
 }
 
-/// Trims spaces and control characters.
+/// Trims as Java's `String.trim` does. Unlike [`trimmed`], it keeps the character 127.
 #[inline]
-fn trimmed(text: &str) -> &str {
+fn java_trimmed(text: &str) -> &str {
     match text.as_bytes() {
-        [first, .., last] if first.is_ascii_graphic() && last.is_ascii_graphic() => text,
-        _ => text.trim_matches(|c: char| c == ' ' || c.is_ascii_control()),
+        [first, .., last] if *first > b' ' && *last > b' ' => text,
+        _ => text.trim_matches(|c: char| c <= ' '),
     }
 }
 

@@ -1,17 +1,18 @@
-//! String functions over words and letters: edit distances, Soundex, masking and sentences.
+//! String functions over words and letters: edit distances, Soundex and masking.
 
 use std::sync::Arc;
 
 use andiron_values::SparkError;
+use andiron_values::number::with_ascii_digits;
 use arrow::array::{Array, ArrayRef, StringViewArray};
 use arrow::datatypes::Int32Type;
 
 use super::properties::{Collated, DefaultArg};
 use super::regex::Patterns;
 use super::restrictions::{Checked, WrittenCall, check_first_is_string};
+use super::sentences::sentences;
 use super::table::{
-    Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, each_boolean, each_text, nulls_of, numbers,
-    text,
+    Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, each_boolean, each_text, numbers, text,
 };
 use super::text::to_int;
 
@@ -144,7 +145,8 @@ fn masked_kind(c: char, patterns: &mut Patterns) -> Result<usize, SparkError> {
 fn luhn_check(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let strings = text(&args[0])?;
     each_boolean(args, |row| {
-        let value = strings.value(row).as_bytes();
+        let value = with_ascii_digits(strings.value(row));
+        let value = value.as_bytes();
         if value.is_empty() || !value.iter().all(u8::is_ascii_digit) {
             return Ok(Some(false));
         }
@@ -174,53 +176,6 @@ fn quote(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 /// Every string, including null, has Spark's default collation.
 fn collation(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(Arc::new(StringViewArray::from(vec!["SYSTEM.BUILTIN.UTF8_BINARY"; args[0].len()])))
-}
-
-/// Sentences end at `.`, `!` or `?` before whitespace. Punctuation inside a word or number is part of it.
-fn sentences(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let strings = text(&args[0])?;
-    let nulls = nulls_of(&args[..1]);
-    let words_type = super::table::element_of(call.returns);
-    let mut words = arrow::array::StringViewBuilder::new();
-    let mut inner = super::table::ListOffsets::new();
-    let mut outer = super::table::ListOffsets::new();
-    let mut count = 0;
-
-    for row in 0..strings.len() {
-        let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
-        if valid {
-            let mut chars = strings.value(row).chars().peekable();
-            let mut word = String::new();
-            let mut has_words = false;
-            while let Some(c) = chars.next() {
-                let between = |test: fn(char) -> bool| word.ends_with(test) && chars.clone().next().is_some_and(test);
-                let joins = (between(char::is_alphabetic) && "'.-_".contains(c))
-                    || (between(char::is_numeric) && "'.,".contains(c));
-                if c.is_alphanumeric() || joins || (super::text::is_accent(c) && !word.is_empty()) {
-                    word.push(c);
-                    if chars.peek().is_some() {
-                        continue;
-                    }
-                }
-                if !word.is_empty() {
-                    words.append_value(std::mem::take(&mut word));
-                    has_words = true;
-                }
-                let ends = matches!(c, '.' | '!' | '?') && chars.peek().is_none_or(|next| next.is_whitespace());
-                let ends =
-                    ends && !(c == '.' && chars.clone().find(|c| !c.is_whitespace()).is_some_and(char::is_lowercase));
-                if has_words && (ends || chars.peek().is_none()) {
-                    inner.end(arrow::array::ArrayBuilder::len(&words), true)?;
-                    count += 1;
-                    has_words = false;
-                }
-            }
-        }
-        outer.end(count, valid)?;
-    }
-
-    let inner = inner.finish(Arc::new(words.finish()), &words_type)?;
-    outer.finish(inner, call.returns)
 }
 
 fn find_in_set(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {

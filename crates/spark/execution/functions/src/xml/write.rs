@@ -6,7 +6,7 @@ use andiron_codecs::kernel::BoundKernel;
 use andiron_function_def::table::{ArrayResult, append, each_text, element_of, pair_of};
 use andiron_values::number::write_java_decimal;
 use andiron_values::types::is_variant;
-use andiron_values::variant::{Variant, stripped};
+use andiron_values::variant::Variant;
 use andiron_values::{Exception, SparkError};
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
@@ -78,6 +78,17 @@ fn inner_type(of: &DataType, index: usize) -> Cow<'_, DataType> {
         DataType::Map(..) => Cow::Owned(pair_of(of).1),
         _ => Cow::Owned(element_of(of)),
     }
+}
+
+/// Java's `stripTrailingZeros`, which also strips those of the integral part: 1000 is written as `1E+3`.
+fn without_trailing_zeros(mut unscaled: i128, mut scale: i8) -> (i128, i8) {
+    if unscaled == 0 {
+        return (0, 0);
+    }
+    while unscaled % 10 == 0 {
+        (unscaled, scale) = (unscaled / 10, scale - 1);
+    }
+    (unscaled, scale)
 }
 
 impl Output<'_> {
@@ -169,7 +180,8 @@ impl Output<'_> {
             Variant::Timestamp(us) => times.write_timestamp(out, us, true)?,
             Variant::TimestampNtz(us) => times.write_timestamp(out, us, false)?,
             Variant::Decimal(unscaled, scale) => {
-                let (unscaled, scale) = if is_variant(of) { stripped(unscaled, scale) } else { (unscaled, scale) };
+                let (unscaled, scale) =
+                    if is_variant(of) { without_trailing_zeros(unscaled, scale) } else { (unscaled, scale) };
                 write_java_decimal(out, unscaled, scale);
             }
             Variant::Binary(ref bytes) if !is_variant(of) => {

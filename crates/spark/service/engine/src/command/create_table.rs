@@ -156,6 +156,9 @@ async fn create_contents(
             }
             _ => (Cow::Borrowed(create), rows),
         };
+        if let Some(rows) = &rows {
+            crate::connectors::check_new_collations(sink, rows, None, session.conf()).await?;
+        }
         let rows = rows.map(|rows| crate::connectors::writable(sink, rows)).transpose()?;
         let is_named = as_path(session, &create.name).is_none();
         in_turn(session, |_| format.create(session, &create, rows.clone(), request.clone(), is_named)).await?;

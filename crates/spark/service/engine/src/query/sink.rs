@@ -11,6 +11,7 @@ use andiron_connector_api::connector::{
 };
 use andiron_plan::spec::{StreamTarget, WriteStreamStart};
 use andiron_planner::resolved::Resolved;
+use andiron_values::options::location::PATH;
 use andiron_values::{Options, SparkError};
 
 use super::recomputed::Recomputed;
@@ -42,12 +43,21 @@ pub(crate) async fn writable(
     connector: &dyn Connector,
     mut rows: Resolved,
 ) -> Result<Resolved, SparkError> {
-    if let StreamTarget::Table(name) = &start.target
-        && let Some(table) = crate::command::table_command::find(session, name).await?
+    let table = match &start.target {
+        StreamTarget::Table(name) => crate::command::table_command::find(session, name).await?,
+        _ => None,
+    };
+    if let Some(table) = &table
         && let Some(columns) = table.columns()?
     {
         rows = andiron_analyzer::strings::tables::within_lengths(rows, &table.as_written(columns))?;
     }
+    let path = match &start.target {
+        StreamTarget::Table(_) => table.as_ref().map(|table| table.location.as_str()),
+        StreamTarget::Path(path) => Some(path.as_str()),
+        StreamTarget::None => start.option(PATH.key),
+    };
+    crate::connectors::check_new_collations(connector, &rows, path, session.conf()).await?;
     crate::connectors::writable(connector, rows)
 }
 

@@ -244,6 +244,31 @@ async fn partition_columns_are_typed_and_prune_files() {
 }
 
 #[tokio::test]
+async fn partition_times_and_numbers_with_exponents_have_sparks_types() {
+    let session = session();
+    let cases: [(&[&str], &str); 8] = [
+        (&["2024-01-02 03%3A04%3A05.1"], "timestamp> {x, 2024-01-02 03:04:05.1}"),
+        (&["2024-01-02 03%3A04%3A05.123"], "string> {x, 2024-01-02 03:04:05.123}"),
+        (&["2024-01-02T03%3A04%3A05"], "string> {x, 2024-01-02T03:04:05}"),
+        (&["2024-01-02 03%3A04"], "string> {x, 2024-01-02 03:04}"),
+        (&["0.0", "1.0E10"], "string> {x, 0.0} {x, 1.0E10}"),
+        (&["1.0E10"], "decimal(11,0)> {x, 10000000000}"),
+        (&["1", "1E0"], "decimal(10,0)> {x, 1} {x, 1}"),
+        (&["1E50"], "double> {x, 1.0E50}"),
+    ];
+    for (values, expected) in cases {
+        let folder = tempfile::tempdir().unwrap();
+        for value in values {
+            let partition = folder.path().join(format!("p={value}"));
+            std::fs::create_dir(&partition).unwrap();
+            std::fs::write(partition.join("a.txt"), "x").unwrap();
+        }
+        let rows = shown(&session, &reading("text", folder.path(), None, &[])).await.unwrap();
+        assert_eq!(rows, format!("struct<value:string,p:{expected}"));
+    }
+}
+
+#[tokio::test]
 async fn text_is_read_by_line_or_by_file() {
     let session = session();
     let folder = tempfile::tempdir().unwrap();

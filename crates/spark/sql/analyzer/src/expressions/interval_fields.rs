@@ -6,7 +6,7 @@ use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::properties::IntervalFields;
 use andiron_functions::scalar::table::Nulls;
 use andiron_plan::spec::{DataType as SparkType, Expr, Function, Literal, StructField};
-use andiron_values::intervals::{has_ansi_interval, widest};
+use andiron_values::intervals::{formatted_in_json, has_ansi_interval, widest};
 use andiron_values::leaves::map_leaves;
 use andiron_values::print::declared_texts;
 use andiron_values::{SparkError, linalg, types};
@@ -33,6 +33,12 @@ impl Scope<'_> {
     /// Replaces the intervals within a nested value by their text, which depends on their fields.
     pub(super) fn with_printed_intervals(&self, expr: &Expr, value: Typed) -> Result<Typed, SparkError> {
         self.printed_as(self.with_interval_fields([expr], &value.data_type).map(|it| it.without_udts()), value)
+    }
+
+    /// The same for JSON, which does not print the keys of maps.
+    pub(super) fn with_json_intervals(&self, expr: &Expr, value: Typed) -> Result<Typed, SparkError> {
+        let declared = self.with_interval_fields([expr], &value.data_type);
+        self.printed_as(declared.map(|it| formatted_in_json(&it.without_udts())), value)
     }
 
     /// Replaces its vectors and matrices too.

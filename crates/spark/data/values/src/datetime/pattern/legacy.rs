@@ -8,9 +8,11 @@ use chrono::{Datelike, Months, Utc};
 use super::compile::{Field, OffsetStyle};
 use super::format::{Moment, write_localized_offset, write_offset};
 use super::{DAYS, HALF_DAYS, MONTHS, Parsed, SHORT_DAYS, SHORT_ERAS, SHORT_MONTHS, Temporal};
-use crate::datetime::zone_names::{NameLength, legacy_offset_at_start, names_of};
+use crate::datetime::zone_names::{NameLength, NamedOffset, legacy_offset_at_start, names_of};
 use crate::datetime::{DAY_US, Reader, SECOND_US, Zone, civil, days_of, first_of, weekday};
 use crate::number::write_padded;
+
+const JANUARY_2024_US: i64 = 19_723 * DAY_US;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct LegacyPattern {
@@ -103,8 +105,13 @@ impl LegacyPattern {
             local_us = calendar.resolve(self)?;
         }
 
+        let zone = match calendar.zone {
+            None => zone,
+            Some(ParsedZone::Zone(zone)) => zone,
+            Some(ParsedZone::Name(name)) if self.is_fast => Zone::of_offset(name.offset),
+            Some(ParsedZone::Name(name)) => Zone::of_offset(historical_offset(name, local_us)),
+        };
         // An ambiguous local time resolves to its last occurrence.
-        let zone = calendar.zone.unwrap_or(zone);
         match zone.offsets_of_local(local_us) {
             Some((_, last)) => Some(Parsed { local_us, zone: Some(Zone::of_offset(last)) }),
             None => self.is_fast.then_some(Parsed { local_us, zone: Some(zone) }),
@@ -129,7 +136,7 @@ impl LegacyPattern {
         Some((sign * i64::from(value), digits))
     }
 
-    fn read_zone(&self, letter: u8, count: usize, session: Zone, reader: &mut Reader<'_>) -> Option<Zone> {
+    fn read_zone(&self, letter: u8, count: usize, session: Zone, reader: &mut Reader<'_>) -> Option<ParsedZone> {
         if !self.is_fast {
             while reader.take(b' ') || reader.take(b'\t') {}
         }
@@ -142,9 +149,9 @@ impl LegacyPattern {
 
         let Some(sign) = reader.sign() else {
             return match iso_letters {
-                Some(_) => reader.take(b'Z').then_some(Zone::UTC),
-                None if has_prefix => Some(Zone::UTC),
-                None => read_zone_name(session, reader),
+                Some(_) => reader.take(b'Z').then_some(ParsedZone::Zone(Zone::UTC)),
+                None if has_prefix => Some(ParsedZone::Zone(Zone::UTC)),
+                None => read_zone_name(session, self.is_fast, reader),
             };
         };
 
@@ -153,7 +160,7 @@ impl LegacyPattern {
             Some(1) => 0,
             letters => reader.sexagesimal(if has_prefix || letters == Some(3) { ":" } else { "" })?,
         };
-        Some(Zone::of_offset(sign * (hours * 3600 + minutes * 60)))
+        Some(ParsedZone::Zone(Zone::of_offset(sign * (hours * 3600 + minutes * 60))))
     }
 
     pub(super) fn format(&self, moment: &Moment, out: &mut String) {
@@ -197,19 +204,45 @@ impl LegacyPattern {
     }
 }
 
-/// Reads a zone name, trying those of the session time zone first. A name denotes one offset, regardless of the date.
-fn read_zone_name(session: Zone, reader: &mut Reader<'_>) -> Option<Zone> {
+/// The zone in a text.
+#[derive(Clone, Copy)]
+enum ParsedZone {
+    Zone(Zone),
+    Name(NamedOffset),
+}
+
+/// `SimpleDateFormat` moves the offset of a name with the standard time of its region, which it knows from 1900 on.
+fn historical_offset(name: NamedOffset, local_us: i64) -> i32 {
+    let Some(region) = name.region.filter(|_| local_us >= first_of(1900, 1) * DAY_US) else { return name.offset };
+    let utc_us = local_us - i64::from(name.offset) * SECOND_US;
+    name.offset + region.standard_offset_at(utc_us) - region.standard_offset_at(JANUARY_2024_US)
+}
+
+/// Reads a zone name, trying those of the session time zone first. A name denotes one offset in all seasons.
+fn read_zone_name(session: Zone, is_fast: bool, reader: &mut Reader<'_>) -> Option<ParsedZone> {
     let seasons = seasonal_offsets(session);
     let offsets = [seasons[0].min(seasons[1]), seasons[0].max(seasons[1])];
     for names in [NameLength::Long, NameLength::Short].into_iter().filter_map(|length| names_of(session, length)) {
         if let Some(index) = reader.one_of(&names[..2]) {
-            return Some(if offsets[0] == offsets[1] { session } else { Zone::of_offset(offsets[index as usize]) });
+            let name = NamedOffset { offset: offsets[index as usize], region: Some(session) };
+            return Some(if offsets[0] == offsets[1] { ParsedZone::Zone(session) } else { ParsedZone::Name(name) });
         }
     }
 
-    let (offset, length) = legacy_offset_at_start(reader.rest)?;
-    reader.rest = &reader.rest[length..];
-    Some(Zone::of_offset(offset))
+    let (name, length) = legacy_offset_at_start(reader.rest)?;
+    let (text, rest) = reader.rest.split_at(length);
+    reader.rest = rest;
+    Some(match name.region {
+        Some(region) if !is_fast && is_former_daylight_name(region, text) => ParsedZone::Zone(region),
+        _ => ParsedZone::Name(name),
+    })
+}
+
+/// Whether a name is that of a daylight saving time which the region no longer has. It then stands for the region's own time.
+fn is_former_daylight_name(region: Zone, name: &[u8]) -> bool {
+    let [january, july] = seasonal_offsets(region);
+    let mut names = [NameLength::Long, NameLength::Short].into_iter().filter_map(|length| names_of(region, length));
+    january == july && names.any(|names| names[1].as_bytes().eq_ignore_ascii_case(name))
 }
 
 /// Two-digit years lie in the hundred years that begin 80 years ago.
@@ -230,7 +263,6 @@ fn week_start(days: i64) -> i64 {
 
 /// A zone's offsets of today, in January and in July.
 fn seasonal_offsets(zone: Zone) -> [i32; 2] {
-    const JANUARY_2024_US: i64 = 19_723 * DAY_US;
     [JANUARY_2024_US, JANUARY_2024_US + 182 * DAY_US].map(|utc_us| zone.offset_at(utc_us))
 }
 
@@ -273,7 +305,7 @@ fn value_of(letter: u8, moment: &Moment, fraction_units: i64) -> i64 {
 struct Calendar {
     /// Letters and values, in the order of the text.
     fields: Vec<(u8, i64)>,
-    zone: Option<Zone>,
+    zone: Option<ParsedZone>,
     has_short_year: bool,
 }
 

@@ -109,9 +109,10 @@ impl Scope<'_> {
 
     /// `epoch`, `now`, `today`, `yesterday` and `tomorrow`. A time zone may follow all but `now`, and is ignored.
     fn special_time(&self, word: &str, to: &DataType) -> Result<Option<Typed>, SparkError> {
-        let (word, zone) = word.trim().split_once([' ', '\t']).unwrap_or((word.trim(), ""));
+        let word = word.trim_matches(|c| c <= ' ');
+        let (word, zone) = word.split_once([' ', '\t']).unwrap_or((word, ""));
         let days: i32 = match word.to_lowercase().as_str() {
-            word if !zone.is_empty() && (word == "now" || Zone::parse(zone.trim()).is_none()) => return Ok(None),
+            word if !zone.is_empty() && (word == "now" || Zone::parse(zone.trim_ascii()).is_none()) => return Ok(None),
             "epoch" => return Ok(Some(Typed::literal(datafusion::common::ScalarValue::new_zero(to)?))),
             "now" => return self.call_named("current_timestamp", Vec::new()).map(Some),
             "yesterday" => -1,

@@ -208,7 +208,7 @@ impl Scope<'_> {
         options: &[spec::Expr],
         call_expr: &spec::Expr,
     ) -> Result<Typed, SparkError> {
-        let value = self.with_printed_intervals(value, self.expr(value)?.plain())?;
+        let value = self.with_json_intervals(value, self.expr(value)?.plain())?;
         if value.data_type.is_null() {
             return self.to_text(value);
         }
