@@ -231,6 +231,36 @@ async fn a_row_that_moves_keeps_what_another_writer_has_given_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_row_keeps_its_identity_and_other_columns_when_late_and_later_events_share_a_batch() {
+    let job = job_with("(1, 5, 'a'), (2, 5, 'a'), (2, 9, 'a')").await;
+    let text = flow("t (id INT, name STRING, note ARRAY<INT>, number BIGINT GENERATED ALWAYS AS IDENTITY)", TYPE_2);
+    job.run_pipeline(&text).await.unwrap();
+    job.sql("UPDATE t SET note = array(7)").await;
+    let numbers = "SELECT id, min_by(number, __START_AT) FROM t GROUP BY id";
+    let before = job.sql(numbers).await;
+
+    insert(&job, "(1, 2, 'a'), (1, 8, 'a'), (2, 2, 'a'), (2, 7, 'b'), (2, 11, 'a')").await;
+    job.run_pipeline(&text).await.unwrap();
+    assert_eq!(job.sql(numbers).await, before);
+    assert_eq!(
+        job.sql("SELECT id, name, note, __START_AT, __END_AT FROM t").await,
+        ["1 a [7] 2 NULL", "2 a [7] 2 7", "2 a [7] 9 NULL", "2 b NULL 7 9"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_nested_char_is_compared_with_its_padding() {
+    let job = job_with("(1, 1, 'a')").await;
+    let table = "t (id INT, name STRING, s STRUCT<n: INT, c: CHAR(3), m: MAP<CHAR(2), ARRAY<CHAR(2)>>>)";
+    let source = "(SELECT *, struct(id AS n, name AS c, map(name, array(name)) AS m) AS s FROM STREAM events)";
+    let text = flow(table, TYPE_2).replace("STREAM events", source);
+    job.run_pipeline(&text).await.unwrap();
+    insert(&job, "(1, 2, 'a')").await;
+    job.run_pipeline(&text).await.unwrap();
+    assert_eq!(job.sql("SELECT to_json(s), __START_AT FROM t").await, [r#"{"n":1,"c":"a  ","m":{"a ":["a "]}} 1"#]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_source_can_have_a_constant_array_of_structs() {
     let job = job_with("(1, 1, 'a')").await;
     let text = flow("t", "").replace("STREAM events", "(SELECT *, array(struct(2 AS k)) AS c FROM STREAM events)");

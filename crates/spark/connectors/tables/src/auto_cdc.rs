@@ -43,6 +43,9 @@ pub const RECORD_START_AT: &str = "__RECORD_START_AT";
 /// The first column of the second table. It never falls as the sequence rises, and its statistics let a scan skip files.
 const POSITION: &str = "__spark_autocdc_position";
 
+/// In type 2, the start that a row of the MERGE's source has in the table so far.
+const HELD_START_AT: &str = "__spark_autocdc_held_start_at";
+
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Definition {
     pub keys: Vec<String>,
@@ -270,7 +273,7 @@ impl Outcome {
         for column in &mut source.columns {
             column.qualifiers = vec!["s".to_owned()];
             let name = column.name.as_str();
-            if ![SEQUENCE, IS_DELETE].contains(&name) {
+            if ![SEQUENCE, IS_DELETE, HELD_START_AT].contains(&name) {
                 let held = Expr::attribute(["t", name]);
                 let new = Expr::attribute(["s", name]);
                 assignments.push((held.clone(), new.clone()));

@@ -54,18 +54,12 @@ impl Table<'_> {
         table: &StructType,
     ) -> Result<Relation, SparkError> {
         let mut columns = Vec::new();
-        for StructField { name, .. } in
-            of_flow.fields.iter().filter(|it| self.is_delta() && it.data_type == DataType::String)
-        {
+        for StructField { name, data_type, .. } in of_flow.fields.iter().filter(|_| self.is_delta()) {
             let column = quoted(name);
-            let mut text = match field(table, name).map(|held| &held.data_type) {
-                Some(DataType::Char(length)) => format!("rpad({column}, greatest({length}, length(rtrim({column}))))"),
-                Some(DataType::VarChar(length)) => {
-                    format!("substr({column}, 1, greatest({length}, length(rtrim({column}))))")
-                }
-                _ => column.clone(),
-            };
-            if self.create.partitioning.iter().any(|partition| same_name(partition, name)) {
+            let fitted = field(table, name).and_then(|held| with_stored_blanks(&column, data_type, &held.data_type));
+            let mut text = fitted.unwrap_or_else(|| column.clone());
+            let is_partition = self.create.partitioning.iter().any(|partition| same_name(partition, name));
+            if is_partition && *data_type == DataType::String {
                 text = format!("nullif({text}, '')");
             }
             if text != column {
@@ -74,6 +68,46 @@ impl Table<'_> {
         }
         Ok(with_columns(events, columns))
     }
+}
+
+/// The expression that fits the final blanks of a value's strings, at any depth, to the type `held`. None if that has no
+/// CHAR or VARCHAR for them.
+fn with_stored_blanks(value: &str, given: &DataType, held: &DataType) -> Option<String> {
+    /// The variable of a lambda. That of an inner one hides it.
+    const PART: &str = "__andiron_part";
+
+    match (given, held) {
+        (DataType::String, DataType::Char(length)) => {
+            Some(format!("rpad({value}, greatest({length}, length(rtrim({value}))))"))
+        }
+        (DataType::String, DataType::VarChar(length)) => {
+            Some(format!("substr({value}, 1, greatest({length}, length(rtrim({value}))))"))
+        }
+        (DataType::Array { element, .. }, DataType::Array { element: held, .. }) => {
+            let element = with_stored_blanks(PART, element, held)?;
+            Some(format!("transform({value}, {PART} -> {element})"))
+        }
+        (DataType::Map { key, value: values, .. }, DataType::Map { key: held_key, value: held_values, .. }) => {
+            let keys = with_stored_blanks(PART, key, held_key);
+            let with_keys = keys.map(|key| format!("transform_keys({value}, ({PART}, {PART}_value) -> {key})"));
+            let Some(values) = with_stored_blanks(PART, values, held_values) else { return with_keys };
+            let map = with_keys.as_deref().unwrap_or(value);
+            Some(format!("transform_values({map}, ({PART}_key, {PART}) -> {values})"))
+        }
+        (DataType::Struct(given), DataType::Struct(held)) => struct_with_stored_blanks(value, given, held),
+        _ => None,
+    }
+}
+
+fn struct_with_stored_blanks(value: &str, given: &StructType, held: &StructType) -> Option<String> {
+    let (mut items, mut is_changed) = (Vec::new(), false);
+    for StructField { name, data_type, .. } in &given.fields {
+        let member = format!("{value}.{}", quoted(name));
+        let fitted = field(held, name).and_then(|held| with_stored_blanks(&member, data_type, &held.data_type));
+        is_changed |= fitted.is_some();
+        items.push(format!("{} AS {}", fitted.unwrap_or(member), quoted(name)));
+    }
+    is_changed.then(|| format!("if({value} IS NULL, NULL, struct({}))", items.join(", ")))
 }
 
 /// These columns need no declaration. In one that they have, the order of a sequence's fields counts too.

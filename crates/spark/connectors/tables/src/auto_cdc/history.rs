@@ -14,8 +14,8 @@ use andiron_planner::Resolved;
 use andiron_values::SparkError;
 
 use super::{
-    Conditions, Definition, END_AT, Events, IS_DELETE, METADATA, Outcome, POSITION, PREFIX, RECORD_START_AT, SEQUENCE,
-    START_AT, conformed, first_of_each, from_position, only_row, position, query,
+    Conditions, Definition, END_AT, Events, HELD_START_AT, IS_DELETE, METADATA, Outcome, POSITION, PREFIX,
+    RECORD_START_AT, SEQUENCE, START_AT, conformed, first_of_each, from_position, only_row, position, query,
 };
 use crate::merge::store_source;
 
@@ -28,6 +28,8 @@ const IS_EARLIER: &str = "__spark_autocdc_is_earlier";
 /// Whether an event begins a run, and whether it ends one. A delete is a run of its own.
 const IS_FIRST: &str = "__spark_autocdc_is_first";
 const IS_LAST: &str = "__spark_autocdc_is_last";
+/// Whether an affected row is updated by the run before it.
+const IS_UPDATED: &str = "__spark_autocdc_is_updated";
 
 pub(super) async fn outcome(
     batch: &Batch<'_>,
@@ -80,18 +82,41 @@ pub(super) async fn outcome(
     let distinct =
         first_of_each(&format!("({all})"), &format!("{keys}, {SEQUENCE}"), &format!("{IS_DELETE}, {BATCH_MS} DESC"));
 
-    // An affected row is deleted unless a run starts where it does.
-    let both = format!(
-        "({} UNION ALL SELECT {values}, {START_AT}, {END_AT}, {METADATA}, true FROM affected)",
-        runs(definition, &columns, &values, &distinct)
-    );
-    let source = query(session, &inputs, &first_of_each(&both, &format!("{keys}, {START_AT}"), IS_DELETE)).await?;
+    let runs = runs(events, &columns, &own, &distinct);
+    let source = query(session, &inputs, &changes(definition, &values, &runs)).await?;
     let conditions = Conditions {
-        on: format!("{} AND t.{START_AT} = s.{START_AT}", definition.same_key("t", "s")),
+        on: format!("{} AND t.{START_AT} = s.{HELD_START_AT}", definition.same_key("t", "s")),
         deletes: format!("s.{IS_DELETE}"),
         updates: format!("NOT s.{IS_DELETE}"),
     };
     Outcome::new(events, Some(new), source, &conditions)
+}
+
+/// The query for the source of the MERGE. A run updates the first affected row that starts within it, so a row whose start
+/// a late event has moved keeps its identity value. Other runs are inserted, and other affected rows are deleted.
+fn changes(definition: &Definition, values: &str, runs: &str) -> String {
+    let columns = format!("{values}, {START_AT}, {END_AT}, {METADATA}");
+    let order = format!("PARTITION BY {} ORDER BY {START_AT}, {IS_DELETE}", definition.key_list());
+    let previous = |column: &str| format!("lag({column}) OVER ({order})");
+    let next = |column: &str| format!("lead({column}) OVER ({order})");
+
+    let next_start = next(START_AT);
+    let updates_next =
+        format!("NOT {IS_DELETE} AND {} AND ({END_AT} IS NULL OR {next_start} < {END_AT})", next(IS_DELETE));
+    let previous_end = previous(END_AT);
+    let is_within_previous = format!(
+        "{IS_DELETE} AND NOT {} AND ({previous_end} IS NULL OR {START_AT} < {previous_end})",
+        previous(IS_DELETE)
+    );
+    format!(
+        "SELECT {columns}, {IS_DELETE}, {HELD_START_AT}
+         FROM (
+             SELECT *, if({updates_next}, {next_start}, {START_AT}) AS {HELD_START_AT},
+                 {} = {START_AT} OR {is_within_previous} AS {IS_UPDATED}
+             FROM ({runs} UNION ALL SELECT {columns}, true FROM affected))
+         WHERE NOT coalesce({IS_UPDATED}, false)",
+        previous(START_AT)
+    )
 }
 
 /// The query for the logged events that agree with the affected rows, but that these do not show.
@@ -136,8 +161,10 @@ async fn needed_events(
 }
 
 /// The query for the rows of the table that the events of another query make.
-fn runs(definition: &Definition, columns: &StructType, values: &str, events: &str) -> String {
-    let order = format!("PARTITION BY {} ORDER BY {SEQUENCE}", definition.key_list());
+fn runs(batch: &Events, columns: &StructType, own: &[&str], events: &str) -> String {
+    let definition = &batch.definition;
+    let keys = definition.key_list();
+    let order = format!("PARTITION BY {keys} ORDER BY {SEQUENCE}");
     let mut begins = format!("{IS_DELETE} OR coalesce(lag({IS_DELETE}) OVER ({order}), true)");
     let mut tracked = Vec::new();
     for column in columns.fields.iter().filter(|column| definition.tracks(&column.name)) {
@@ -150,15 +177,26 @@ fn runs(definition: &Definition, columns: &StructType, values: &str, events: &st
     if !tracked.is_empty() {
         begins += &format!(" OR NOT (struct({0}) <=> lag(struct({0})) OVER ({order}))", tracked.join(", "));
     }
+
+    // New events have null in a column that the source lacks, so the run keeps its last value.
+    let so_far = "ROWS BETWEEN UNBOUNDED PRECEDING AND CURRENT ROW";
+    let of_run = format!("PARTITION BY {keys}, {START_AT} ORDER BY {SEQUENCE} {so_far}");
+    let last_value = |name: &&str| match quoted(name) {
+        column if batch.has_column(name) => column,
+        column => format!("last({column}, true) OVER ({of_run}) AS {column}"),
+    };
+    let last_values = Vec::from_iter(own.iter().map(last_value)).join(", ");
+    let values = Vec::from_iter(own.iter().map(|name| quoted(name))).join(", ");
     format!(
         "SELECT {values}, {START_AT}, {END_AT}, named_struct('{RECORD_START_AT}', {SEQUENCE}) AS {METADATA}, {IS_DELETE}
          FROM (
-             SELECT {values}, {SEQUENCE}, {IS_DELETE},
-                 max(CASE WHEN {IS_FIRST} THEN {START_AT} END)
-                     OVER ({order} ROWS BETWEEN UNBOUNDED PRECEDING AND CURRENT ROW) AS {START_AT},
-                 lead({SEQUENCE}) OVER ({order}) AS {END_AT},
-                 coalesce(lead({IS_FIRST}) OVER ({order}), true) AS {IS_LAST}
-             FROM (SELECT *, {begins} AS {IS_FIRST} FROM ({events})))
+             SELECT {last_values}, {SEQUENCE}, {IS_DELETE}, {START_AT}, {END_AT}, {IS_LAST}
+             FROM (
+                 SELECT {values}, {SEQUENCE}, {IS_DELETE},
+                     max(CASE WHEN {IS_FIRST} THEN {START_AT} END) OVER ({order} {so_far}) AS {START_AT},
+                     lead({SEQUENCE}) OVER ({order}) AS {END_AT},
+                     coalesce(lead({IS_FIRST}) OVER ({order}), true) AS {IS_LAST}
+                 FROM (SELECT *, {begins} AS {IS_FIRST} FROM ({events}))))
          WHERE {IS_LAST} AND NOT {IS_DELETE}"
     )
 }
