@@ -121,6 +121,7 @@ impl Conf {
             stream_is_keyword: self.version() >= SparkVersion::V4_1,
             // The server of Spark Connect does not read this setting.
             omits_group_columns: self.is_of_local_program() && !self.value(settings::RETAIN_GROUP_COLUMNS),
+            is_of_local_program: self.is_of_local_program(),
             is_stored: false,
         }
     }

@@ -179,6 +179,8 @@ constants! {
     FRESH_SINCE_MS: Option<i64> = "spark.andiron.freshSinceMs";
     // A stored view, function or rule of a Delta table is being resolved. It may have a few forms that Spark rejects.
     STORED_TEXT: bool = "spark.andiron.storedText";
+    // That view or function was stored when some columns without an alias had other names than in Spark.
+    EARLIER_NAMES: bool = "spark.andiron.earlierNames";
     // The query of a view gets its DEFAULT COLLATION by this setting.
     VIEW_COLLATION: Option<String> = "spark.andiron.view.collation";
     // Any value confines a session to queries over the tables of topics, so that it reaches no file and no other system.

@@ -23,6 +23,8 @@ pub struct Function {
     /// The temporary views that the body can refer to; none for a permanent function.
     pub temporary_views: Option<BTreeSet<String>>,
     pub created_ms: i64,
+    /// Whether an earlier release stored it, which named some columns without an alias in another way than Spark.
+    pub has_earlier_names: bool,
 }
 
 #[derive(Debug, Clone)]

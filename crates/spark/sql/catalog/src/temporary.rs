@@ -47,6 +47,8 @@ pub struct Definition {
     pub temporary_views: Option<BTreeSet<String>>,
     /// Unknown for a view that an older version stored.
     pub created_ms: Option<i64>,
+    /// Whether an earlier release stored it, which named some columns without an alias in another way than Spark.
+    pub has_earlier_names: bool,
 }
 
 impl Definition {

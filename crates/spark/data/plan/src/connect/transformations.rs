@@ -7,16 +7,35 @@ use crate::{
     types::struct_from_text,
 };
 
+/// In `select` of a local Spark, several casts of a column have the name of the first. See its `Column.named`.
+fn name_innermost_cast(element: &mut Expr) {
+    let mut innermost = &*element;
+    while let Expr::Cast { expr, .. } = innermost {
+        innermost = expr;
+    }
+    if !matches!(innermost, Expr::Attribute { .. } | Expr::Alias { .. }) {
+        return;
+    }
+    if let Expr::Cast { expr: operand, .. } = element
+        && matches!(**operand, Expr::Cast { .. })
+    {
+        name_innermost_cast(operand);
+        **operand = Expr::Alias { expr: operand.clone(), names: Vec::new(), metadata: None };
+    }
+}
+
 impl Lower<'_> {
     pub(super) fn project(&mut self, message: &proto::Project) -> Result<RelationNode, PlanError> {
         let proto::Project { input, expressions } = message;
-        Ok(RelationNode::Project {
-            input: match input {
-                Some(_) => self.input(input)?,
-                None => Box::new(RelationNode::OneRow.into()),
-            },
-            expressions: self.expressions(expressions)?,
-        })
+        let input = match input {
+            Some(_) => self.input(input)?,
+            None => Box::new(RelationNode::OneRow.into()),
+        };
+        let mut expressions = self.expressions(expressions)?;
+        if self.dialect.is_of_local_program {
+            expressions.iter_mut().for_each(name_innermost_cast);
+        }
+        Ok(RelationNode::Project { input, expressions })
     }
 
     pub(super) fn filter(&mut self, message: &proto::Filter) -> Result<RelationNode, PlanError> {

@@ -40,7 +40,7 @@ pub enum Expr {
         data_type: DataType,
         mode: CastMode,
     },
-    /// An alias. A generator with several columns has several names.
+    /// An alias. A generator with several columns has several names. Without any, it has the default name of its expression.
     Alias {
         expr: Box<Expr>,
         names: Vec<String>,

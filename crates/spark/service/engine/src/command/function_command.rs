@@ -39,6 +39,7 @@ pub(super) async fn create(
             settings: session.conf().settings(),
             temporary_views: is_temporary.then(|| session.catalog().view_names().into_iter().collect()),
             created_ms: andiron_values::datetime::now_ms(),
+            has_earlier_names: false,
         },
     )
     .await?;

@@ -80,6 +80,7 @@ async fn define(
         settings: Some(session.conf().settings()),
         temporary_views: is_temporary.then(|| session.catalog().view_names().into_iter().collect()),
         created_ms: Some(now_ms()),
+        has_earlier_names: false,
     };
     let rows = resolve::new_view(session, &definition).await?;
     let (columns, aliases) = (rows.schema()?, &definition.view.aliases);

@@ -318,6 +318,36 @@ async fn only_stored_views_and_functions_may_have_what_spark_rejects() {
 }
 
 #[tokio::test]
+#[expect(clippy::disallowed_methods, reason = "the test writes the entries of an earlier version")]
+async fn views_and_functions_of_earlier_versions_keep_the_names_of_their_casts() {
+    let casts =
+        "SELECT CAST(s.id AS INT), CAST(CAST(n AS STRING) AS INT) FROM VALUES (named_struct('id', 1L), 2) t (s, n)";
+    let of_spark = "`CAST(s.id AS INT)` + `CAST(CAST(n AS STRING) AS INT)`";
+    let view = format!("CREATE VIEW later AS SELECT {of_spark} AS total FROM ({casts})");
+    let function = format!("CREATE FUNCTION total() RETURN SELECT {of_spark} FROM ({casts})");
+    let warehouse = Warehouse::new(4, &[&view, &function]).await;
+    warehouse.check(&[("SELECT total, default.total() FROM later", "3|3")]).await;
+
+    let entries = warehouse.folder.path().join("_andiron_tables");
+    let statement = format!("CREATE VIEW earlier AS SELECT id + n + total AS total FROM ({casts}), later");
+    let entry = serde_json::json!({"database": "default", "statement": statement});
+    std::fs::write(entries.join("default.earlier.view"), entry.to_string()).unwrap();
+    let file = entries.join("default.total.function");
+    let text = std::fs::read_to_string(&file).unwrap().replace(of_spark, "id + n");
+    let mut entry: serde_json::Value = serde_json::from_str(&text).unwrap();
+    entry.as_object_mut().unwrap().remove("has_spark_names").unwrap();
+    std::fs::write(&file, entry.to_string()).unwrap();
+
+    warehouse
+        .check(&[
+            ("ALTER VIEW earlier SET TBLPROPERTIES (a = 'b')", ""),
+            ("SELECT total, default.total() FROM earlier", "6|3"),
+            (&format!("SELECT id FROM ({casts})"), "[UNRESOLVED_COLUMN.WITH_SUGGESTION]"),
+        ])
+        .await;
+}
+
+#[tokio::test]
 async fn use_of_a_missing_database_fails() {
     let warehouse = Warehouse::new(4, &[]).await;
     warehouse

@@ -143,7 +143,10 @@ impl Scope<'_> {
             }
             _ => name == "base64",
         };
-        let value = self.call(name, args, call_expr).map_err(|error| match call.arguments.last() {
+        let sources = super::names::positional(name, &call.arguments)?;
+        let value =
+            self.with_interval_texts(&Vec::from_iter(&*sources), args, &|args| self.call(name, args, call_expr));
+        let value = value.map_err(|error| match call.arguments.last() {
             Some(spec::Expr::SortOrder(_)) => {
                 super::aggregates::unsupported_syntax(name, "WITHIN GROUP (ORDER BY ...)")
             }
@@ -240,7 +243,8 @@ impl Scope<'_> {
                 _ => {}
             }
         }
-        self.case(conditions, values, &sql)
+        let sources = Vec::from_iter(branches.chunks(2).filter_map(<[spec::Expr]>::last));
+        self.with_interval_texts(&sources, values, &|values| self.case(conditions.clone(), values, &sql))
     }
 
     /// Resolves a call whose arguments are already resolved.

@@ -133,7 +133,8 @@ impl Scope<'_> {
             conditions.truncate(last);
             values.truncate(last + 1);
         }
-        self.case(conditions, values, &sql)
+        let sources = Vec::from_iter(branches.iter().map(|(_, value)| value).chain(otherwise));
+        self.with_interval_texts(&sources, values, &|values| self.case(conditions.clone(), values, &sql))
     }
 
     /// Builds a CASE. If there is one value more than conditions, it is the ELSE value.

@@ -5,7 +5,7 @@
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::properties::IntervalFields;
 use andiron_functions::scalar::table::Nulls;
-use andiron_plan::spec::{DataType as SparkType, Expr, Function, Literal, StructField};
+use andiron_plan::spec::{CastMode, DataType as SparkType, Expr, Function, Literal, StructField};
 use andiron_values::intervals::{formatted_in_json, has_ansi_interval, widest};
 use andiron_values::leaves::map_leaves;
 use andiron_values::print::declared_texts;
@@ -14,7 +14,7 @@ use arrow::array::new_empty_array;
 use arrow::datatypes::DataType;
 
 use super::built_ins::properties;
-use super::scope::{Scope, Typed};
+use super::scope::{Scope, Typed, contains, is_text};
 
 impl Scope<'_> {
     /// The common type of expressions with the fields of its intervals. `None` if it has no intervals.
@@ -28,6 +28,42 @@ impl Scope<'_> {
         }
         let plain = types::from_arrow_type(common).ok()?;
         Some(self.widest_of(exprs).map(|declared| plain.with_udts_of(&declared)).unwrap_or(plain))
+    }
+
+    /// Builds a call or a CASE from the `values` of `sources`. An implicit cast does not know the fields of an interval, so
+    /// each one that `build` casts to STRING gets an explicit cast.
+    pub(super) fn with_interval_texts(
+        &self,
+        sources: &[&Expr],
+        mut values: Vec<Typed>,
+        build: &dyn Fn(Vec<Typed>) -> Result<Typed, SparkError>,
+    ) -> Result<Typed, SparkError> {
+        let is_interval = |value: &Typed| !value.data_type.is_nested() && has_ansi_interval(&value.data_type);
+        let is_star = |source: &&Expr| matches!(source, Expr::Star { .. } | Expr::Regex { .. });
+        if !values.iter().any(is_interval) || sources.iter().any(is_star) {
+            return build(values);
+        }
+
+        let built = build(values.clone())?;
+        let mut is_changed = false;
+        for (value, source) in values.iter_mut().zip(sources).filter(|(value, _)| is_interval(value)) {
+            let is_cast_to =
+                |to: &DataType| self.cast(value.clone(), to).is_ok_and(|it| contains(&built.expr, &it.expr));
+            if [DataType::Utf8, DataType::Utf8View].iter().any(is_cast_to) {
+                *value = self.cast_value(value.clone(), source, &SparkType::String, CastMode::Session)?;
+                is_changed = true;
+            }
+        }
+        if is_changed { build(values) } else { Ok(built) }
+    }
+
+    /// The text of an interval with these fields, if it is to be cast to STRING. Any other value stays.
+    pub fn interval_text_for(&self, to: &DataType, value: Typed, fields: Option<types::IntervalFields>) -> Typed {
+        let Some(fields) = fields.filter(|_| is_text(to) && has_ansi_interval(&value.data_type)) else {
+            return value;
+        };
+        let args = [value.expr].into_iter().chain(fields.map(|field| Typed::literal(field.into()).expr)).collect();
+        self.run("interval_cast", KernelId::IntervalCast, Nulls::Given, DataType::Utf8View, args)
     }
 
     /// Replaces the intervals within a nested value by their text, which depends on their fields.
@@ -72,6 +108,10 @@ impl Scope<'_> {
             Expr::Cast { data_type, .. } => Some(data_type.clone()),
             Expr::Literal(literal) => Some(literal.data_type()),
             Expr::PythonUdf(udf) => udf.output_type.clone(),
+            Expr::LambdaVariable { name } => {
+                let variable = self.variables.iter().find(|variable| self.same_name(&variable.name, name))?;
+                Some(variable.declared.clone()).filter(|declared| *declared != SparkType::Null)
+            }
             Expr::Attribute { name, plan_id, .. } => match (self.attribute(name, *plan_id).ok()?.1, name.as_slice()) {
                 (Some(column), _) => {
                     column.spark_type(self.schema.field_with_unqualified_name(&column.internal).ok()?).ok()
@@ -114,6 +154,7 @@ impl Scope<'_> {
             "when" => return self.widest_of(call.arguments.chunks(2).filter_map(<[Expr]>::last)),
             "struct" => return self.struct_of(expr, all.collect()),
             "from_json" | "from_csv" => return self.constant_schema(&self.expr(call.arguments.get(1)?).ok()?).ok(),
+            name if let Some(declared) = self.lambda_result(name, &call.arguments, expr) => return Some(declared),
             name => properties(name).interval_fields?,
         };
 

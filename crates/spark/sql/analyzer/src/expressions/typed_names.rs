@@ -19,23 +19,7 @@ fn is_sum(expr: &Expr) -> bool {
 }
 
 impl Scope<'_> {
-    /// The column name of an element of a select list.
-    pub fn name_of(&self, expr: &Expr) -> String {
-        let mut inner = expr;
-        loop {
-            inner = match inner {
-                Expr::Cast { expr, .. } => expr,
-                Expr::Function(f) if f.arguments.len() == 1 && cast_by_name(&f.name).is_some() => &f.arguments[0],
-                Expr::Attribute { name, .. } if self.bare_function(name).is_some() || self.is_variable(name) => {
-                    return self.printed(expr);
-                }
-                Expr::Attribute { .. } | Expr::Alias { .. } => return column_name(inner),
-                _ => return self.printed(self.with_collated_literals(expr).as_ref().unwrap_or(expr)),
-            };
-        }
-    }
-
-    fn printed(&self, expr: &Expr) -> String {
+    pub(super) fn printed(&self, expr: &Expr) -> String {
         pretty(&self.with_printed_parts(expr))
     }
 
@@ -72,6 +56,7 @@ impl Scope<'_> {
 
     fn special_name(&self, expr: &Expr) -> Option<String> {
         match expr {
+            _ if let Some(name) = self.later_name(expr) => Some(name),
             Expr::Attribute { name, .. } if self.is_variable(name) => {
                 self.routines.variable_text(name, self.rules.zone)
             }

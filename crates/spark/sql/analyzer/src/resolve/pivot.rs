@@ -108,7 +108,8 @@ impl Resolver<'_> {
         let mut list = Vec::new();
         for (value_name, condition) in self.pivot_values(&input, column, values).await? {
             for expr in &aggregate.aggregates {
-                let name = if several { format!("{value_name}_{}", column_name(expr)) } else { value_name.clone() };
+                let name =
+                    if several { format!("{value_name}_{}", self.suffix_of(&input, expr)) } else { value_name.clone() };
                 let expr = if has_only_numbers { expr.clone() } else { ignoring_nulls(expr) };
                 let cell = filter_aggregates(&expr, &condition);
                 if !has_only_numbers && !is_stream {
@@ -129,6 +130,12 @@ impl Resolver<'_> {
 
         let aggregate = spec::Aggregate { kind: GroupKind::GroupBy, aggregates: list, ..aggregate.clone() };
         self.aggregate(input, &aggregate)
+    }
+
+    /// What follows the value in the column name of one of several aggregates.
+    fn suffix_of(&self, input: &Resolved, aggregate: &spec::Expr) -> String {
+        let scope = self.scope(input);
+        if scope.has_earlier_names() { column_name(aggregate) } else { scope.name_of(aggregate) }
     }
 
     /// Whether all results are numbers or Booleans. Otherwise Spark has another plan, in which each function gets a null

@@ -31,6 +31,9 @@ struct StoredFunction {
     reads_data: Option<bool>,
     settings: Settings,
     created_ms: i64,
+    /// Whether the statement means columns without an alias by Spark's names. Earlier releases do not store this.
+    #[serde(default)]
+    has_spark_names: bool,
 }
 
 #[derive(Deserialize)]
@@ -83,12 +86,23 @@ pub async fn stored(session: &CatalogSession, name: &[String]) -> Result<Option<
         )));
     }
 
+    let stored: StoredFunction = serde_json::from_slice(&text).map_err(damaged)?;
+    let has_earlier_names = !stored.has_spark_names;
     let StoredFunction { database, statement, returns, is_deterministic, reads_data, settings, created_ms, .. } =
-        serde_json::from_slice(&text).map_err(damaged)?;
+        stored;
     let returns = returns.as_deref().map(from_json).transpose()?;
     let parsed = parse(&session.with_settings(&settings), &statement)?;
     let definition = SqlFunction { returns, is_deterministic, reads_data, ..parsed };
-    Ok(Some(Arc::new(Function { name, definition, database, settings, temporary_views: None, created_ms })))
+    let temporary_views = None;
+    Ok(Some(Arc::new(Function {
+        name,
+        definition,
+        database,
+        settings,
+        temporary_views,
+        created_ms,
+        has_earlier_names,
+    })))
 }
 
 /// Parses the text of a permanent function, which has no values for parameter markers.
@@ -101,11 +115,20 @@ pub fn parse(session: &CatalogSession, statement: &str) -> Result<SqlFunction, S
 
 /// Writes a permanent function to the warehouse.
 pub async fn store(session: &CatalogSession, function: Function) -> Result<(), SparkError> {
-    let Function { name, definition, database, settings, created_ms, .. } = function;
+    let Function { name, definition, database, settings, created_ms, has_earlier_names, .. } = function;
     let SqlFunction { text: statement, returns, is_deterministic, reads_data, .. } = definition;
     let (version, returns) = (VERSION, returns.as_ref().map(to_json));
-    let stored =
-        StoredFunction { version, database, statement, returns, is_deterministic, reads_data, settings, created_ms };
+    let stored = StoredFunction {
+        version,
+        database,
+        statement,
+        returns,
+        is_deterministic,
+        reads_data,
+        settings,
+        created_ms,
+        has_spark_names: !has_earlier_names,
+    };
     tables::store(&file(session, &name).await?, &stored).await
 }
 

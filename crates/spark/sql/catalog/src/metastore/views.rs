@@ -32,6 +32,9 @@ struct StoredView {
     settings: Option<Settings>,
     #[serde(default)]
     created_ms: Option<i64>,
+    /// Whether the statement means columns without an alias by Spark's names. Earlier releases do not store this.
+    #[serde(default)]
+    has_spark_names: bool,
 }
 
 /// Looks up a temporary view, local or global.
@@ -104,6 +107,7 @@ pub async fn stored(session: &CatalogSession, name: &[String]) -> Result<Option<
         name: full_name(session, name)?.join("."),
         view: andiron_plan::sql::stored_view(&stored.statement, dialect)?,
         created_ms: stored.created_ms,
+        has_earlier_names: !stored.has_spark_names,
         columns: stored.columns.as_deref().map(schema_from_json).transpose()?,
         database: stored.database,
         settings: stored.settings,
@@ -163,10 +167,11 @@ pub fn not_a_table(name: &[String], operation: &str) -> SparkError {
 
 /// Writes a permanent view to the warehouse.
 pub async fn store(session: &CatalogSession, name: &[String], definition: Definition) -> Result<(), SparkError> {
-    let Definition { view, database, settings, columns, created_ms, .. } = definition;
+    let Definition { view, database, settings, columns, created_ms, has_earlier_names, .. } = definition;
     let statement = ddl::create_view(name, &view, quoted);
     let columns = columns.map(|columns| to_json(&DataType::Struct(columns)));
-    tables::store(&file(session, name).await?, &StoredView { database, statement, columns, settings, created_ms }).await
+    let stored = StoredView { database, statement, columns, settings, created_ms, has_spark_names: !has_earlier_names };
+    tables::store(&file(session, name).await?, &stored).await
 }
 
 /// Renames a temporary or permanent view. It stays in its database.

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use andiron_functions::scalar::lambda::{Kind, Lambda, LambdaCall};
-use andiron_functions::scalar::properties::{IntervalFields, Properties};
+use andiron_functions::scalar::properties::Properties;
 use andiron_functions::scalar::table::{
     Arg, element_of, full_list_of, has_nullable_values, list_of, map_of, map_with, pair_of,
 };
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
-use andiron_plan::spec;
+use andiron_plan::spec::{self, DataType as SparkType};
 use andiron_planner::resolved::is_now;
 use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
@@ -18,7 +18,7 @@ use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
 
-use super::super::built_ins::Row;
+use super::super::built_ins::{Row, canonical};
 use super::super::coerce::sql_name;
 use super::super::names::pretty;
 use super::super::scope::{Scope, Typed, Variable};
@@ -44,13 +44,13 @@ const fn define(name: &'static str, kind: Kind, args: &'static [Arg]) -> LambdaD
 
 const TABLE: &[LambdaDef] = &[
     define("transform", Kind::Transform, &[Arg::List]),
-    define("filter", Kind::Filter, &[Arg::List]).interval_fields(IntervalFields::First),
+    define("filter", Kind::Filter, &[Arg::List]),
     define("exists", Kind::Exists, &[Arg::List]),
     define("forall", Kind::ForAll, &[Arg::List]),
     define("aggregate", Kind::Aggregate, &[Arg::List, Arg::Any]).aliases(&["reduce"]),
     define("zip_with", Kind::ZipWith, &[Arg::List, Arg::List]),
     define("array_sort", Kind::ArraySort, &[Arg::List]),
-    define("map_filter", Kind::MapFilter, &[Arg::Map]).interval_fields(IntervalFields::First),
+    define("map_filter", Kind::MapFilter, &[Arg::Map]),
     define("transform_keys", Kind::TransformKeys, &[Arg::Map]),
     define("transform_values", Kind::TransformValues, &[Arg::Map]),
     define("map_zip_with", Kind::MapZipWith, &[Arg::Map, Arg::Map]),
@@ -66,7 +66,47 @@ struct Body {
     /// The values of the lambda's captured columns.
     captured: Vec<Expr>,
     data_type: DataType,
+    /// Like [`Variable::declared`].
+    declared: SparkType,
     nullable: bool,
+}
+
+/// The elements of an array, or the values of a map, in a type like [`Variable::declared`].
+fn declared_values(collection: &SparkType) -> SparkType {
+    match collection {
+        SparkType::Array { element: part, .. } | SparkType::Map { value: part, .. } => (**part).clone(),
+        _ => SparkType::Null,
+    }
+}
+
+fn declared_keys(map: &SparkType) -> SparkType {
+    if let SparkType::Map { key, .. } = map { (**key).clone() } else { SparkType::Null }
+}
+
+/// The [`Variable::declared`] of each variable, from those of the first and the last argument before the lambdas.
+fn declared_variables(kind: Kind, first: &SparkType, last: &SparkType) -> Vec<SparkType> {
+    let element = declared_values(first);
+    match kind {
+        Kind::Transform | Kind::Filter | Kind::Exists | Kind::ForAll => vec![element],
+        Kind::Aggregate => vec![last.clone(), element],
+        Kind::ZipWith => vec![element, declared_values(last)],
+        Kind::ArraySort => vec![element.clone(), element],
+        Kind::MapZipWith => vec![declared_keys(first), element, declared_values(last)],
+        Kind::MapFilter | Kind::TransformKeys | Kind::TransformValues => vec![declared_keys(first), element],
+    }
+}
+
+/// The same for the result of a call.
+fn declared_result(kind: Kind, first: SparkType, last: SparkType, bodies: &[Body]) -> SparkType {
+    let body = bodies[0].declared.clone();
+    match kind {
+        Kind::Transform | Kind::ZipWith => SparkType::array(body, true),
+        Kind::Filter | Kind::MapFilter | Kind::ArraySort => first,
+        Kind::Exists | Kind::ForAll => SparkType::Boolean,
+        Kind::Aggregate => bodies.get(1).map_or(last, |finish| finish.declared.clone()),
+        Kind::TransformKeys => SparkType::map(body, declared_values(&first), true),
+        Kind::TransformValues | Kind::MapZipWith => SparkType::map(declared_keys(&first), body, true),
+    }
 }
 
 impl Scope<'_> {
@@ -77,6 +117,25 @@ impl Scope<'_> {
         arguments: &[spec::Expr],
         call_expr: &spec::Expr,
     ) -> Result<Option<Typed>, SparkError> {
+        Ok(self.declared_lambda_call(name, arguments, call_expr)?.map(|(value, _)| value))
+    }
+
+    /// The result type of a higher-order function, with the fields of its intervals.
+    pub(crate) fn lambda_result(&self, name: &str, arguments: &[spec::Expr], call: &spec::Expr) -> Option<SparkType> {
+        let (_, declared) = self.declared_lambda_call(canonical(name), arguments, call).ok()??;
+        Some(declared)
+    }
+
+    fn declared_or_own_type(&self, expr: &spec::Expr, value: &Typed) -> SparkType {
+        self.with_interval_fields([expr], &value.data_type).unwrap_or(SparkType::Null)
+    }
+
+    fn declared_lambda_call(
+        &self,
+        name: &str,
+        arguments: &[spec::Expr],
+        call_expr: &spec::Expr,
+    ) -> Result<Option<(Typed, SparkType)>, SparkError> {
         if name == "array_sort" && arguments.len() == 1 {
             return Ok(None);
         }
@@ -108,7 +167,11 @@ impl Scope<'_> {
             }
         }
 
-        let (bodies, returns) = self.bodies(kind, &values, functions, &args)?;
+        let [first, last] =
+            [0, values.len() - 1].map(|index| self.declared_or_own_type(&arguments[index], &values[index]));
+        let (bodies, returns) =
+            self.bodies(kind, &values, &declared_variables(kind, &first, &last), functions, &args)?;
+        let declared = declared_result(kind, first, last, &bodies);
         let collections = if kind == Kind::Aggregate { &values[..1] } else { &values[..] };
         let nullable = collections.iter().any(|value| self.may_be_null(value))
             || (kind == Kind::Aggregate && bodies.get(1).is_none_or(|finish| finish.nullable))
@@ -116,7 +179,8 @@ impl Scope<'_> {
         let (lambdas, captured): (Vec<_>, Vec<_>) = bodies.into_iter().map(|body| (body.lambda, body.captured)).unzip();
         let exprs = values.into_iter().map(|value| value.expr).chain(captured.concat()).collect();
         let kernel = ScalarKernel::Lambda(LambdaCall { kind, lambdas, settings: self.settings(), nullable });
-        Ok(Some(Typed { expr: SparkFunction::call(name, kernel, returns.clone(), exprs), data_type: returns }))
+        let expr = SparkFunction::call(name, kernel, returns.clone(), exprs);
+        Ok(Some((Typed { expr, data_type: returns }, declared)))
     }
 
     /// Resolves the lambdas of a call, and returns them with the call's result type.
@@ -124,6 +188,7 @@ impl Scope<'_> {
         &self,
         kind: Kind,
         values: &[Typed],
+        declared: &[SparkType],
         functions: &[spec::Expr],
         args: &Args<'_>,
     ) -> Result<(Vec<Body>, DataType), SparkError> {
@@ -144,7 +209,7 @@ impl Scope<'_> {
             }
         };
 
-        let mut body = self.body(&functions[0], &variables)?;
+        let mut body = self.body(&functions[0], &variables, declared)?;
         let body_type = body.data_type.clone();
         let (expected, returns) = match kind {
             Kind::Transform | Kind::ZipWith => {
@@ -180,13 +245,18 @@ impl Scope<'_> {
         }
 
         let Some(finish) = functions.get(1) else { return Ok((vec![body], returns)) };
-        let finish = self.body(finish, &variables[..1])?;
+        let finish = self.body(finish, &variables[..1], declared)?;
         let returns = finish.data_type.clone();
         Ok((vec![body, finish], returns))
     }
 
     /// Resolves the body of a lambda whose variables have the given types and nullability.
-    fn body(&self, function: &spec::Expr, types: &[(DataType, bool)]) -> Result<Body, SparkError> {
+    fn body(
+        &self,
+        function: &spec::Expr,
+        types: &[(DataType, bool)],
+        declared: &[SparkType],
+    ) -> Result<Body, SparkError> {
         let (body, names) = match function {
             spec::Expr::Lambda { body, arguments } => (&**body, arguments.clone()),
             other => (other, types.iter().map(|_| self.ids.alias()).collect()),
@@ -211,12 +281,13 @@ impl Scope<'_> {
         let parameters: Vec<Variable> = names
             .iter()
             .zip(types)
-            .zip(self.variables.len()..)
-            .map(|((name, (data_type, _)), depth)| Variable {
+            .enumerate()
+            .map(|(index, (name, (data_type, _)))| Variable {
                 name: name.clone(),
                 // Named by depth, so that equal lambdas are equal expressions, as GROUP BY requires.
-                internal: format!("#variable{depth}"),
+                internal: format!("#variable{}", self.variables.len() + index),
                 data_type: data_type.clone(),
+                declared: declared.get(index).cloned().unwrap_or(SparkType::Null),
             })
             .collect();
         let fields = parameters
@@ -229,6 +300,7 @@ impl Scope<'_> {
         let body_scope = Scope { schema: &schema, variables: &variables, ..*self };
         let value = body_scope.expr(body)?;
 
+        let declared = body_scope.declared_or_own_type(body, &value);
         let nullable = body_scope.may_be_null(&value);
         let is_key = |part: &Expr| self.aggregates.is_some_and(|groups| groups.borrow().is_computed_key(part));
         let (body, inputs) = with_captures(value.expr, &parameters, &is_key)?;
@@ -238,7 +310,7 @@ impl Scope<'_> {
 
         let variables = parameters.into_iter().map(|v| (v.internal, v.data_type)).collect();
         let lambda = Lambda { body, variables, captured };
-        Ok(Body { lambda, captured: inputs.into_values().collect(), data_type: value.data_type, nullable })
+        Ok(Body { lambda, captured: inputs.into_values().collect(), data_type: value.data_type, declared, nullable })
     }
 }
 
