@@ -60,10 +60,14 @@ def test_a_function_imports_the_submitted_module_before_one_in_the_servers_folde
         import rules
         from pyspark.sql import SparkSession, functions as F
         print("the rule is", SparkSession.builder.getOrCreate().range(1).select(F.udf(rules.rule)()).first()[0])
+        spark = SparkSession.active()
+        print("the user is the node's:", spark.sql("SELECT current_user()").first()[0] == spark.sparkContext.sparkUser())
     """
     jobs.submit("rules", "job.py", script, "--py-files", jobs.write("rules.py", "def rule(): return 'submitted'"))
     jobs.wait("rules", state="done")
-    assert "the rule is submitted" in jobs.ok("jobs", "logs", "rules")
+    log = jobs.ok("jobs", "logs", "rules")
+    assert "the rule is submitted" in log
+    assert "the user is the node's: True" in log
 
 
 def test_a_script_with_its_files_goes_on_after_a_kill_and_a_failed_replacement(binary, start, tmp_path):

@@ -213,6 +213,18 @@ def test_only_a_whole_aggregate_of_a_stream_replaces_its_table(spark, run):
             run(lambda rows=rows: dp.table(name="t", spark_conf={"pipelines.flow.decidesKind": "true"})(lambda: rows))
 
 
+def test_a_variable_in_the_query_of_a_flow_has_the_setting_of_that_flow(spark, run):
+    def rows():
+        return spark.sql("SELECT '${region}' a").selectExpr("a", "'${region}' b")
+
+    def define():
+        for region in "east", "west":
+            dp.materialized_view(name=region, spark_conf={"region": region})(rows)
+
+    run(define)
+    assert spark.table("east").collect() + spark.table("west").collect() == [("east", "east"), ("west", "west")]
+
+
 def test_an_iceberg_view_survives_a_wrong_definition_and_returns_after_a_drop(spark, run):
     def define(**options):
         dp.materialized_view(name="iceberg.survives.v", **options)(lambda: spark.range(2))

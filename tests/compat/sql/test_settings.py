@@ -35,6 +35,7 @@ def session(andiron):
 VALUES = [
     (f"{SQL}ansi.enabled", "yes", "INVALID_CONF_VALUE.TYPE_MISMATCH"),
     (f"{SQL}streaming.minBatchesToRetain", "many", "INVALID_CONF_VALUE.TYPE_MISMATCH"),
+    (f"{SQL}adaptive.enabled", "ture", "INVALID_CONF_VALUE.TYPE_MISMATCH"),
     (f"{SQL}mapKeyDedupPolicy", "FIRST_WIN", "INVALID_CONF_VALUE.OUT_OF_RANGE_OF_OPTIONS"),
     (f"{SQL}session.timeZone", "Europe/Atlantis", "INVALID_CONF_VALUE.TIME_ZONE"),
     (f"{DELTA}maxCommitAttempts", "-1", "INVALID_CONF_VALUE.REQUIREMENT"),
@@ -48,11 +49,10 @@ VALUES = [
     (f"{SQL}streaming.pollingDelay", "1s", None),
     (f"{SQL}extensions", "io.delta.sql.DeltaSparkSessionExtension", None),
     (f"{SQL}legacy.truncateForEmptyRegexSplit", "true", None),
-    (f"{SQL}autoBroadcastJoinThreshold", "large", None),
+    (f"{SQL}autoBroadcastJoinThreshold", "-1", None),
 ]
 
 
-@pytest.mark.filterwarnings("ignore:.*INVALID_CONF_VALUE")
 @pytest.mark.parametrize("way", ["conf.set", "SET"])
 def test_conf_set_and_sql_take_the_same_values(session, way):
     def set_value(key, value):
@@ -96,7 +96,16 @@ def test_a_server_does_not_start_with_a_rejected_value(start):
                 start(overrides=[f"{key}={value}"])
 
 
-@pytest.mark.filterwarnings("ignore:.*INVALID_CONF_VALUE")
+def test_a_stream_and_a_write_cannot_have_an_implicit_product_if_that_is_turned_off(session):
+    session.conf.set(f"{SQL}crossJoin.enabled", "false")
+    stream = session.readStream.format("rate-micro-batch").option("rowsPerBatch", 1).load().join(session.range(2))
+    with pytest.raises(PySparkException, match="implicit cartesian product"):
+        stream.writeStream.format("noop").trigger(once=True).start().awaitTermination()
+    stream.where("id = value").writeStream.format("noop").trigger(once=True).start().awaitTermination()
+    with pytest.raises(PySparkException, match="implicit cartesian product"):
+        session.range(2).join(session.range(2).toDF("other")).write.format("noop").mode("append").save()
+
+
 def test_the_builder_and_the_server_take_the_other_values(andiron, start):
     taken = {key: value for key, value, error in VALUES if not error}
     built = SparkSession.builder.remote(andiron.remote).config(map=taken).create()

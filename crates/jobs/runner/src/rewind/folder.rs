@@ -44,6 +44,9 @@ pub(super) struct Description {
     pub static_tables: BTreeSet<StaticTable>,
     #[serde(default)]
     pub endpoint_settings: Option<Settings>,
+    /// The environment variables of its node that can lead to an endpoint.
+    #[serde(default)]
+    pub node_variables: Option<Settings>,
 }
 
 /// The first batch since the query's start, or since the last rewind to it.

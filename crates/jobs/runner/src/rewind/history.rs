@@ -97,6 +97,9 @@ impl<'a> CheckpointHistory<'a> {
         let first_ends = logged_ends.or(first.map(|it| it.ends)).unwrap_or_default();
         let tables = QueryWrites::stored_tables(&folder.store).await?;
         if let Some(recorded) = &description.endpoint_settings {
+            let present = stores::node_variables();
+            let earlier = description.node_variables.as_ref().unwrap_or(&present);
+            let recorded = &stores::with_earlier_variables(recorded, earlier, &present);
             for table in query.endpoints().locations().chain(tables.iter().map(|table| &table.path)) {
                 stores::check(session.conf(), recorded, table)?;
             }

@@ -70,6 +70,7 @@ impl Recorder {
             sources,
             static_tables,
             endpoint_settings: Some(super::stores::endpoint_settings(conf)),
+            node_variables: Some(super::stores::node_variables()),
             upserts: query.sink_options.value(LATEST_PER_KEY).unwrap_or(false),
             sink_format: query.sink.table_format().map(|_| query.sink.name().to_owned()),
         };

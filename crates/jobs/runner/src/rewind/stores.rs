@@ -10,9 +10,18 @@ use andiron_values::settings::CATALOG_PREFIX;
 const VARIABLES: [&str; 5] =
     ["AWS_ENDPOINT", "AWS_PROFILE", "AWS_CONFIG_FILE", "AZURE_STORAGE_ENDPOINT", "STORAGE_EMULATOR_HOST"];
 
+fn is_endpoint_variable(name: &str) -> bool {
+    VARIABLES.iter().any(|beginning| name.starts_with(beginning))
+}
+
+/// No store takes a URL with a password or a token.
+fn may_have_secret(value: &str) -> bool {
+    value.contains(['@', '?'])
+}
+
 fn is_endpoint(key: &str) -> bool {
     if let Some(name) = VARIABLE_PREFIXES.iter().find_map(|prefix| key.strip_prefix(prefix)) {
-        return VARIABLES.iter().any(|beginning| name.starts_with(beginning));
+        return is_endpoint_variable(name);
     }
     let is_of_store = key.trim_start_matches("spark.hadoop.").starts_with("fs.") || key.starts_with(CATALOG_PREFIX);
     is_of_store && is_endpoint_setting(key)
@@ -21,8 +30,25 @@ fn is_endpoint(key: &str) -> bool {
 /// The settings and variables of a session that say where object stores are.
 pub(super) fn endpoint_settings(conf: &Conf) -> Settings {
     let mut settings = conf.all();
-    // No store takes a URL with a password or a token.
-    settings.retain(|key, value| is_endpoint(key) && !value.contains(['@', '?']));
+    settings.retain(|key, value| is_endpoint(key) && !may_have_secret(value));
+    settings
+}
+
+/// The variables of this node that say where object stores are.
+pub(super) fn node_variables() -> Settings {
+    let texts = std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    texts.filter(|(name, value)| is_endpoint_variable(name) && !may_have_secret(value)).collect()
+}
+
+/// Adds to the `recorded` settings of a query those that give it the `earlier` variables of its node again.
+pub(super) fn with_earlier_variables(recorded: &Settings, earlier: &Settings, present: &Settings) -> Settings {
+    let [.., weakest_prefix] = VARIABLE_PREFIXES;
+    let mut settings = recorded.clone();
+    for name in earlier.keys().chain(present.keys()).filter(|name| earlier.get(*name) != present.get(*name)) {
+        // An empty value removes a variable of the node.
+        let value = earlier.get(name).cloned().unwrap_or_default();
+        settings.entry(format!("{weakest_prefix}{name}")).or_insert(value);
+    }
     settings
 }
 
@@ -69,5 +95,23 @@ mod tests {
             check(&moved, &endpoint_settings(&moved), table).unwrap();
             check(&plain, &endpoint_settings(&moved), "s3a://other/t").unwrap();
         }
+    }
+
+    #[test]
+    fn an_endpoint_that_the_node_no_longer_has_is_noticed() {
+        let conf = Conf::default();
+        conf.insert("fs.s3a.access.key", "id");
+        conf.insert("fs.s3a.secret.key", "key");
+        let earlier = Settings::from([("AWS_ENDPOINT_URL_S3".to_owned(), "http://127.0.0.1:2".to_owned())]);
+        let recorded = |present| with_earlier_variables(&Settings::new(), &earlier, present);
+
+        let none = Settings::new();
+        let error = check(&conf, &recorded(&none), "s3a://b/t").unwrap_err();
+        assert!(error.message().contains("s3a://b/t at http://127.0.0.1:2"), "{error}");
+        assert_eq!(recorded(&earlier), none);
+
+        // The job's own settings can name the earlier store.
+        conf.insert("spark.executorEnv.AWS_ENDPOINT_URL_S3", "http://127.0.0.1:2");
+        check(&conf, &recorded(&none), "s3a://b/t").unwrap();
     }
 }

@@ -45,8 +45,9 @@ pub trait SessionObjects {
         None
     }
 
-    /// Replaces `${key}` with the settings of a relation that has its own dialect, or else with the session's.
-    fn substituted(&self, text: &str, _plan_id: Option<i64>) -> Result<String, PlanError> {
+    /// Replaces `${key}` with the settings of a relation that has its own dialect, or else with the session's. In the
+    /// definition of a flow, the flow's settings take precedence over the session's.
+    fn substituted(&self, text: &str, _plan_id: Option<i64>, _of_flow: &Options) -> Result<String, PlanError> {
         Ok(text.to_owned())
     }
 }
@@ -99,11 +100,14 @@ struct Lower<'a> {
     dialect: Dialect,
     /// The plan id of the innermost relation that has its own dialect.
     frame: Option<i64>,
+    /// The settings of the flow that the message defines.
+    flow_settings: Options,
 }
 
 impl Lower<'_> {
     fn substituted(&self, text: &str) -> Result<String, PlanError> {
-        self.session.map_or_else(|| Ok(text.to_owned()), |session| session.substituted(text, self.frame))
+        let Some(session) = self.session else { return Ok(text.to_owned()) };
+        session.substituted(text, self.frame, &self.flow_settings)
     }
 
     fn table_name(&self, text: &str) -> Result<Vec<String>, PlanError> {

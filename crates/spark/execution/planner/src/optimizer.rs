@@ -94,6 +94,7 @@ pub(crate) fn rules(rules: Rules) -> Vec<Rule> {
 /// Coerces types and pushes filters down, before a streaming plan is cut at its stateful operators. Where a filter stands
 /// decides which rows reach the state and the watermark; no other rule may change the operators or their columns.
 pub fn before_staging(plan: LogicalPlan, session: &SessionState) -> Result<LogicalPlan> {
+    crate::products::check(&plan).map_err(andiron_values::SparkError::into_datafusion)?;
     let plan = session.analyzer().execute_and_check(plan, session.config_options(), |_, _| {})?;
     with_filters_pushed_down(plan, session)
 }

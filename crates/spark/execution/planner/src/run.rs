@@ -26,6 +26,7 @@ pub fn physical_plan<'a>(
         if let Some(source) = rows.streaming_sources().first() {
             return Err(streaming_must_be_started(&source.read.format));
         }
+        crate::products::check(&rows.plan)?;
         let mut state = context.state();
         reads.attach_to(&mut state);
         small_input::configure(&mut state, &rows.plan);

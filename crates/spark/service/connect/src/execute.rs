@@ -112,8 +112,11 @@ async fn execute(session: &Arc<ConnectSession>, operation: &Operation, plan: pla
                 pipelines::check_in_definition(&command)?;
             }
             let mut sql = sql_input(message);
-            // The client sends a query again at each action, when the settings may be others.
-            if let Some(text) = sql.as_mut().and_then(sql_text) {
+            // The client sends a query again at each action, when the settings may be others. A flow's query waits for
+            // the settings of its flow.
+            if !operation.defines_pipeline
+                && let Some(text) = sql.as_mut().and_then(sql_text)
+            {
                 *text = session.session.substituted(text, None).map_err(SparkError::from)?;
             }
             run_command(session, operation, command, sql).await
@@ -159,8 +162,17 @@ impl connect::SessionObjects for ConnectSession {
         self.session.dialect_of(plan_id)
     }
 
-    fn substituted(&self, text: &str, plan_id: Option<i64>) -> Result<String, PlanError> {
-        self.session.substituted(text, plan_id)
+    fn substituted(
+        &self,
+        text: &str,
+        plan_id: Option<i64>,
+        of_flow: &andiron_plan::spec::Options,
+    ) -> Result<String, PlanError> {
+        if of_flow.is_empty() {
+            self.session.substituted(text, plan_id)
+        } else {
+            self.session.substituted_with(text, of_flow)
+        }
     }
 }
 

@@ -210,7 +210,7 @@ impl Session {
                 RelationNode::Change(statement) => {
                     session.resolve(&crate::command::rows_of(&session, statement).await?).await?
                 }
-                _ => in_turn(&session, |_| Box::pin(andiron_analyzer::resolve::action(&session, relation))).await?,
+                _ => in_turn(&session, |_| Box::pin(andiron_analyzer::resolve::relation(&session, relation))).await?,
             };
             let schema = resolved.schema()?;
             let arrow_schema = types::client_schema(&resolved.arrow_schema(), &self.conf().time_zone_name());

@@ -149,6 +149,7 @@ enum Upstream {
 impl Stages {
     pub fn of(plan: LogicalPlan, mode: OutputMode, session: &SessionState) -> Result<Self, SparkError> {
         if !has_stages(&plan, mode)? {
+            andiron_planner::products::check(&plan)?;
             let rest = Subplan::new(unmarked(plan)?);
             let (stages, watermarks) = Default::default();
             return Ok(Self { stages, watermarks, is_watermark_redefined: false, has_varying_operator: false, rest });

@@ -43,6 +43,7 @@ impl Lower<'_> {
     }
 
     fn flow(&mut self, message: &DefineFlow) -> Result<PipelineElement, PlanError> {
+        self.flow_settings = sorted_options(&message.sql_conf);
         let (query, mode) = match required(message.details.as_ref(), "the definition of a flow")? {
             define_flow::Details::RelationFlowDetails(details) => {
                 let query = self.relation(required(details.relation.as_ref(), "the relation of a flow")?)?;
@@ -58,7 +59,7 @@ impl Lower<'_> {
         let target = name_parts(message.target_dataset_name())?;
         Ok(PipelineElement::Flow {
             place: place(message.source_code_location.as_ref()),
-            settings: sorted_options(&message.sql_conf),
+            settings: std::mem::take(&mut self.flow_settings),
             flow: Box::new(CreateFlow { name, target, options: Vec::new(), query, mode }),
         })
     }

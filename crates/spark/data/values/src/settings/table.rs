@@ -136,11 +136,8 @@ impl Definition {
         self.value_type.check(key, value)
     }
 
-    /// Fails if a session cannot take this value. A harmless setting takes any, because nothing reads it.
+    /// Fails if a session cannot take this value.
     pub fn check_value(&self, key: &str, value: &str) -> Result<(), SparkError> {
-        if self.support == Support::Harmless {
-            return Ok(());
-        }
         self.check_type(key, value)?;
         if self.operations.is_none() { self.check_support(value, "a session") } else { Ok(()) }
     }

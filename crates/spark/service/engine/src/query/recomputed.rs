@@ -318,7 +318,7 @@ impl MicroBatchSource for RecomputedSource {
         let Recomputed { session, query, columns, .. } = &*self.query;
         // It is resolved again, since that lists files and finds the values of a pivot.
         let session = session.with_statement(session.statement().begin());
-        let rows = resolve::action(&session, query).await?;
+        let rows = resolve::relation(&session, query).await?;
         let found = to_ddl(&nullable_schema(&rows.schema()?));
         if found != to_ddl(columns) {
             let message = format!("The columns of the query have become {found}. Its next start takes them.");

@@ -2,7 +2,9 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod growth;
+mod interval_fields;
 mod physical;
+mod products;
 mod resolution;
 mod session;
 mod subqueries;

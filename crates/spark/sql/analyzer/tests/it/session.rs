@@ -80,7 +80,7 @@ pub fn query(text: &str) -> Relation {
 }
 
 pub async fn batches(session: &ResolverSession, relation: &Relation) -> Result<Vec<RecordBatch>, SparkError> {
-    session.run(&resolve::action(session, relation).await?).await?.try_collect().await
+    session.run(&resolve::relation(session, relation).await?).await?.try_collect().await
 }
 
 /// The rows as `show` prints them, one string for each.

@@ -39,7 +39,7 @@ pub(super) const RULES: &[Rule] = &[
         let version = scope.session.conf().version();
         Ok(Typed::text(&format!("{}.{}.0 andiron", version.major, version.minor)))
     }),
-    rule(&["user", "current_user", "session_user"], 0..=0, |scope, _| Ok(Typed::text(scope.user))),
+    rule(&["user", "current_user", "session_user"], 0..=0, current_user),
     rule(&["current_database"], 0..=0, |scope, _| {
         Ok(Typed::text(&plugins::current_database(scope.session.at_action())))
     })
@@ -180,4 +180,14 @@ fn to_number(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         format.as_text().map(NumberFormat::parse).transpose()?.map_or((10, 0), |format| format.decimal());
     let nulls = if args.name == "to_number" { Nulls::Given } else { Nulls::Always };
     scope.apply(args.name, KernelId::ToNumber, nulls, DataType::Decimal128(precision, scale), vec![value, format])
+}
+
+/// The user that the client names. Otherwise it is that of the process, as in Spark. The session's user in a job only tells the run.
+fn current_user(scope: &Scope<'_>, _: &mut Args<'_>) -> Resolution {
+    if !scope.user.is_empty() && scope.session.conf().job().is_none() {
+        return Ok(Typed::text(scope.user));
+    }
+    let of_process = std::env::var("SPARK_USER").ok().or_else(|| whoami::username().ok());
+    // Java has this name for a user id without an entry.
+    Ok(Typed::text(of_process.as_deref().unwrap_or("?")))
 }
