@@ -32,6 +32,7 @@ def start() -> None:
     import andiron_run
 
     andiron_run.install()
+    andiron_run.mark_children()
     keep_in_children(here)
     # The script sees the same sys.path as under plain Python.
     sys.path[:] = [entry for entry in sys.path if os.path.abspath(entry or ".") != here]

@@ -7,6 +7,7 @@ import importlib.abc
 import importlib.machinery
 import importlib.util
 import os
+import re
 import sys
 from collections.abc import Sequence
 from types import ModuleType
@@ -19,6 +20,16 @@ ADAPTERS = {"pyspark": "adapt", "pyspark.ml": "adapt_ml", "pyspark.pandas": "ada
             **{f"pyspark.sql.classic.{name}": "replace_classic" for name in ("column", "dataframe", "window")}}
 # The releases of PySpark whose private names the tests have checked. pyproject.toml has the same bound.
 TESTED = ("3.5", "4.0", "4.1", "4.2", "4.3")
+# The user agent of a child process that has lost this package, before the port of its parent's engine.
+AGENT_VARIABLE, CHILD_AGENT = "SPARK_CONNECT_USER_AGENT", "andiron-run-child:"
+
+
+def mark_children() -> None:
+    """Has the engine of SPARK_REMOTE reject a child that has lost this package; see crates/spark/service/connect/src/session.rs."""
+    port = re.search(r":(\d+)", os.environ.get("SPARK_REMOTE", ""))
+    is_of_run = "ANDIRON_RUN_LAUNCH" in os.environ and "ANDIRON_RUN_REMOTE" not in os.environ
+    if port and is_of_run and os.environ.get(AGENT_VARIABLE, CHILD_AGENT).startswith(CHILD_AGENT):
+        os.environ[AGENT_VARIABLE] = CHILD_AGENT + port[1]
 
 
 class Finder(importlib.abc.MetaPathFinder):

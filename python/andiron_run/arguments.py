@@ -47,6 +47,12 @@ def pickled_at_first_use(build: Callable[..., Any]) -> Callable[..., Any]:
     return builds
 
 
+def as_nondeterministic(original: Callable[..., Any], self: Any) -> Any:
+    """The function's variables are taken again at its next use."""
+    vars(self).pop("_pickled", None)
+    return original(self)
+
+
 def register(original: Callable[..., Any], self: Any, name: str, f: Any, returnType: Any = None) -> Any:
     """The UDF that is made of a plain function has the variables of this moment."""
     registered = original(self, name, f, returnType)
@@ -90,6 +96,7 @@ def adapt() -> None:
     for kind, name in [(udf.UserDefinedFunction, "_build_common_inline_user_defined_function"),
                        (udtf.UserDefinedTableFunction, "_build_common_inline_user_defined_table_function")]:
         setattr(kind, name, pickled_at_first_use(getattr(kind, name)))
+    around(udf.UserDefinedFunction, "asNondeterministic")(as_nondeterministic)
     around(udf.UDFRegistration, "register")(register)
     around(SparkConnectClient, "register_udf")(lambda original, self, function, *others, **named: original(self, Pickled(function), *others, **named))
     parts = [expressions.CastExpression, expressions.ColumnAlias, expressions.LiteralExpression, expressions.PythonUDF, group.GroupedData]

@@ -13,6 +13,7 @@ from pyspark.errors import PySparkAttributeError, PySparkTypeError
 from pyspark.errors.exceptions.captured import AnalysisException
 from pyspark.sql import functions, types
 from pyspark.sql.connect import expressions, plan, proto
+from pyspark.sql.connect import functions as connect_functions
 from pyspark.sql.connect import types as connect_types
 from pyspark.sql.connect.column import Column
 from pyspark.sql.connect.conf import RuntimeConf
@@ -24,7 +25,7 @@ from pyspark.sql.connect.streaming.readwriter import DataStreamReader, DataStrea
 from pyspark.sql.connect.udtf import UserDefinedTableFunction
 from pyspark.sql.utils import to_str
 
-from andiron_run import launch
+from andiron_run import analysis, launch
 from andiron_run.errors import refused
 from andiron_run.patching import IS_3, Method, around
 from andiron_run.probes import caller, is_calling, is_discarding, module_of
@@ -91,7 +92,7 @@ def where(original: Method, self: Any, condition: Any) -> Any:
 def is_probe() -> bool:
     """Whether the program only tests for a column: by `hasattr`, or by a statement such as `df[name]` in a `try`.
 
-    Only then does a missing column raise at once. Elsewhere it may mean one that the DataFrame gets later, which the server accepts.
+    If a DataFrame is not analyzed, only then is it worth a request to find out whether it has the column.
     """
     frame = caller()
     return is_calling(frame) or is_discarding(frame)
@@ -101,14 +102,19 @@ def get_item(original: Method, self: Any, item: Any) -> Any:
     if isinstance(item, int):
         return original(self, quoted(self.columns[item]))
     column = original(self, item)
-    if isinstance(item, str) and is_probe():
+    if not isinstance(item, str) or item == "*":
+        return column
+    names = analysis.column_names(self)
+    # A name may also be a field, or have a qualifier or another case.
+    if is_probe() if names is None else names.count(item) != 1:
         _ = self.select(column).schema
     return column
 
 
 def get_attribute(original: Method, self: Any, name: str) -> Any:
     column = original(self, name)
-    if isinstance(column, Column) and is_probe() and name not in self.columns:
+    is_checked = isinstance(column, Column) and (analysis.column_names(self) is not None or is_probe())
+    if is_checked and name not in self.columns:
         raise PySparkAttributeError(errorClass="ATTRIBUTE_NOT_SUPPORTED", messageParameters={"attr_name": name})
     return column
 
@@ -124,9 +130,20 @@ def aggregate(original: Method, self: Any, *exprs: Any) -> Any:
         return original(self, *exprs)
     if not exprs[0]:
         return without_aggregates(self) if isinstance(self, GroupedData) else self.groupBy().agg({})
-    # Py4J makes a HashMap of the dict, whose order Scala keeps for up to four entries.
-    names = sorted(exprs[0], key=java_bucket) if len(exprs[0]) <= 4 else exprs[0]
-    return original(self, {name: AGGREGATES.get(exprs[0][name].lower(), exprs[0][name]) for name in names})
+    names = in_scala_order(exprs[0])
+    frame = self._df if isinstance(self, GroupedData) else self
+    called = {name: AGGREGATES.get(exprs[0][name].lower(), exprs[0][name]) for name in names}
+    return original(self, *(Column(expressions.UnresolvedFunction(function, [operand(frame, name)._expr])) for name, function in called.items()))
+
+
+def operand(frame: Any, name: str) -> Any:
+    """The column of an aggregate by name. A field of its DataFrame has an alias, which the result's name shows: `sum(s.id AS id)`."""
+    return frame[name] if "." in name and not name.endswith("*") else functions.col(name)
+
+
+def in_scala_order(entries: dict[str, str]) -> list[str]:
+    """The keys of a dict. Py4J makes a HashMap of it, whose order Scala keeps for up to four entries."""
+    return sorted(entries, key=java_bucket) if len(entries) <= 4 else list(entries)
 
 
 def java_bucket(key: str) -> int:
@@ -144,7 +161,8 @@ def aggregate_numbers(self: Any, function: str, cols: list[str]) -> Any:
     for name, field in zip(cols, self._df.select(*cols).schema if cols else []):
         if not isinstance(field.dataType, types.NumericType):
             raise NotNumeric(f'"{name}" is not a numeric column. Aggregation function can only be applied on a numeric column.')
-    return self.agg(*map(getattr(functions, function), names)) if names else without_aggregates(self)
+    operands = [operand(self._df, name) for name in names]
+    return self.agg(*map(getattr(functions, function), operands)) if names else without_aggregates(self)
 
 
 class NotNumeric(AnalysisException, PySparkTypeError):
@@ -161,6 +179,18 @@ def pivot(original: Method, self: Any, pivot_col: str, values: Any = None) -> An
         # In the protocol no values stand for all values.
         grouped.agg = lambda *_: without_aggregates(self)
     return grouped
+
+
+def join(original: Method, self: Any, other: Any, on: Any = None, how: str | None = None) -> Any:
+    if isinstance(on, list) and not on:
+        # The client would join each row with each other one.
+        raise IndexError("list index out of range: the list of a join's columns is empty; use crossJoin for all pairs of rows")
+    return original(self, other, on, how)
+
+
+def function_options(original: Method, options: Any) -> Any:
+    """The client would send None as the text `None`."""
+    return original({key: value for key, value in options.items() if value is not None})
 
 
 def remove_option(options: Any, key: str) -> None:
@@ -261,6 +291,8 @@ def adapt() -> None:
     around(DataFrame, "dropna")(drop_nulls)
     around(DataFrame, "withColumns")(with_columns)
     around(DataFrame, "filter")(where)
+    around(DataFrame, "join")(join)
+    around(connect_functions if IS_3 else connect_functions.builtin, "_options_to_col")(function_options)
     around(DataFrame, "__getitem__")(get_item)
     around(DataFrame, "agg")(aggregate)
     around(GroupedData, "agg")(aggregate)

@@ -15,6 +15,7 @@ import time
 import urllib.parse
 import urllib.request
 import uuid
+import weakref
 from collections.abc import Iterable
 from threading import RLock
 from typing import Any, Callable, ClassVar
@@ -62,17 +63,29 @@ class SparkFiles:
     @classmethod
     def getRootDirectory(cls) -> str:
         if cls._root is None:
-            from andiron_run.session import SUBMITTED
-
             cls._root = tempfile.mkdtemp(prefix="spark-files-")
             atexit.register(shutil.rmtree, cls._root, ignore_errors=True)
-            for path in filter(None, SUBMITTED.get("spark.files", "").split(",")):
-                cls._fetch(path)
-            if "ANDIRON_JOB_ARCHIVES" in os.environ:
-                for archive in os.scandir(os.environ["ANDIRON_JOB_ARCHIVES"]):
-                    if not os.path.exists(cls.get(archive.name)):
-                        os.symlink(archive.path, cls.get(archive.name))
+            cls._fetch_submitted()
         return cls._root
+
+    @classmethod
+    def _fetch_submitted(cls) -> None:
+        from andiron_run.session import SUBMITTED
+
+        for path in filter(None, SUBMITTED.get("spark.files", "").split(",")):
+            cls._fetch(path)
+        if "ANDIRON_JOB_ARCHIVES" in os.environ:
+            for archive in os.scandir(os.environ["ANDIRON_JOB_ARCHIVES"]):
+                if not os.path.exists(cls.get(archive.name)):
+                    os.symlink(archive.path, cls.get(archive.name))
+
+    @classmethod
+    def _forget_added(cls) -> None:
+        """Removes the files of a context that has stopped. The folder keeps its name, which pickled functions have."""
+        if cls._root is not None:
+            shutil.rmtree(cls._root, ignore_errors=True)
+            os.makedirs(cls._root, mode=0o700, exist_ok=True)
+            cls._fetch_submitted()
 
     @classmethod
     def _fetch(cls, path: str, recursive: bool = False, folder: str | None = None) -> str:
@@ -116,16 +129,50 @@ class Environment(collections.UserDict[str, str]):
     PREFIX = "spark.executorEnv."
 
     def __init__(self, session: Any, options: dict[str, str]) -> None:
-        self.session = session
+        self.sessions: weakref.WeakSet[Any] = weakref.WeakSet([session])
+        # Those that the program has set since.
+        self.changed: set[str] = set()
         self.data = {key.removeprefix(self.PREFIX): value for key, value in options.items() if key.startswith(self.PREFIX)}
 
+    def attach(self, session: Any) -> None:
+        """Gives a new session the variables, now and when they change."""
+        self.sessions.add(session)
+        for name in self.changed:
+            self.send(session, name)
+
+    def send(self, session: Any, name: str) -> None:
+        if name in self.data:
+            session.conf.set(self.PREFIX + name, self.data[name])
+        else:
+            session.conf.unset(self.PREFIX + name)
+
+    def note_change(self, name: str) -> None:
+        self.changed.add(name)
+        for session in [session for session in self.sessions if not session.is_stopped]:
+            self.send(session, name)
+
     def __setitem__(self, name: str, value: str) -> None:
-        self.session.conf.set(self.PREFIX + name, value)
         self.data[name] = value
+        self.note_change(name)
 
     def __delitem__(self, name: str) -> None:
         del self.data[name]
-        self.session.conf.unset(self.PREFIX + name)
+        self.note_change(name)
+
+
+class ContextConf(SparkConf):
+    """`sc._conf`, which shares the settings of its context, so that a change to it is read back."""
+
+    def __init__(self, session: Any, options: dict[str, str]) -> None:
+        super().__init__(False)
+        self._conf = options
+        self._session = session
+
+    def set(self, key: str, value: str) -> SparkConf:
+        from andiron_run.session import set_before_use
+
+        set_before_use(self._session, key, str(value))
+        return super().set(key, value)
 
 
 class SparkContext:
@@ -267,11 +314,8 @@ class SparkContext:
 
     @functools.cached_property
     def _conf(self) -> SparkConf:
-        """Shares the context's settings, so that a change to it is read back."""
         self._options.update(self.getConf().getAll())
-        conf = SparkConf(False)
-        conf._conf = self._options
-        return conf
+        return ContextConf(self._session, self._options)
 
     @classmethod
     def setSystemProperty(cls, key: str, value: str) -> None:

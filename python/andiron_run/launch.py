@@ -13,7 +13,7 @@ from collections import ChainMap
 from dataclasses import dataclass
 from typing import Any
 
-from andiron_run import INHERITED, launcher
+from andiron_run import AGENT_VARIABLE, INHERITED, launcher, mark_children
 from andiron_run.launcher import Jvm, Texts
 
 # Has what the command or the node tells the program about its engine, as JSON.
@@ -85,6 +85,8 @@ def ensure(of_builder: Texts, submitted: Texts) -> Launch:
         replaced = remote()
         given["remote"] = start_engine(given["port"], [given["key"], jvm.directory, *map("=".join, variables.items())])
         os.environ.update({"SPARK_REMOTE": given["remote"], VARIABLE: json.dumps(given)})
+        if AGENT_VARIABLE in os.environ:
+            mark_children()
         # -Duser.timezone does not reach Python.
         own_zone = jvm.variables.get("TZ")
         of_workers = {} if variables.get("TZ") == own_zone else {"TZ": own_zone or ":/etc/localtime"}
@@ -98,7 +100,7 @@ def ensure(of_builder: Texts, submitted: Texts) -> Launch:
 def engine_variables(jvm: Jvm) -> Texts:
     """Leaves out what makes a Python a program of `andiron run`, since the workers inherit these."""
     variables = {name: value for name, value in jvm.variables.items()
-                 if name and not name.startswith(("ANDIRON_RUN_", "SPARK_REMOTE", "SPARK_CONNECT_MODE_ENABLED"))}
+                 if name and not name.startswith(("ANDIRON_RUN_", "SPARK_REMOTE", "SPARK_CONNECT_MODE_ENABLED", AGENT_VARIABLE))}
     bridge = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
     entries = variables.pop("PYTHONPATH", "").split(os.pathsep)
     if kept := [entry for entry in entries if entry and os.path.abspath(entry) != bridge]:

@@ -12,7 +12,11 @@ from functools import partial
 from multiprocessing.connection import Connection
 from typing import Any, Callable
 
+import pyarrow as pa
+import pyspark
+from pyspark.errors import PySparkException
 from pyspark.sql.connect.streaming.query import StreamingQueryManager
+from pyspark.sql.pandas.types import from_arrow_schema
 from pyspark.sql.streaming.listener import QueryProgressEvent, SourceProgress, StreamingQueryListener
 
 from andiron_run import callbacks
@@ -23,6 +27,9 @@ METHODS = "onQueryStarted", "onQueryProgress", "onQueryIdle", "onQueryTerminated
 # How long `drain` waits for the engine's events, and then for the listeners.
 EVENTS_SECONDS, LISTENERS_SECONDS = 10, 60
 ADDING = threading.Lock()
+# A field of the progress in an event; see crates/spark/streams/streaming/src/events.rs.
+OBSERVED_ROWS = "andironObservedRows"
+BINARY = bytearray if pyspark.__version__ < "4.1" else bytes
 
 
 def relay(send: Callable[[str, Any], None]) -> Any:
@@ -143,7 +150,23 @@ def source_progress(original: Method, j: dict[str, Any]) -> Any:
     return source
 
 
+def progress_event(original: Method, j: dict[str, Any]) -> Any:
+    """The observed metrics have their types, where JSON has texts and floats."""
+    from andiron_run import results
+
+    rows = j["progress"].pop(OBSERVED_ROWS, {})
+    event = original(j)
+    for name, encoded in rows.items():
+        table = pa.ipc.open_stream(bytes.fromhex(encoded)).read_all()
+        # PySpark has no type for some intervals of Arrow. Their row stays that of the JSON.
+        with contextlib.suppress(PySparkException):
+            schema = from_arrow_schema(table.schema, prefer_timestamp_ntz=True)
+            event.progress.observedMetrics[name] = results.to_rows(table, schema, BINARY)[0]
+    return event
+
+
 def adapt() -> None:
+    QueryProgressEvent.fromJson = partial(progress_event, QueryProgressEvent.fromJson)
     around(StreamingQueryManager, "addListener")(add)
     around(StreamingQueryManager, "removeListener")(remove)
     SourceProgress.fromJson = partial(source_progress, SourceProgress.fromJson)

@@ -14,10 +14,12 @@ from typing import Any, Literal
 from pyspark import SparkConf
 from pyspark.errors import PySparkException
 from pyspark.sql.connect import session as connect
+from pyspark.sql.connect.client import core
 
-from andiron_run import instantiated, launch, launcher, warehouse
-from andiron_run.context import SparkContext, default_parallelism
+from andiron_run import CHILD_AGENT, instantiated, launch, launcher, warehouse
+from andiron_run.context import SparkContext, SparkFiles, default_parallelism
 from andiron_run.patching import Method, around
+from andiron_run.probes import callers, module_of
 
 # The settings of the command line.
 SUBMITTED: dict[str, str] = json.loads(launch.ENVIRONMENT.get("ANDIRON_RUN_CONF", "{}"))
@@ -46,7 +48,7 @@ class Origin:
     options: dict[str, str]
     # What has made it in the place of the program's first builder, until that is used: a SparkContext or `andiron.start()`.
     maker: Literal["context", "start"] | None = None
-    # The settings of that builder.
+    # The settings of that builder, or else of the one that has made it.
     of_builder: dict[str, str] = field(default_factory=dict)
     # The settings with which that context began.
     of_context: dict[str, str] = field(default_factory=dict)
@@ -94,11 +96,14 @@ class Builder(connect.SparkSession.Builder):
                 launch.ensure(passed, SUBMITTED)
                 asked = launch.remote()
             self._options["spark.remote"] = asked
+        if is_restart and asked == launch.remote():
+            SparkFiles._forget_added()
         session = super().create()
         if is_restart and is_own(session):
             # They have ended with the earlier context.
             for view in session.sql("SHOW VIEWS IN global_temp").collect():
                 session.catalog.dropGlobalTempView(view.viewName)
+            session.client._is_used = False
         return session
 
     def _apply_options(self, session: Any) -> None:
@@ -139,7 +144,7 @@ def begin(session: Any, of_builder: dict[str, str]) -> None:
     remote = launch.remote()
     launched = launch.current() if of_builder.get("spark.remote", remote) == remote else None
     options = {**(launched.jvm.settings if launched else SUBMITTED), **of_builder}
-    session._origin = Origin(options)
+    session._origin = Origin(options, of_builder=dict(of_builder))
     if is_own(session):
         options.update({**of_driver(remote), **options})
         session.conf.set(PARALLELISM, default_parallelism(options))
@@ -262,6 +267,24 @@ def init_client(original: Method, self: Any, *arguments: Any, **keywords: Any) -
         self._user_id = os.environ["SPARK_USER"]
 
 
+def note_use(original: Method, self: Any, *arguments: Any, **keywords: Any) -> Any:
+    self._is_used = True
+    return original(self, *arguments, **keywords)
+
+
+def set_before_use(session: Any, key: str, value: str) -> None:
+    """A local session takes the settings of its context at its first use, except for those of its builder."""
+    is_used = session.is_stopped or vars(session.client).get("_is_used")
+    if not is_used and key not in origin_of(session).of_builder:
+        set_all(session, {key: value})
+
+
+def adapt_user_agent() -> None:
+    """This process has the package, so it does not name itself as a child that has lost it."""
+    original = core.ChannelBuilder.userAgent.fget
+    core.ChannelBuilder.userAgent = property(lambda self: re.sub(rf"^{CHILD_AGENT}\d+", "_SPARK_CONNECT_PYTHON", original(self)))
+
+
 def adapt() -> None:
     """Gives the class of sessions what a local session has."""
     cls = connect.SparkSession
@@ -285,11 +308,14 @@ def adapt() -> None:
         # As in Spark, it starts with the builder's settings and has the same warehouse.
         settings = {**options_of(self), **origin_of(self).of_builder, warehouse.KEY: self.conf.get(warehouse.OF_BUILDER, None)}
         Builder().config(map=settings)._apply_options(session)
+        self.sparkContext.environment.attach(session)
         self.sparkContext._jsc.hadoopConfiguration().attach(session)
         return session
 
     def conf(self: Any) -> Any:
         settings = original_conf(self)
+        if not module_of(next(callers())).startswith(("andiron_run.", "pyspark.")):
+            self.client._is_used = True
         # The finalizer of a session that nothing else refers to would close the connection.
         settings._session = self
         return settings
@@ -304,6 +330,8 @@ def adapt() -> None:
 
     around(SparkConf, "__init__")(init_conf)
     around(connect.SparkConnectClient, "__init__")(init_client)
+    around(connect.SparkConnectClient, "_execute_plan_request_with_metadata _analyze_plan_request_with_metadata")(note_use)
+    adapt_user_agent()
     cls.__enter__, cls.__exit__ = lambda self: self, lambda self, *_: self.stop()
     cls.__del__ = finalize
     cls.__new__ = new

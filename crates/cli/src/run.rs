@@ -126,10 +126,10 @@ impl Run {
     }
 
     fn python(&self, settings: &BTreeMap<String, String>) -> anyhow::Result<Script> {
-        let more_paths = self.spark.python_path(settings)?;
         let python = python::interpreter()?;
         python::warn_of_others(&python, settings);
         let bridge = python::write_bridge()?;
+        let more_paths = self.spark.python_path(settings, &bridge.path().join("py-files"))?;
         let mut command = tokio::process::Command::new(&python);
         command
             .args(self.module.then_some("-m"))

@@ -93,16 +93,24 @@ enum DeployMode {
 }
 
 impl SparkOptions {
-    /// What goes on the script's path: the folder of a module, or the archive itself. The script fetches the files of the
-    /// setting that are not local.
-    pub(crate) fn python_path(&self, settings: &BTreeMap<String, String>) -> anyhow::Result<Vec<PathBuf>> {
+    /// What goes on the script's path: an archive or a folder itself, and for a module the folder `modules`, which gets a copy.
+    /// The script fetches the files of the setting that are not local.
+    pub(crate) fn python_path(
+        &self,
+        settings: &BTreeMap<String, String>,
+        modules: &Path,
+    ) -> anyhow::Result<Vec<PathBuf>> {
         let entry = |file: &Path| {
             let file = std::path::absolute(file)?;
             if !file.exists() {
                 bail!("--py-files: {} does not exist", file.display());
             }
             let is_module = file.extension().is_some_and(|extension| extension == "py");
-            Ok(if is_module { file.parent().map(Path::to_owned).unwrap_or_default() } else { file })
+            let Some(name) = file.file_name().filter(|_| is_module) else { return Ok(file) };
+            std::fs::create_dir_all(modules)?;
+            let copied = std::fs::read(&file).and_then(|content| std::fs::write(modules.join(name), content));
+            copied.with_context(|| format!("--py-files: cannot copy {}", file.display()))?;
+            Ok(modules.to_owned())
         };
         let listed = settings.get("spark.submit.pyFiles").filter(|_| self.py_files.is_empty());
         let listed = listed.into_iter().flat_map(|list| list.split(',')).map(Path::new).filter(|file| file.is_file());

@@ -225,6 +225,22 @@ impl Caller<'_> {
         let client_type = self.client_type.filter(|client_type| client_type.contains(" jvm/"))?;
         Some(client_version(client_type)?.1)
     }
+
+    /// Fails for a child process of `andiron run` that has lost the package `andiron_run`, and so reaches its parent's engine
+    /// instead of launching one. See `mark_children` in python/andiron_run/__init__.py.
+    fn check_not_stray_child(&self, engine: &Engine) -> Result<(), SparkError> {
+        let of_python = self.client_type.filter(|client_type| client_type.contains(" python/"));
+        let marked = of_python.and_then(|client_type| client_type.strip_prefix("andiron-run-child:")?.split_once(' '));
+        let Some((port, _)) = marked else { return Ok(()) };
+        let url = engine.connect_url(None).unwrap_or_default();
+        if !url.split('/').any(|part| part.ends_with(&format!(":{port}"))) {
+            return Ok(());
+        }
+        Err(SparkError::illegal_argument(
+            "This process has lost the PYTHONPATH of `andiron run`, so its relative paths would be those of its parent. Append to \
+             the variable, as in PYTHONPATH=$PYTHONPATH:src. To be a plain client of Spark Connect, unset SPARK_CONNECT_USER_AGENT.",
+        ))
+    }
 }
 
 type Key = (String, String);
@@ -247,6 +263,7 @@ impl Sessions {
         let session = match open.get(&key) {
             Some(session) => Arc::clone(session),
             None => {
+                caller.check_not_stray_child(engine)?;
                 let is_of_ended_run = job_of_user(&key.0).is_some() && engine.job(&key.0).is_none();
                 if is_of_ended_run || self.closed.lock().0.contains(&key) {
                     return Err(invalid_handle("SESSION_CLOSED", &key.1, "Session was closed."));

@@ -14,7 +14,7 @@ use andiron_values::conf::Conf;
 use andiron_values::number::write_decimal;
 use andiron_values::options::times;
 use andiron_values::{Options, SparkError, types};
-use arrow::array::{ArrayRef, StructArray};
+use arrow::array::{ArrayRef, RecordBatch, StructArray};
 use arrow::datatypes::{DataType, Field, Schema};
 use datafusion::common::ScalarValue;
 
@@ -44,6 +44,17 @@ pub(crate) fn to_json(observation: Observation, conf: &Conf) -> Result<(String, 
     ]);
     let json = JsonWriter::new(JsonWriteOptions::parse(&options, conf.time_settings()?)?).write(&row)?;
     Ok((observation.name, json.value(0).to_owned()))
+}
+
+/// The name, and the metrics as a row in Arrow's IPC format, in hexadecimal digits.
+pub(crate) fn to_arrow_text(observation: &Observation) -> Result<(String, String), SparkError> {
+    let mut columns = Vec::new();
+    for (name, value) in observation.values.as_ref().map_err(SparkError::clone)? {
+        columns.push((name, in_client_type(value)?, true));
+    }
+    let row = RecordBatch::try_from_iter_with_nullable(columns)?;
+    let encoded = crate::ipc::encode(&row.schema(), &[row])?;
+    Ok((observation.name.clone(), format!("{:x}", encoded.data)))
 }
 
 /// The first value as a literal of an unresolved plan.

@@ -32,9 +32,14 @@ pub fn started(id: &str, run_id: &str, name: Option<&str>, now: i64) -> Event {
     Event { kind: EventKind::Started, json: value.to_string() }
 }
 
+/// `observed_rows` has the name of each `observe` and its metrics with their types, which `andiron run` decodes.
 #[must_use]
-pub fn progress(progress: &Progress) -> Event {
-    Event { kind: EventKind::Progress, json: json!({"progress": progress.to_value()}).to_string() }
+pub fn progress(progress: &Progress, observed_rows: Vec<(String, String)>) -> Event {
+    let mut report = progress.to_value();
+    if !observed_rows.is_empty() {
+        report["andironObservedRows"] = observed_rows.into_iter().collect();
+    }
+    Event { kind: EventKind::Progress, json: json!({"progress": report}).to_string() }
 }
 
 #[must_use]

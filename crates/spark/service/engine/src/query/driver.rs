@@ -318,6 +318,7 @@ impl Driver {
             sink,
             state: self.state.idle_summary(),
             observed_metrics: Vec::new(),
+            observed_rows: Vec::new(),
         });
         self.progress.finish_trigger(machine.batch(), &self.sources, None);
     }

@@ -25,6 +25,8 @@ pub(super) struct BatchStats {
     pub sink: SinkProgress,
     pub state: BatchSummary,
     pub observed_metrics: Vec<(String, String)>,
+    /// For the listeners of a program for a local Spark, the same metrics with their types.
+    pub observed_rows: Vec<(String, String)>,
 }
 
 /// Collects the measurements of the current trigger.
@@ -151,7 +153,8 @@ impl ProgressReporter {
         let since_last_ms =
             self.last_trigger_ms.replace(self.trigger_start_ms).map(|last| self.trigger_start_ms - last);
 
-        let BatchStats { start, end, input_rows, sink, state, observed_metrics } = std::mem::take(&mut self.stats);
+        let BatchStats { start, end, input_rows, sink, state, observed_metrics, observed_rows } =
+            std::mem::take(&mut self.stats);
         let sources = sources.iter().zip(start).zip(end).zip(input_rows).map(|(((planned, start), end), rows)| {
             let source = &planned.source;
             let [start, end] = [start, end].map(|text| text.map(|text| split_identity(&text).0.to_owned()));
@@ -182,7 +185,7 @@ impl ProgressReporter {
         };
 
         if let Some(listeners) = listeners.filter(|listeners| listeners.is_open()) {
-            listeners.post(events::progress(&progress));
+            listeners.post(events::progress(&progress, observed_rows));
         }
         self.query.report(progress);
         self.last_event_ms = now_ms();

@@ -278,13 +278,16 @@ impl Driver {
         let CurrentBatch { input_rows, output_rows, observations, .. } = std::mem::take(&mut self.current);
         self.current.commit = staged?;
         let to_json = |observation| observed::to_json(observation, self.start_session.conf());
-        let observed_metrics = observations.finish().await?.into_iter().map(to_json).collect::<Result<_, _>>()?;
+        let observations = observations.finish().await?;
+        let typed = observations.iter().filter(|_| self.start_session.conf().is_of_local_program());
+        let observed_rows = typed.map(observed::to_arrow_text).collect::<Result<_, _>>()?;
+        let observed_metrics = observations.into_iter().map(to_json).collect::<Result<_, _>>()?;
         let state = self.state.finish_batch();
 
         let next_batch_ms = state.next_batch_ms;
         let num_output_rows = written.map_or(-1, |rows| rows + output_rows);
         let sink = SinkProgress { description: self.sink.description(), num_output_rows };
-        self.progress.record_batch(BatchStats { start, end, input_rows, sink, state, observed_metrics });
+        self.progress.record_batch(BatchStats { start, end, input_rows, sink, state, observed_metrics, observed_rows });
         Ok(next_batch_ms)
     }
 
