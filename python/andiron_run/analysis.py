@@ -1,16 +1,19 @@
-"""A DataFrame is analyzed when it is made, as in a local Spark: mistakes raise at once, and it keeps its seeds and its session's state."""
+"""A DataFrame is analyzed when it is made, as in a local Spark: mistakes raise at once, and it keeps its seeds and its session's state.
+
+The server keeps each analysis, so a request has only the new node; see crates/spark/sql/analyzer/src/resolve/analysis.rs.
+"""
 from __future__ import annotations
 
+import copy
 import inspect
-import re
+import json
 import threading
 import weakref
-from collections.abc import Iterator
 from functools import wraps
 from typing import Any
 
 from pyspark.errors import AnalysisException, IllegalArgumentException, PySparkException
-from pyspark.sql.connect import column, dataframe, expressions, group, plan, readwriter, session, window
+from pyspark.sql.connect import column, dataframe, group, plan, proto, readwriter, session
 from pyspark.sql.connect.client import SparkConnectClient
 from pyspark.sql.connect.streaming import readwriter as streaming
 
@@ -18,13 +21,13 @@ from andiron_run.patching import Method, around
 from andiron_run.probes import callers, module_of
 
 # The extensions of a request; see crates/spark/service/connect/src/analyze.rs.
-KEEP, RUN_NOTHING, COUNT_PARTITIONS = "andiron/KeepRelation", "andiron/RunNothing", "andiron/CountPartitions"
+KEEP, COUNT_PARTITIONS = "andiron/KeepAnalysis", "andiron/CountPartitions"
 MADE, DROPPED = "andiron/MadeRelations", "andiron/DroppedRelations"
-SEEDED_FUNCTIONS = "spark.andiron.seededFunctions"
-# Each analysis sends the whole plan. A larger one is analyzed only by its actions.
-NODES_MAX, BYTES_MAX = 50, 1 << 20
+PLACEHOLDER = "andiron/AnalyzedRelation"
 MAKE_FRAMES = (dataframe.DataFrame, dataframe.DataFrameNaFunctions, dataframe.DataFrameStatFunctions, group.GroupedData,
                group.PandasCogroupedOps, readwriter.DataFrameReader, streaming.DataStreamReader, session.SparkSession)
+# To resolve these nodes, the server runs their inputs or looks into them. The last two are those of `pyspark.ml`.
+NEED_WHOLE_INPUTS = {"StatCrosstab", "Transpose", "Parse", "Zip", "TransformerRelation", "Relation"}
 
 
 class Request(threading.local):
@@ -50,8 +53,26 @@ class Relations:
             return [(name, " ".join(str(ids.pop()) for _ in range(len(ids)))) for name, ids in self.lists.items() if ids]
 
 
+class Placeholder(plan.LogicalPlan):
+    """Stands for a node that the server has analyzed."""
+
+    def __init__(self, node: Any) -> None:
+        self.node = node
+        # The node of `observe` in PySpark 3.5 reads this of its input.
+        self.__dict__["_plan_id"] = node._plan_id
+
+    def plan(self, session: Any) -> Any:
+        relation = proto.Relation()
+        relation.common.plan_id = self.node._plan_id
+        relation.extension.type_url = PLACEHOLDER
+        return relation
+
+
+class Deferred(Exception):
+    """A plan has a node that only an action resolves."""
+
+
 request = Request()
-SUBQUERY = re.compile(r"\b(select|table|from)\b", re.IGNORECASE)
 # Spark Connect does not mark the columns of an outer query, so after the first `Column.outer()` any unknown column may be one.
 has_outer_columns = False
 
@@ -75,48 +96,54 @@ def partition_count(frame: Any) -> int | None:
     return int(answer) if answer.isdigit() else None
 
 
-def random_call(spark: Any) -> re.Pattern[str]:
-    """Matches the calls that draw random values, or every call if the server does not name them."""
-    if "_random_call" not in vars(spark):
-        names = spark.conf.get(SEEDED_FUNCTIONS, r"\w+").replace(",", "|")
-        spark._random_call = re.compile(rf"\b({names})\s*\(", re.IGNORECASE)
-    return spark._random_call
+def is_deferred(node: Any) -> bool:
+    # The server would ask the brokers for offsets, which a local Spark leaves to an action.
+    reads_kafka = isinstance(node, plan.DataSource) and str(node._format).lower() == "kafka" and not node._is_streaming
+    return reads_kafka or "_is_deferred" in vars(node)
 
 
-def is_costly(node: Any) -> bool:
-    # The server asks the brokers for offsets, which a local Spark leaves to an action.
-    return isinstance(node, plan.DataSource) and str(node._format).lower() == "kafka" and not node._is_streaming
+def is_analyzed(node: Any, client: Any) -> bool:
+    return bool(vars(node).get("_analyzed_in") == client._session_id)
 
 
-def size(node: Any) -> int:
-    """The number of nodes of a plan; above NODES_MAX for each plan that is not analyzed."""
-    if "_size" not in vars(node):
-        inputs = [value for value in vars(node).values() if isinstance(value, plan.LogicalPlan)]
-        node._size = 1 + (NODES_MAX if is_costly(node) else sum(map(size, inputs)))
-    return node._size
+def needs_whole_inputs(node: Any) -> bool:
+    finds_values = isinstance(node, plan.Aggregate) and node._group_type == "pivot" and not node._pivot_values
+    return finds_values or type(node).__name__ in NEED_WHOLE_INPUTS
 
 
-def finds_values(node: Any) -> bool:
-    """Whether the values of its input name a node's columns."""
-    is_pivot = isinstance(node, plan.Aggregate) and node._group_type == "pivot" and not node._pivot_values
-    return is_pivot or type(node).__name__ in ("StatCrosstab", "Transpose")
+def abbreviated(node: Any, client: Any, done: dict[int, Any]) -> Any:
+    """A plan with placeholders for the nodes that are analyzed. `done` has the results so far, since a node may occur twice."""
+    if is_analyzed(node, client):
+        return Placeholder(node)
+    if is_deferred(node):
+        raise Deferred
+    if needs_whole_inputs(node):
+        return node
+    if id(node) in done:
+        return done[id(node)]
+
+    inputs: dict[str, Any] = {}
+    for name, value in vars(node).items():
+        if isinstance(value, plan.LogicalPlan):
+            inputs[name] = abbreviated(value, client, done)
+        elif name == "_references" and value:
+            inputs[name] = [abbreviated(reference, client, done) for reference in value]
+    # A leaf is not copied: the finalizer of the copy would release the rows of a checkpoint.
+    result = copy.copy(node) if inputs else node
+    vars(result).update(inputs)
+    done[id(node)] = result
+    return result
 
 
-def binds_names(node: Any) -> bool:
-    """Whether a node names views, tables or files, or takes its columns from the rows of its input."""
-    return finds_values(node) or type(node).__name__ == "Parse" or isinstance(node, (plan.DataSource, plan.Read, plan.CachedRelation))
-
-
-def texts(node: Any) -> Iterator[str]:
-    """The SQL texts of a node's own expressions, and the beginnings of their calls."""
-    parts = list(vars(node).values())
-    while parts:
-        part = parts.pop()
-        if isinstance(part, (list, tuple)):
-            parts += part
-        elif isinstance(part, (column.Column, expressions.Expression, window.WindowSpec)):
-            yield part._expr if isinstance(part, expressions.SQLExpression) else f"{vars(part).get('_name')}("
-            parts += vars(part).values()
+def for_schema(frame: Any) -> Any:
+    """A DataFrame with the same schema, which is quicker to ask for."""
+    try:
+        node = abbreviated(frame._plan, frame._session.client, {})
+    except Deferred:
+        return frame
+    short = object.__new__(type(frame))
+    vars(short).update(vars(frame), _plan=node)
+    return short
 
 
 def note(frame: Any) -> None:
@@ -129,27 +156,29 @@ def note(frame: Any) -> None:
 
 def analyze(frame: Any) -> None:
     node, client = frame._plan, frame._session.client
-    if node is None or "_is_analyzed" in vars(node):
+    if node is None or "_analyzed_in" in vars(node):
         return
     note(frame)
-    text = "\0".join(texts(node))
-    has_seeds = isinstance(node, (plan.Sample, plan.StatSampleBy)) or bool(text and random_call(frame._session).search(text))
-    if size(node) > NODES_MAX and not (has_seeds or finds_values(node) or SUBQUERY.search(text)):
-        return
-    node._is_analyzed = True
-    message = node.to_proto(client)
-    extension = KEEP if has_seeds or binds_names(node) else RUN_NOTHING
-    is_cheap = message.ByteSize() <= BYTES_MAX
     try:
-        ask(client, extension, method="schema", plan=message)
-    except PySparkException as error:
-        # Other errors, such as that of a plan which cannot be analyzed without running it, are left to an action.
-        is_mistake = isinstance(error, (AnalysisException, IllegalArgumentException))
-        if is_mistake and not (has_outer_columns and "UNRESOLVED_COLUMN" in str(error)):
+        relation = abbreviated(node, client, {}).plan(client)
+        # PySpark 3.5 sends the calls of `spark.catalog` without their ids.
+        if relation.common.HasField("plan_id"):
+            message = proto.Plan()
+            message.root.CopyFrom(relation)
+            node._names_json = ask(client, KEEP, method="explain", plan=message, explain_mode="simple").explain_string
+            node._analyzed_in = client._session_id
+    except (AnalysisException, IllegalArgumentException) as error:
+        if not (has_outer_columns and ("UNRESOLVED_COLUMN" in str(error) or "MISSING_ATTRIBUTES" in str(error))):
             raise
-        is_cheap = False
-    if not is_cheap:
-        node._size += NODES_MAX
+    except (Deferred, PySparkException):
+        # Other errors, such as the refusal of a feature, are left to an action.
+        node._is_deferred = True
+
+
+def column_names(frame: Any) -> list[str] | None:
+    """None if the DataFrame is not analyzed."""
+    text = vars(frame._plan).get("_names_json") if frame._plan else None
+    return json.loads(text) if text else None
 
 
 def analyzing(method: Method) -> Method:
@@ -170,6 +199,18 @@ def analyzing(method: Method) -> Method:
         return result
 
     return analyzes
+
+
+def with_identity(original: Method, self: Any, name: Any) -> Any:
+    """The server finds the identity of `frame.column` in the analysis of that frame, which need not be an input of the query."""
+    from andiron_run.session import is_own
+
+    result = original(self, name)
+    if isinstance(result, column.Column) and is_own(self._session):
+        analyze(self)
+        # The finalizer keeps the node, and so its analysis, for as long as the column is used.
+        weakref.finalize(result._expr, id, self._plan)
+    return result
 
 
 def is_internal(module: str) -> bool:
@@ -195,6 +236,7 @@ def adapt() -> None:
     around(SparkConnectClient, requests)(with_extensions)
     if "outer" in vars(column.Column):
         around(column.Column, "outer")(outer)
+    around(dataframe.DataFrame, "__getitem__ __getattr__")(with_identity)
     for kind in MAKE_FRAMES:
         for name, method in list(vars(kind).items()):
             if inspect.isfunction(method) and (name == "__getitem__" or not name.startswith("_")):

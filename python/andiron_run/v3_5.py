@@ -13,7 +13,7 @@ from pyspark.errors.exceptions.connect import SparkConnectGrpcException
 from pyspark.rdd import PythonEvalType
 from pyspark.sql import Observation, types
 from pyspark.sql import udf as local_udf
-from pyspark.sql.connect import dataframe, functions, udf
+from pyspark.sql.connect import dataframe, functions, plan, udf
 from pyspark.sql.connect.catalog import Catalog
 from pyspark.sql.connect.client import SparkConnectClient, core
 from pyspark.sql.connect.column import Column
@@ -99,7 +99,25 @@ def sql(original: Method, self: Any, sqlQuery: str, args: Any = None, **kwargs: 
 
 
 def observe(original: Method, self: Any, observation: Any, *exprs: Any) -> Any:
-    return original(self, protocol.observe(observation, self) if isinstance(observation, Observation) and exprs else observation, *exprs)
+    if not (isinstance(observation, Observation) and exprs):
+        return original(self, observation, *exprs)
+    return protocol.observe(observation, lambda name: original(self, name, *exprs))
+
+
+def with_own_id(original: Method, self: Any, session: Any) -> Any:
+    """The client gives the node of `observe` the plan id of its input."""
+    relation = original(self, session)
+    relation.common.plan_id = self._plan_id
+    return relation
+
+
+def with_ordered_renames(original: Method, self: Any, session: Any) -> Any:
+    """The client sends a map, which has no order."""
+    relation = original(self, session)
+    for name in calls.in_scala_order(self._colsMap):
+        rename = protocol.encoded(1, name.encode()) + protocol.encoded(2, self._colsMap[name].encode())
+        relation.with_columns_renamed.MergeFromString(protocol.encoded(protocol.RENAMES, rename))
+    return relation
 
 
 def build_metrics(original: Method, self: Any, metrics: Any) -> Any:
@@ -122,7 +140,7 @@ def get_item(original: Method, self: Any, item: Any) -> Any:
 
 
 def expanded(column: Any) -> list[Any]:
-    """`df["*"]` as columns by their names, which also find those that have been replaced since."""
+    """`df["*"]` as columns by their names."""
     if isinstance(column, Column) and isinstance(star := column._expr, protocol.Star):
         names = star.frame.columns
         if len(set(map(str.lower, names))) == len(names):
@@ -189,7 +207,9 @@ def add_missing() -> None:
     around(GroupedData, "apply")(apply)
     around(GroupedData, "applyInPandas")(partial(apply_in_pandas, PythonEvalType.SQL_GROUPED_MAP_PANDAS_UDF))
     around(PandasCogroupedOps, "applyInPandas")(partial(apply_in_pandas, PythonEvalType.SQL_COGROUPED_MAP_PANDAS_UDF))
+    around(plan.WithColumnsRenamed, "plan")(with_ordered_renames)
     around(DataFrame, "observe")(observe)
+    around(plan.CollectMetrics, "plan")(with_own_id)
     around(SparkConnectClient, "_build_observed_metrics")(build_metrics)
     around(SparkSession, "sql")(sql)
     around(SQLStringFormatter, "_convert_value")(calls.sql_text)

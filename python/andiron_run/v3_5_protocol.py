@@ -3,7 +3,7 @@ from __future__ import annotations
 
 import uuid
 import weakref
-from typing import Any
+from typing import Any, Callable
 
 import grpc
 from google.protobuf.unknown_fields import UnknownFieldSet
@@ -11,11 +11,12 @@ from google.protobuf.wrappers_pb2 import BytesValue, Int64Value
 from pyspark.sql.connect import expressions, plan, proto
 from pyspark.sql.connect.dataframe import DataFrame
 
-# Fields of Command, ExecutePlanResponse, ObservedMetrics and UnresolvedStar.
+# Fields of Command, ExecutePlanResponse, ObservedMetrics, UnresolvedStar and WithColumnsRenamed.
 CHECKPOINT, REMOVE_RELATION = 14, 15
 CHECKPOINT_RESULT = 19
 KEYS, OBSERVED_PLAN = 3, 4
 STAR_PLAN = 2
+RENAMES = 3
 # The observations that have no values yet, by name and plan.
 WAITING: weakref.WeakValueDictionary[tuple[str, int], Any] = weakref.WeakValueDictionary()
 
@@ -58,13 +59,14 @@ def checkpoint(frame: Any, eager: bool = True) -> Any:
     return DataFrame.withPlan(node, frame._session)
 
 
-def observe(observation: Any, frame: Any) -> str:
-    """The name under which the metrics of an observation come back."""
+def observe(observation: Any, observed: Callable[[str], Any]) -> Any:
+    """`observed` makes the DataFrame, with the name under which the metrics come back."""
     if "_metrics" in vars(observation):
         raise AssertionError("an Observation can be used with a DataFrame only once")
     observation._metrics, name = None, observation._name or str(uuid.uuid4())
+    frame = observed(name)
     WAITING[name, frame._plan._plan_id] = observation
-    return name
+    return frame
 
 
 def note_metrics(messages: Any) -> None:

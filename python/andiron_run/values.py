@@ -13,7 +13,7 @@ from pyspark.sql.connect.dataframe import DataFrame
 from pyspark.sql.connect.readwriter import DataFrameReader
 from pyspark.sql.connect.session import SparkSession
 
-from andiron_run import literals
+from andiron_run import analysis, literals
 from andiron_run.patching import IS_3, Method, around
 from andiron_run.probes import caller, module_of
 from andiron_run.rdd import RDD
@@ -77,8 +77,13 @@ def read(original: Method, self: Any, path: Any, *arguments: Any, **options: Any
 def own_schema(frame: Any) -> Any:
     """`df.schema` is one object. A change to it stays, and reaches neither the plan nor other DataFrames."""
     if "_own_schema" not in vars(frame):
-        frame._own_schema = server_schema(frame)
+        frame._own_schema = server_schema(analysis.for_schema(frame))
     return frame._own_schema
+
+
+def columns(frame: Any) -> list[str]:
+    names = None if "_own_schema" in vars(frame) else analysis.column_names(frame)
+    return [field.name for field in frame.schema.fields] if names is None else names
 
 
 def with_server_schema(original: Method, self: Any, *arguments: Any, **keywords: Any) -> Any:
@@ -98,6 +103,6 @@ def adapt() -> None:
     around(DataFrameReader, "json csv")(read)
 
     DataFrame.schema = property(own_schema)
-    DataFrame.columns = property(lambda self: [field.name for field in self.schema.fields])
+    DataFrame.columns = property(columns)
     DataFrame.dtypes = property(lambda self: [(field.name, field.dataType.simpleString()) for field in self.schema.fields])
     around(DataFrame, "printSchema _merge_cached_schema" if hasattr(DataFrame, "_merge_cached_schema") else "printSchema")(with_server_schema)

@@ -45,8 +45,8 @@ PYSPARK = {
         "pandas.data_type_ops.datetime_ops": "_cast_spark_column_timestamp_to_long",
         "sql.column": "_jc",
         "sql.connect.client.core": "_build_observed_metrics _proto_to_string",
-        "sql.connect.functions": "_to_col",
-        "sql.connect.plan": "_relationId",
+        "sql.connect.functions": "_options_to_col _to_col",
+        "sql.connect.plan": "_colsMap _relationId",
     },
     ((4, 0), NEWEST): {
         "errors.exceptions.captured": "_desc",
@@ -54,6 +54,7 @@ PYSPARK = {
         "errors.utils": "_with_origin",
         "sql.connect.dataframe": "_cached_schema _check_same_session _merge_cached_schema",
         "sql.connect.expressions": "_eval_mode",
+        "sql.connect.functions.builtin": "_options_to_col",
         "sql.connect.plan": "_relation_id",
         "sql.connect.streaming.query": "_lock _sqlb",
     },
@@ -67,8 +68,9 @@ PYSPARK = {
 
 # The other private names of the package: its own, those of the classes that it replaces whole, and those of Python and Py4J.
 OWN = """
-    _active _active_spark_context _attach _cached _checkpoint_dir _clauses _compute _condition _conf _evolves _fetch _fields _filters _fqn _gateway
-    _gateway_client _getframe _hadoop _id _in_tasks _is_analyzed _is_cached _is_noted _items _keep_folder _least_partitions _listener_bus _load
-    _location _lock _of _of_tasks _origin _own_schema _pickled _random_call _relations _released_checkpoints _released_models _replace
-    _reports _root _root_directory _rows _size _source _spark _split _sql_name _table _target _when _with _with_ids
+    _SPARK_CONNECT_PYTHON
+    _active _active_spark_context _attach _cached _checkpoint_dir _clauses _compute _condition _conf _evolves _fetch _fetch_submitted _fields _filters
+    _forget_added _fqn _gateway _gateway_client _getframe _hadoop _id _in_tasks _is_analyzed _is_cached _is_noted _is_used _items _keep_folder
+    _least_partitions _listener_bus _load _location _lock _of _of_tasks _origin _own_schema _pickled _random_call _relations _released_checkpoints
+    _released_models _replace _reports _root _root_directory _rows _size _source _spark _split _sql_name _table _target _when _with _with_ids
 """

@@ -19,8 +19,8 @@ ANSWERS, ANSWERS_4 = PROGRAM / "answers.txt", PROGRAM / "answers-4.txt"
 DIFFERENCES = [
     # Spark refuses a percentage if a result is no number.
     r"^pivots: percentile\(n, (array|0.5\) and collect)",
-    # A large plan is not analyzed when it is made, so it finds permanent functions at its action.
-    r"^states: (CREATE OR REPLACE|DROP) FUNCTION .* large ",
+    # Spark takes the other side's column for the renamed one, and so makes a cross join. test_programs.py has our error.
+    r"^names: l = a.select\('id'\); f = l.withColumnRenamed",
     # The text has the clause, where Spark 3.5 prints its condition as an argument.
     r"^driver: SUM\(a\) FILTER",
 ]

@@ -440,6 +440,52 @@ def test_a_program_prints_what_it_prints_with_a_local_spark(binary, tmp_path, na
     assert (done.returncode, done.stdout, done.stderr) == (0, expected.lstrip("\n"), "")
 
 
+ANALYZED_ONCE = '''
+from pyspark.errors import AnalysisException
+from pyspark.sql import SparkSession, functions as F
+from pyspark.sql.connect.client import SparkConnectClient
+
+spark = SparkSession.builder.getOrCreate()
+
+def error_of(step):
+    try:
+        step()
+    except AnalysisException as error:
+        return error.getErrorClass()
+
+sizes = []
+analyze = SparkConnectClient._analyze
+SparkConnectClient._analyze = lambda self, method, **given: sizes.append(given["plan"].ByteSize()) or analyze(self, method, **given)
+chain = spark.range(1)
+for _ in range(200):
+    chain = chain.withColumn("id", chain["id"] + 1)
+SparkConnectClient._analyze = analyze
+print(max(sizes) < 200, chain.first().id, error_of(lambda: chain.select("missing")))
+
+orders = spark.range(3)
+ids = orders.select("id")
+print(error_of(lambda: ids.withColumnRenamed("id", "key").join(orders, ids.id == orders.id)))
+of_released_frame = orders.where("id > 1").id
+print(orders.limit(3).where(of_released_frame > 0).count())
+
+orders.withColumn("price", F.lit(1)).write.saveAsTable("replaced")
+earlier = spark.table("replaced")
+orders.write.mode("overwrite").saveAsTable("replaced")
+print(earlier.columns, error_of(earlier.collect))
+'''
+
+
+def test_each_step_is_analyzed_once_and_keeps_its_columns(binary, tmp_path):
+    (tmp_path / "steps.py").write_text(ANALYZED_ONCE)
+    done = run(binary, tmp_path, "--fresh", "steps.py")
+    assert done.stdout.splitlines() == [
+        "True 200 UNRESOLVED_COLUMN.WITH_SUGGESTION",
+        "MISSING_ATTRIBUTES.RESOLVED_ATTRIBUTE_APPEAR_IN_OPERATION",
+        "2",
+        "['id', 'price'] INCOMPATIBLE_TABLE_CHANGE_AFTER_ANALYSIS.COLUMNS_MISMATCH",
+    ], done.stderr
+
+
 LOOK = '''import os, sys
 import pyspark
 # The Connect client of PySpark 3.5 imports setuptools, which adds this folder.

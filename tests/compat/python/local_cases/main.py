@@ -9,7 +9,7 @@ import sys
 
 from pyspark.sql import SparkSession
 
-KINDS = ["states", "copies", "driver", "pivots", "lifetimes"]
+KINDS = ["states", "copies", "driver", "pivots", "names", "lifetimes"]
 
 
 def attempt(case):

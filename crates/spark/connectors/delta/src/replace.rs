@@ -31,7 +31,7 @@ pub(super) async fn rows(
     // A star after the table's name does not select these.
     for column in rows.columns.iter_mut().filter(|column| internal.contains(&column.name.as_str())) {
         column.qualifiers.clear();
-        column.plan_ids.clear();
+        column.identity = Default::default();
     }
     Ok(rows)
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use andiron_connector_api::connector::{ConnectorSession, TargetTable};
 use andiron_plan::spec::{Expr, Relation, RelationNode};
 use andiron_planner::Resolved;
+use andiron_planner::identity::Identity;
 use andiron_values::SparkError;
 use arrow::array::AsArray;
 use arrow::datatypes::DataType;
@@ -26,7 +27,7 @@ pub fn rows(
     let mut rows = session.table(scan, &[])?;
     for column in &mut rows.columns {
         column.qualifiers = target.iter().map(|target| target.alias.clone()).collect();
-        column.plan_ids = target.map(|target| target.plan_ids.clone()).unwrap_or_default();
+        column.identity = target.map(|target| Identity::in_frames(&target.plan_ids)).unwrap_or_default();
     }
     Ok(rows)
 }

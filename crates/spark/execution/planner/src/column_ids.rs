@@ -52,6 +52,11 @@ impl ColumnIds {
         self.last.fetch_max(ids.max().unwrap_or(0).max(0).cast_unsigned(), Ordering::Relaxed);
     }
 
+    /// Advances the counter past the ids of another plan.
+    pub fn follow(&self, other: &Self) {
+        self.last.fetch_max(other.last.load(Ordering::Relaxed), Ordering::Relaxed);
+    }
+
     /// Makes a relation that was resolved by itself, such as the view of a DataFrame, a part of this plan.
     ///
     /// Its columns keep their ids, and later columns get higher ones. Earlier columns may have the same ids, as in a

@@ -26,6 +26,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use futures::Stream;
 
 use crate::file_property::FileProperty;
+use crate::identity::Identity;
 
 /// Batches of rows, under the names the user sees.
 pub type BatchStream = Pin<Box<dyn Stream<Item = Result<RecordBatch, SparkError>> + Send>>;
@@ -40,8 +41,7 @@ pub struct OutputColumn {
     /// The relation names that can qualify it: `t` in `t.a`. The full name of its table is one of them, with its parts
     /// joined by a character that no name has.
     pub qualifiers: Vec<String>,
-    /// The client's plan ids of the relations that have this column.
-    pub plan_ids: Vec<i64>,
+    pub identity: Identity,
     /// Spark's field metadata. It is shared, because that of a vector may describe each of its features.
     pub metadata: Arc<andiron_plan::types::Metadata>,
     /// The fields of an interval, which its Arrow type does not hold.
@@ -74,11 +74,9 @@ impl OutputColumn {
         parts.is_empty() || self.qualifiers.iter().any(has_parts)
     }
 
-    /// Under another name it is no longer a column of the DataFrames below.
+    /// As in Spark, it is no longer a column of the DataFrames below, even if the name is the same.
     pub fn rename(&mut self, name: &str) {
-        if !self.name.eq_ignore_ascii_case(name) {
-            self.plan_ids.clear();
-        }
+        self.identity = Identity::default();
         name.clone_into(&mut self.name);
     }
 

@@ -5,13 +5,13 @@ use std::collections::HashMap;
 
 use andiron_functions::scalar::effects::Effects;
 use andiron_plan::with_stack;
-use andiron_traversal::TraversePlan as _;
+use andiron_traversal::{Traverse as _, TraversePlan as _};
 use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use parking_lot::Mutex;
 
-use crate::resolved::streaming_scan;
+use crate::resolved::{seeds, streaming_scan};
 
 /// Describes a plan with its subqueries.
 #[derive(Debug, Clone, Copy)]
@@ -19,6 +19,8 @@ pub struct Summary {
     /// An input that is read twice counts twice.
     pub operators: usize,
     pub is_deterministic: bool,
+    /// Whether [`crate::Resolved::with_seeds`] would find a function.
+    pub lacks_seed: bool,
     pub reads_stream: bool,
 }
 
@@ -26,6 +28,7 @@ impl Summary {
     fn add(&mut self, other: Self) {
         self.operators = self.operators.saturating_add(other.operators);
         self.is_deterministic &= other.is_deterministic;
+        self.lacks_seed |= other.lacks_seed;
         self.reads_stream |= other.reads_stream;
     }
 }
@@ -53,6 +56,7 @@ impl Known {
         let mut summary = Summary {
             operators: 1,
             is_deterministic: is_deterministic_operator(plan)?,
+            lacks_seed: lacks_seed(plan)?,
             reads_stream: streaming_scan(plan).is_some(),
         };
         plan.apply_subqueries(|subquery| {
@@ -82,4 +86,12 @@ pub(crate) fn is_deterministic_operator(node: &LogicalPlan) -> Result<bool> {
         Ok(if is_deterministic { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
     })?;
     Ok(found != TreeNodeRecursion::Stop)
+}
+
+fn lacks_seed(node: &LogicalPlan) -> Result<bool> {
+    let found = node.apply_exprs(|expr| {
+        let lacks_seed = expr.exists(|part| Ok(seeds::is_missing(part)))?;
+        Ok(if lacks_seed { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    })?;
+    Ok(found == TreeNodeRecursion::Stop)
 }

@@ -15,10 +15,9 @@ use crate::{errors::invalid_plan, errors::schema_message, execute::lower, sessio
 
 type AnalyzeResult = response::Result;
 
-/// The extension of the user context by which `andiron run` has the relation of a schema request keep its seeds and files.
-const KEEP: &str = "andiron/KeepRelation";
-/// The extension by which a schema request keeps only names, and is refused if it would run a query.
-const RUN_NOTHING: &str = "andiron/RunNothing";
+/// The extension of the user context by which `andiron run` has the relation of an explain request analyzed and kept. The
+/// text is the names of its columns in JSON, which a client reads much faster than a schema.
+const KEEP: &str = "andiron/KeepAnalysis";
 /// The extension by which an explain request gets the number of the relation's partitions as its text.
 const COUNT_PARTITIONS: &str = "andiron/CountPartitions";
 /// The extension by which an explain request gets the text of a projection's expressions, which are not resolved.
@@ -56,16 +55,12 @@ pub(super) async fn handle(
     let extension = |name: &str| user.iter().flat_map(|user| &user.extensions).find(|it| it.type_url == name);
     Ok(match request {
         Analyze::Schema(m) => {
-            let relation = relation(session, m.plan)?;
-            if extension(RUN_NOTHING).is_some() && andiron_engine::runs_input(&relation) {
-                return Err(SparkError::unsupported("analyzing this relation without running its input"));
-            }
-            let schema = match (extension(KEEP), extension(RUN_NOTHING)) {
-                (Some(_), _) => session.session.keep(&relation).await?,
-                (_, Some(_)) => session.session.keep_names(&relation, false).await?,
-                _ => session.session.analyze_schema(&relation).await?,
-            };
+            let schema = session.session.analyze_schema(&relation(session, m.plan)?).await?;
             AnalyzeResult::Schema(response::Schema { schema: Some(schema_message(&schema)) })
+        }
+        Analyze::Explain(m) if extension(KEEP).is_some() => {
+            let names = session.session.analyze_made(&relation(session, m.plan)?).await?;
+            AnalyzeResult::Explain(response::Explain { explain_string: serde_json::json!(names).to_string() })
         }
         Analyze::Explain(m) if extension(COUNT_PARTITIONS).is_some() => {
             let count = session.session.partition_count(&relation(session, m.plan)?).await?;

@@ -6,8 +6,6 @@ use andiron_plan::proto::{self as proto, config_request::operation::OpType};
 
 use crate::session::ConnectSession;
 
-/// The key under which `andiron run` reads the names of the functions that draw random values.
-const SEEDED_FUNCTIONS: &str = "spark.andiron.seededFunctions";
 /// Reading this key makes the present settings those to which RESET returns, like those of the context in a local Spark.
 const KEEP_FOR_RESET: &str = "spark.andiron.keepForReset";
 
@@ -24,7 +22,7 @@ pub(super) fn handle(session: &ConnectSession, operation: OpType) -> Result<Conf
             let is_silent = set.silent == Some(true);
             for setting in set.pairs {
                 match self::set(session, &setting.key, setting.value.as_deref(), is_silent) {
-                    Ok(fault) => warnings.extend(fault.map(|fault| fault.to_string())),
+                    Ok(()) => {}
                     Err(error) if is_silent => warnings.push(error.to_string()),
                     Err(error) => return Err(error),
                 }
@@ -43,7 +41,6 @@ pub(super) fn handle(session: &ConnectSession, operation: OpType) -> Result<Conf
         OpType::GetWithDefault(get) => {
             for wanted in get.pairs {
                 let value = match wanted.key.as_str() {
-                    SEEDED_FUNCTIONS => Some(andiron_engine::seeded_functions().join(",")),
                     KEEP_FOR_RESET => {
                         conf.start_with(&conf.all());
                         None
@@ -84,16 +81,9 @@ pub(super) fn handle(session: &ConnectSession, operation: OpType) -> Result<Conf
     Ok((pairs, warnings))
 }
 
-/// Returns Spark's error for an invalid value that was accepted, because the setting has no effect.
-fn set(
-    session: &ConnectSession,
-    key: &str,
-    value: Option<&str>,
-    is_silent: bool,
-) -> Result<Option<SparkError>, SparkError> {
+fn set(session: &ConnectSession, key: &str, value: Option<&str>, is_silent: bool) -> Result<(), SparkError> {
     let value = value.ok_or_else(|| SparkError::illegal_argument(format!("the value of {key} is missing")))?;
-    let definition = Definition::find(key);
-    if let Some(definition) = definition {
+    if let Some(definition) = Definition::find(key) {
         // As in Spark Connect, a builder only gets a warning for a setting that belongs to the server.
         definition.check_modifiable()?;
         if let Err(error) = definition.check_references(value).and(definition.check_value(key, value)) {
@@ -104,7 +94,7 @@ fn set(
         }
     }
     session.session.set_setting(key, value)?;
-    Ok(definition.and_then(|definition| definition.check_type(key, value).err()))
+    Ok(())
 }
 
 /// The builder of PySpark 3.5 sends the requests of `conf.set`, and turns their errors into warnings. From 4.0 on it marks its

@@ -15,7 +15,6 @@ mod query_manager;
 mod session;
 
 pub use andiron_analyzer::names::pretty;
-pub use andiron_analyzer::resolve::{runs_input, seeded_functions};
 pub use andiron_catalog::tables::make_entries_private;
 pub use andiron_distributed as distributed;
 pub use andiron_planner::observe::Observations;

@@ -1,6 +1,5 @@
 //! Resolves relations for the engine and for connectors.
 
-use std::hash::RandomState;
 use std::sync::Arc;
 
 use andiron_catalog::CatalogSession;
@@ -8,7 +7,7 @@ use andiron_catalog::bindings::BindingSession;
 use andiron_connector_api::connector::{ConnectorSession, Pending, StatementContext};
 use andiron_connector_api::kafka_access::{KafkaConnector, for_session};
 use andiron_plan::PlanError;
-use andiron_plan::spec::{Expr, GroupKind, Relation, RelationNode, Statistic, StructType};
+use andiron_plan::spec::{Expr, Relation, StructType};
 use andiron_plan::sql::Dialect;
 use andiron_planner::resolved::{BatchStream, Resolved};
 use andiron_python::UserCode;
@@ -19,7 +18,6 @@ use datafusion::catalog::TableProvider;
 use datafusion::execution::context::SessionContext;
 use datafusion::physical_plan::ExecutionPlan;
 
-use crate::kept::{Kept, Lookups, TimeParsing};
 use crate::resolve;
 use crate::session::ResolverSession;
 
@@ -57,6 +55,13 @@ impl ResolverSession {
         Some(self.kept().get(Some(plan_id))?.state.conf().dialect())
     }
 
+    /// Replaces `${key}` with these settings, or else with the present ones.
+    pub fn substituted_with(&self, text: &str, settings: &[(String, String)]) -> Result<String, PlanError> {
+        let conf = self.conf().clone();
+        settings.iter().for_each(|(key, value)| conf.insert(key, value));
+        substituted(text, &conf)
+    }
+
     /// Replaces `${key}` with the settings of a relation of [`Self::note_made`], or else with the present ones.
     pub fn substituted(&self, text: &str, plan_id: Option<i64>) -> Result<String, PlanError> {
         match self.kept().get(plan_id) {
@@ -65,38 +70,9 @@ impl ResolverSession {
         }
     }
 
-    /// Returns the schema of a relation of [`Self::note_made`], and keeps the permanent objects that it has found.
-    pub fn keep_names<'a>(&'a self, relation: &'a Relation, has_seeds: bool) -> Pending<'a, StructType> {
-        Box::pin(async move {
-            let lookups = Arc::<Lookups>::default();
-            let schema = self.with_lookups(&lookups).analyze_schema(relation).await?;
-            if let Some(plan_id) = relation.plan_id.filter(|_| has_seeds || !lookups.is_empty()) {
-                self.kept().keep(plan_id, Kept::Names(lookups, has_seeds.then(RandomState::new)));
-            }
-            Ok(schema)
-        })
-    }
-
-    /// Like [`Self::keep_names`], and keeps the relation's seeds, its files and the columns that it takes from its rows.
-    pub fn keep<'a>(&'a self, relation: &'a Relation) -> Pending<'a, StructType> {
-        let finds_columns = match &relation.node {
-            RelationNode::ReadSource(_) | RelationNode::Parse { .. } | RelationNode::Transpose { .. } => true,
-            RelationNode::Statistic { kind, .. } => matches!(kind, Statistic::Crosstab { .. }),
-            RelationNode::Aggregate(aggregate) => matches!(aggregate.kind, GroupKind::Pivot { .. }),
-            _ => false,
-        };
-        if !finds_columns {
-            return self.keep_names(relation, true);
-        }
-        Box::pin(async move {
-            let (rows, key) = resolve::keyed(self, relation).await?;
-            let schema = rows.schema()?;
-            if let Some(plan_id) = relation.plan_id.filter(|_| !rows.is_streaming()) {
-                let rows = Box::new(rows.with_seeds(&RandomState::new())?);
-                self.kept().keep(plan_id, Kept::Rows(rows, key.sources, TimeParsing::of(self.conf())));
-            }
-            Ok(schema)
-        })
+    /// See [`resolve::analyze`].
+    pub fn analyze_made<'a>(&'a self, relation: &'a Relation) -> Pending<'a, Vec<String>> {
+        resolve::analyze(self, relation)
     }
 }
 

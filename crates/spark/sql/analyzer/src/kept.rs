@@ -1,5 +1,5 @@
-//! What a DataFrame keeps from the time when it was made, as in a local Spark. Spark Connect resolves a relation again for
-//! each action; `andiron run` tells the server of the relations that it makes and drops, by their plan ids.
+//! What a DataFrame keeps from the time when it was made, as in a local Spark. `andiron run` tells the server of the
+//! relations that it makes and drops, by their plan ids.
 
 mod lookups;
 mod state;
@@ -12,15 +12,16 @@ use andiron_catalog::CatalogSession;
 use andiron_catalog::cache::Source;
 use andiron_planner::Resolved;
 use andiron_python::UserCode;
+use andiron_values::SparkError;
 use andiron_values::conf::Conf;
 use andiron_values::datetime::ParserPolicy;
-use andiron_values::limits::SESSION_RELATIONS_MAX;
 use parking_lot::{Mutex, RwLock};
 
+use crate::resolve::Analysis;
 pub(crate) use lookups::Lookups;
 pub(crate) use state::FrameState;
 
-/// Each operator of a DataFrame counts. One costs a few bytes unless the session has changed since the last.
+/// Each step of a DataFrame that is still in use counts.
 const FRAMES_MAX: usize = 200_000;
 
 /// The zone and the policy with which times are parsed.
@@ -39,13 +40,15 @@ pub(crate) enum Kept {
     Rows(Box<Resolved>, Vec<Source>, TimeParsing),
     /// What the relation is resolved with again. Unlike a stored plan, this leaves it the hidden columns that a later filter
     /// or sort may use.
-    Names(Arc<Lookups>, Option<RandomState>),
+    Names(Arc<Lookups>),
 }
 
 #[derive(Clone)]
 pub(crate) struct Frame {
     pub(crate) state: Arc<FrameState>,
+    pub(crate) seeds: RandomState,
     pub(crate) kept: Option<Arc<Kept>>,
+    analysis: Option<Arc<Analysis>>,
     /// The session or the copy that has made it.
     owner: usize,
 }
@@ -53,8 +56,6 @@ pub(crate) struct Frame {
 #[derive(Default)]
 struct Frames {
     by_plan_id: HashMap<i64, Frame>,
-    /// The number of those that have a [`Kept`].
-    kept: usize,
     /// The number of copies of the session so far, by which they are told apart.
     copies: usize,
 }
@@ -79,7 +80,11 @@ impl KeptRelations {
         self.frames.read().by_plan_id.get(&plan_id?).cloned()
     }
 
-    /// Gives the session's state to the relations that have none yet. Beyond [`FRAMES_MAX`] nothing is kept.
+    pub(crate) fn analysis(&self, plan_id: i64) -> Option<Arc<Analysis>> {
+        self.frames.read().by_plan_id.get(&plan_id)?.analysis.clone()
+    }
+
+    /// Gives the session's state to the relations that have none yet, up to [`FRAMES_MAX`].
     pub(crate) fn add(&self, plan_ids: &[i64], session: &CatalogSession, user_code: &UserCode) {
         if plan_ids.is_empty() {
             return;
@@ -96,35 +101,37 @@ impl KeptRelations {
         for plan_id in plan_ids.iter().take(room) {
             frames.entry(*plan_id).or_insert_with(|| Frame {
                 state: Arc::clone(&state),
+                seeds: RandomState::new(),
                 kept: None,
+                analysis: None,
                 owner: self.owner,
             });
         }
     }
 
-    /// Has no effect on a relation that was not added, and beyond [`SESSION_RELATIONS_MAX`].
-    pub(crate) fn keep(&self, plan_id: i64, found: Kept) {
-        let Frames { by_plan_id, kept, .. } = &mut *self.frames.write();
-        if let Some(frame) = by_plan_id.get_mut(&plan_id)
-            && frame.kept.is_none()
-            && *kept < SESSION_RELATIONS_MAX
-        {
-            frame.kept = Some(Arc::new(found));
-            *kept += 1;
+    /// Fails for a relation that [`Self::add`] has had no room for.
+    pub(crate) fn keep(&self, analysis: Analysis, found: Option<Kept>) -> Result<(), SparkError> {
+        let mut frames = self.frames.write();
+        let Some(frame) = frames.by_plan_id.get_mut(&analysis.output.plan_id) else {
+            return Err(SparkError::too_large("The session", FRAMES_MAX, "steps of DataFrames in use"));
+        };
+        if frame.analysis.is_none() {
+            frame.analysis = Some(Arc::new(analysis));
+            frame.kept = found.map(Arc::new);
         }
+        Ok(())
     }
 
     pub(crate) fn remove(&self, plan_ids: &[i64]) {
-        let Frames { by_plan_id, kept, .. } = &mut *self.frames.write();
-        let removed = plan_ids.iter().filter_map(|plan_id| by_plan_id.remove(plan_id));
-        *kept -= removed.filter(|frame| frame.kept.is_some()).count();
+        let mut frames = self.frames.write();
+        for plan_id in plan_ids {
+            frames.by_plan_id.remove(plan_id);
+        }
     }
 }
 
 impl Drop for KeptRelations {
     fn drop(&mut self) {
-        let Frames { by_plan_id, kept, .. } = &mut *self.frames.write();
-        let removed = by_plan_id.extract_if(|_, frame| frame.owner == self.owner);
-        *kept -= removed.filter(|(_, frame)| frame.kept.is_some()).count();
+        self.frames.write().by_plan_id.retain(|_, frame| frame.owner != self.owner);
     }
 }

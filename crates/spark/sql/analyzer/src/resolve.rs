@@ -1,6 +1,7 @@
 //! Converts Spark's unresolved plan to DataFusion's logical plan. Every column gets a generated internal name, so
 //! user-visible names may be arbitrary, duplicated or differ only in case.
 
+mod analysis;
 mod as_of;
 mod by_name;
 mod cached;
@@ -58,7 +59,7 @@ use andiron_planner::summary::Summaries;
 use andiron_values::datetime::Zone;
 use andiron_values::limits::PLAN_DEPTH_MAX;
 use andiron_values::settings::VIEW_COLLATION;
-use andiron_values::{Exception, SparkError, settings};
+use andiron_values::{Exception, SparkError};
 use datafusion::common::DFSchema;
 use datafusion::execution::context::SessionState;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
@@ -66,6 +67,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, TryFutureExt};
 use parking_lot::Mutex;
 
+use crate::expressions::frames::Frames;
 use crate::expressions::{
     aggregates, aliases, calls, coerce, file_properties, generator_calls, items, metadata, operands, outer,
     python_calls, scope, udts, windows,
@@ -75,6 +77,8 @@ use crate::names;
 use crate::routines::Routines;
 use crate::routines::references::References;
 use crate::session::ResolverSession;
+pub(crate) use analysis::Analysis;
+pub use analysis::analyze;
 pub use cached::keyed;
 pub use calls::is_built_in;
 use hidden::Hidden;
@@ -84,7 +88,6 @@ use outer::{Outer, ResolvedSubquery};
 pub use python::foreach;
 pub use routines::new_function;
 use scope::Scope;
-pub use slices::seeded_functions;
 
 /// Resolves a relation within a session.
 pub fn relation<'a>(session: &'a ResolverSession, relation: &'a Relation) -> Pending<'a, Resolved> {
@@ -97,14 +100,6 @@ pub fn relation<'a>(session: &'a ResolverSession, relation: &'a Relation) -> Pen
 /// Resolves a relation that a connector has built over rows to which it may have added columns.
 pub(crate) async fn for_connector(session: &ResolverSession, relation: &Relation) -> Result<Resolved, SparkError> {
     Resolver { has_internal_columns: true, ..Resolver::new(session)? }.relation(relation, &Names::default(), 0).await
-}
-
-/// Resolves a relation that is about to run, so that no later filter can give a join its condition.
-pub fn action<'a>(session: &'a ResolverSession, relation: &'a Relation) -> Pending<'a, Resolved> {
-    Box::pin(async move {
-        let refuses_products = !session.conf().value(settings::CROSS_JOINS);
-        Resolver::new(session)?.relation(relation, &Names { refuses_products, ..Names::default() }, 0).await
-    })
 }
 
 /// Resolves a relation whose plan is kept, and brought up to date by [`andiron_catalog::bindings::current`] whenever it runs.
@@ -151,14 +146,6 @@ pub fn function_exists(session: &ResolverSession, name: &str) -> Result<bool, Sp
     Ok((0..4).any(is_known_with))
 }
 
-/// Whether resolving a relation runs one of its inputs, other than to find the values of a pivot.
-pub fn runs_input(Relation { node, .. }: &Relation) -> bool {
-    let is_crosstab = matches!(node, Node::Statistic { kind: spec::Statistic::Crosstab { .. }, .. });
-    is_crosstab
-        || matches!(node, Node::Tail { .. } | Node::Transpose { .. })
-        || node.inputs().into_iter().any(runs_input)
-}
-
 /// The named relations in scope, such as those of `WITH name AS (..)`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Names {
@@ -170,9 +157,9 @@ pub(crate) struct Names {
     view: Option<named::ViewContext>,
     /// Whether the plan outlives the statement.
     is_stored: bool,
+    /// Whether the plan never runs.
+    only_analyzes: bool,
     sources: cached::Sources,
-    /// Whether a join that is a cross join without saying so is an error.
-    refuses_products: bool,
     /// The number of partitions that ranges and local rows are divided into.
     slices: Option<i32>,
 }
@@ -187,7 +174,7 @@ pub(crate) struct Resolver<'a> {
     ids: ColumnIds,
     outer: Outer,
     known: Mutex<Vec<ResolvedSubquery>>,
-    frames: Arc<Mutex<HashMap<i64, Vec<String>>>>,
+    frames: Arc<Frames>,
     /// A state that is known to be the session's.
     own_state: Mutex<Option<Arc<FrameState>>>,
     routines: Routines,
@@ -255,13 +242,16 @@ impl<'a> Resolver<'a> {
         names: &'b Names,
         depth: usize,
     ) -> BoxFuture<'b, Result<(Resolved, Hidden), SparkError>> {
+        if let Some(analysis) = self.placeholder_for(relation) {
+            return std::future::ready(self.analyzed(&analysis, depth)).boxed();
+        }
         let mut resolving = if self.session.catalog().cache.may_have(relation) {
             self.cached(relation, names, depth)
         } else {
             self.uncached(relation, names, depth)
         };
         std::future::poll_fn(move |context| andiron_plan::with_stack(|| resolving.poll_unpin(context)))
-            .inspect_ok(|(rows, _)| self.note_frame(rows, relation.plan_id))
+            .inspect_ok(|(rows, _)| drop(self.note_frame(rows, relation)))
             .boxed()
     }
 
@@ -285,16 +275,12 @@ impl<'a> Resolver<'a> {
     ) -> BoxFuture<'b, Result<(Resolved, Hidden), SparkError>> {
         async move {
             if depth > PLAN_DEPTH_MAX {
-                return Err(SparkError::unsupported(format!("a plan of more than {PLAN_DEPTH_MAX} levels")));
+                return Err(size::too_deep());
             }
 
             let node = &relation.node;
             let depth = depth + 1;
             self.bind(References::of_node(node), names, depth).await?;
-            let lenient = (names.refuses_products && joins::may_add_condition(node))
-                .then(|| Box::new(Names { refuses_products: false, ..names.clone() }));
-            let refuses_product = names.refuses_products;
-            let names = lenient.as_deref().unwrap_or(names);
             let sliced = self.with_slices(node, names);
             let names = sliced.as_deref().unwrap_or(names);
             let size_before = self.size.get();
@@ -303,7 +289,7 @@ impl<'a> Resolver<'a> {
                 (Node::Aggregate(aggregate), _) if let Some(filter) = self.having_as_where(aggregate) => {
                     self.with_hidden(&filter, names, depth).await?
                 }
-                (Node::Join(join), _) => self.join(join, refuses_product, names, depth).boxed().await?,
+                (Node::Join(join), _) => self.join(join, names, depth).boxed().await?,
                 (Node::CollectMetrics { input, name, metrics }, _) => {
                     let (input, hidden) = self.with_hidden(input, names, depth).await?;
                     crate::strings::groups::check_input(node, &input.plan)?;
@@ -330,6 +316,9 @@ impl<'a> Resolver<'a> {
                 self.recount(size_before, &resolved.plan)?;
             }
 
+            if !names.only_analyzes {
+                resolved = self.with_frame_seeds(resolved, relation)?;
+            }
             frame_columns::add_plan_id(&mut resolved, relation.plan_id);
             hidden.frames.extend(relation.plan_id.filter(|_| !hidden.join_keys.is_empty()));
             Ok((resolved, hidden))
@@ -529,6 +518,12 @@ impl<'a> Resolver<'a> {
                     for column in input.columns.iter_mut().filter(|column| self.same_name(&column.name, from)) {
                         column.rename(to);
                     }
+                }
+                // Spark 3.5 checks this in `withColumnsRenamed`. A single rename may be `withColumnRenamed`.
+                if renames.len() > 1 && self.session.conf().version().major < 4 {
+                    self.check_distinct_names(
+                        input.columns.iter().filter(|it| scope::is_visible(it)).map(|it| it.name.as_str()),
+                    )?;
                 }
                 Ok(input)
             }

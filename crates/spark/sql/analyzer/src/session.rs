@@ -107,7 +107,7 @@ impl ResolverSession {
         let action = Arc::clone(self.made.as_ref().map_or(&self.names, |(_, action)| action));
         let names = frame.state.names(action.conf());
         let lookups = match frame.kept.as_deref() {
-            Some(Kept::Names(lookups, _)) => Some(Arc::clone(lookups)),
+            Some(Kept::Names(lookups)) => Some(Arc::clone(lookups)),
             _ => None,
         };
         Self { made: Some((Arc::clone(&frame.state), action)), lookups, ..self.with_names(names) }

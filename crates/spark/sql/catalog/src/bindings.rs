@@ -297,7 +297,7 @@ fn schema_changed(change: &str) -> SparkError {
 }
 
 /// Describes why rows of the latest schema cannot be read with the existing one. Fields may be added and reordered.
-fn incompatibility(existing: &StructType, latest: &StructType) -> Option<String> {
+pub fn incompatibility(existing: &StructType, latest: &StructType) -> Option<String> {
     existing.fields.iter().find_map(|old| {
         let name = &old.name;
         match latest.fields.iter().find(|new| new.name.eq_ignore_ascii_case(name)) {

@@ -88,7 +88,7 @@ impl<'a> Assignment<'a> {
                 name: field.name().clone(),
                 internal: ids.column(),
                 qualifiers: Vec::new(),
-                plan_ids: Vec::new(),
+                identity: Default::default(),
                 metadata: Default::default(),
                 interval_fields: None,
                 udt: None,

@@ -38,6 +38,12 @@ pub(super) fn missing(expr: &mut Expr, only_static_samples: bool) -> Option<&mut
     }
 }
 
+/// Whether the expression is a random function without a seed.
+pub(crate) fn is_missing(expr: &Expr) -> bool {
+    let is_random_call = matches!(expr, Expr::ScalarFunction(call) if is_random(call.name()));
+    is_random_call && missing(&mut expr.clone(), false).is_some()
+}
+
 fn seed_of(expr: &mut Expr) -> Option<&mut Expr> {
     let Expr::ScalarFunction(call) = expr else { return None };
     if is_random(call.name()) { call.args.last_mut() } else { None }

@@ -86,7 +86,7 @@ fn kafka(options: &[(&str, &str)]) -> Resolved {
         name: field.name().clone(),
         internal: field.name().clone(),
         qualifiers: Vec::new(),
-        plan_ids: Vec::new(),
+        identity: Default::default(),
         metadata: Default::default(),
     });
     Resolved { plan, columns: columns.collect() }

@@ -20,7 +20,8 @@ pub fn replace_aliases(expr: &spec::Expr, list: &[spec::Expr], is_column: &dyn F
         _ => {}
     }
 
-    let E::Attribute { name, .. } = expr else {
+    // `frame.column` is never an alias.
+    let E::Attribute { name, plan_id: None, .. } = expr else {
         return with_replaced_parts(expr, &replace);
     };
     let Some((alias, fields)) = name.split_first().filter(|_| !is_column(name)) else { return expr.clone() };

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use andiron_plan::spec::{self};
 use andiron_plan::types::Metadata;
+use andiron_planner::identity::Identity;
 use andiron_planner::resolved::OutputColumn;
 use andiron_values::{SparkError, types};
 use arrow::datatypes::DataType;
@@ -15,7 +16,7 @@ pub struct Item {
     pub value: Typed,
     pub name: String,
     pub qualifiers: Vec<String>,
-    pub plan_ids: Vec<i64>,
+    pub identity: Identity,
     pub metadata: Arc<Metadata>,
     pub interval_fields: Option<types::IntervalFields>,
     pub udt: Option<Arc<spec::DataType>>,
@@ -27,7 +28,7 @@ impl Item {
             value,
             name: name.into(),
             qualifiers: Vec::new(),
-            plan_ids: Vec::new(),
+            identity: Default::default(),
             metadata: Arc::default(),
             interval_fields: None,
             udt: None,
@@ -40,7 +41,7 @@ impl Item {
             value: Typed { expr: column(&source.internal), data_type },
             name: source.name.clone(),
             qualifiers: source.qualifiers.clone(),
-            plan_ids: source.plan_ids.clone(),
+            identity: source.identity.clone(),
             metadata: source.metadata.clone(),
             interval_fields: source.interval_fields,
             udt: source.udt.clone(),

@@ -1,7 +1,6 @@
 //! The scope of an expression: resolves names to columns and fields, and derives types.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::sync::Arc;
 
 pub use super::names::HIDDEN;
@@ -25,6 +24,7 @@ use datafusion::logical_expr::{Expr, ExprSchemable};
 use parking_lot::Mutex;
 
 use super::coerce::sql_name;
+use super::frames::Frames;
 use super::outer::{Outer, ResolvedSubquery};
 use crate::rewrites::decorrelate::arguments::has_subquery;
 use crate::rewrites::equivalence::is_same;
@@ -35,23 +35,8 @@ pub fn is_visible(column: &OutputColumn) -> bool {
     !column.qualifiers.iter().any(|q| q == HIDDEN)
 }
 
-/// Follows the plan ids that a column had before `replace`. Those find it only where the original column is out of reach.
-pub const REPLACED: i64 = -2;
-
-/// Whether a column has got a plan id after the last of a marker such as [`REPLACED`].
-pub fn has_id_after(column: &OutputColumn, marker: i64, id: i64) -> bool {
-    column.plan_ids.iter().rev().take_while(|it| **it != marker).any(|it| *it == id)
-}
-
 pub fn is_same_ignoring_case(a: &str, b: &str) -> bool {
     a.eq_ignore_ascii_case(b) || !(a.is_ascii() && b.is_ascii()) && a.to_lowercase() == b.to_lowercase()
-}
-
-/// The error for `df.column` or `df["*"]` in a DataFrame that does not have that column.
-pub fn not_in_frame(name: &str) -> SparkError {
-    let name = format!("\"{name}\"");
-    let message = format!("Cannot resolve dataframe column {name}: it is not a column of this DataFrame.");
-    SparkError::analysis("CANNOT_RESOLVE_DATAFRAME_COLUMN", "42704", message).with("name", name)
 }
 
 /// An expression with its type.
@@ -186,6 +171,8 @@ pub struct Variable {
     pub name: String,
     pub internal: String,
     pub data_type: DataType,
+    /// The type with the fields of its intervals. VOID if it has none.
+    pub declared: andiron_plan::spec::DataType,
 }
 
 /// The context in which an expression is resolved.
@@ -209,8 +196,7 @@ pub struct Scope<'a> {
     pub outer: &'a Outer,
     /// The subqueries that are resolved already.
     pub known: &'a Mutex<Vec<ResolvedSubquery>>,
-    /// The names of the columns of each DataFrame that is resolved already, by its plan id.
-    pub frames: &'a Mutex<HashMap<i64, Vec<String>>>,
+    pub frames: &'a Frames,
     pub routines: &'a crate::routines::Routines,
     /// Whether the input may have the columns that DELETE, UPDATE and MERGE add to a table's rows.
     pub has_internal_columns: bool,
@@ -240,7 +226,13 @@ impl Scope<'_> {
     }
 
     pub fn type_of(&self, column: &OutputColumn) -> Result<DataType, SparkError> {
-        Ok(self.schema.field_with_unqualified_name(&column.internal)?.data_type().clone())
+        // A search of the schema for each column would take time by the square of their number.
+        let at_same_position = self.columns.element_offset(column).and_then(|at| self.schema.fields().get(at));
+        let field = match at_same_position {
+            Some(field) if *field.name() == column.internal => field,
+            _ => self.schema.field_with_unqualified_name(&column.internal)?,
+        };
+        Ok(field.data_type().clone())
     }
 
     /// An expression with the type that DataFusion gives it.
@@ -257,32 +249,19 @@ impl Scope<'_> {
     /// The columns that a name may refer to, and how many of its parts name the column. The other parts are nested
     /// fields.
     pub(super) fn candidates(&self, name: &[String], plan_id: Option<i64>) -> (Vec<&OutputColumn>, usize) {
-        let of_plan: Vec<&OutputColumn> = match plan_id {
-            Some(id) => {
-                let tagged: Vec<_> = self.columns.iter().filter(|c| c.plan_ids.contains(&id)).collect();
-                // A DataFrame's column may since have been replaced by another of the same name.
-                if tagged.iter().any(|c| name.first().is_some_and(|n| self.same_name(n, &c.name))) {
-                    tagged
-                } else {
-                    self.columns.iter().collect()
-                }
-            }
-            None => self.columns.iter().collect(),
-        };
-
         for qualifier_parts in (0..name.len()).rev() {
             let qualifier = &name[..qualifier_parts];
-            let mut found: Vec<_> = of_plan
+            let mut found: Vec<_> = self
+                .columns
                 .iter()
-                .copied()
                 .filter(|c| self.same_name(&c.name, &name[qualifier_parts]) && self.has_qualifier(c, qualifier))
+                .filter(|c| plan_id.is_none_or(|frame| self.is_of_frame(c, frame)))
                 .collect();
             // A visible column takes precedence over a hidden one. In a self-join, the side closer to the DataFrame
             // does.
-            let depth = |c: &OutputColumn| c.plan_ids.iter().rev().position(|id| Some(*id) == plan_id);
             let rank = |c: &OutputColumn| {
-                let is_replaced = plan_id.is_some_and(|id| c.plan_ids.contains(&id) && !has_id_after(c, REPLACED, id));
-                (is_replaced, qualifier.is_empty() && !is_visible(c), depth(c).unwrap_or(usize::MAX), !is_visible(c))
+                let distance = plan_id.and_then(|frame| c.identity.distance_from(frame));
+                (qualifier.is_empty() && !is_visible(c), distance.unwrap_or(usize::MAX), !is_visible(c))
             };
             if let Some(best) = found.iter().map(|c| rank(c)).min() {
                 found.retain(|c| rank(c) == best);
@@ -301,6 +280,12 @@ impl Scope<'_> {
     ) -> Result<(Typed, Option<&OutputColumn>), SparkError> {
         let (found, parts) = self.candidates(name, plan_id);
         let column_found = match found.as_slice() {
+            [] if let Some(frame) = plan_id => {
+                return match self.without_database(name) {
+                    Some(rest @ [_, _, ..]) => self.attribute(rest, plan_id),
+                    _ => self.beyond_input(name, frame),
+                };
+            }
             [] => {
                 return match self.outer_attribute(name) {
                     Some(found) => Ok((found?, None)),

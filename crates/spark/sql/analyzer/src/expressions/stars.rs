@@ -8,9 +8,10 @@ use andiron_values::types::struct_fields;
 use andiron_values::{SparkError, settings};
 
 use super::file_properties::is_metadata_column;
+use super::frames::not_in_frame;
 use super::items::Item;
 use super::metadata;
-use super::scope::{Scope, Typed, is_visible, not_in_frame};
+use super::scope::{Scope, Typed, is_visible};
 
 /// Begins the names of the columns that DELETE, UPDATE and MERGE add to a table's rows.
 const INTERNAL_PREFIX: &str = "__andiron_";
@@ -80,7 +81,7 @@ impl Scope<'_> {
             return Ok(values.into_iter().map(|(name, value)| (Item::new(name, value), None)).collect());
         }
 
-        columns.retain(|c| plan_id.map_or(is_visible(c) || !target.is_empty(), |id| c.plan_ids.contains(&id)));
+        columns.retain(|c| plan_id.map_or(is_visible(c) || !target.is_empty(), |id| self.is_of_frame(c, id)));
         columns.retain(|c| is_visible(c) || !is_metadata_column(&c.name));
         // The hidden keys of a join come first.
         columns.sort_by_key(|c| is_visible(c));
@@ -88,20 +89,26 @@ impl Scope<'_> {
             columns = self.frame_star(id, columns)?;
         }
         let item = |c: &OutputColumn| {
-            Ok(if is_visible(c) { Item::kept(c, self.type_of(c)?) } else { Item::new(&c.name, self.column_value(c)?) })
+            if is_visible(c) {
+                return Ok(Item::kept(c, self.type_of(c)?));
+            }
+            Ok(Item { identity: c.identity.revealed(), ..Item::new(&c.name, self.column_value(c)?) })
         };
         columns.into_iter().map(|c| item(c).map(|item| (item, Some(c)))).collect()
     }
 
-    /// The columns of a DataFrame in its order. As for `df.column`, one that was replaced since is found by its name.
-    /// Of a DataFrame that was resolved earlier, such as one below a cached one, only the `tagged` columns are known.
-    fn frame_star<'c>(&'c self, id: i64, tagged: Vec<&'c OutputColumn>) -> Result<Vec<&'c OutputColumn>, SparkError> {
-        let Some(names) = self.frames.lock().get(&id).cloned() else {
-            return if tagged.is_empty() { Err(not_in_frame("*")) } else { Ok(tagged) };
+    /// The columns of a DataFrame in its order. Of one that was resolved earlier, such as one inside a view, only the
+    /// `passed` columns are known.
+    fn frame_star<'c>(&'c self, id: i64, passed: Vec<&'c OutputColumn>) -> Result<Vec<&'c OutputColumn>, SparkError> {
+        let Some(output) = self.frame_output(id) else {
+            return if passed.is_empty() { Err(not_in_frame("*")) } else { Ok(passed) };
         };
-        let find = |(at, name): (usize, &String)| {
+        let names = Vec::from_iter(output.columns.iter().map(|(name, _)| name));
+        let find = |(at, name): (usize, &&String)| {
             let earlier = names[..at].iter().filter(|other| self.same_name(other, name)).count();
-            self.candidates(&names[at..=at], Some(id)).0.get(earlier).copied().ok_or_else(|| not_in_frame(name))
+            let name = std::slice::from_ref(*name);
+            let (found, _) = self.candidates(name, Some(id));
+            found.get(earlier).copied().ok_or_else(|| self.missing_from_input(name, id))
         };
         names.iter().enumerate().map(find).collect()
     }

@@ -7,7 +7,7 @@ use andiron_catalog::Definition;
 use andiron_catalog::cache::Source;
 use andiron_catalog::routines::Function;
 use andiron_catalog::tables::TableEntry;
-use andiron_plan::spec::NameParts;
+use andiron_plan::spec::{NameParts, StructType};
 use andiron_planner::Resolved;
 use parking_lot::Mutex;
 
@@ -16,8 +16,8 @@ pub(crate) struct Lookups {
     pub(crate) views: FirstFound<Definition>,
     pub(crate) functions: FirstFound<Arc<Function>>,
     pub(crate) external_tables: FirstFound<TableEntry>,
-    /// The names of the columns of tables.
-    pub(crate) columns: FirstFound<Vec<String>>,
+    /// The columns of tables.
+    pub(crate) columns: FirstFound<StructType>,
     /// The stored plans of paths after a format, which have listed their files.
     pub(crate) files: FirstFound<(Resolved, Vec<Source>)>,
 }

@@ -19,14 +19,13 @@ const READ_BY_ACTIONS: [&str; 6] = [
 ];
 
 /// Analysis reads these too, although views do not keep them.
-const READ_BY_ANALYSIS: [&str; 9] = [
+const READ_BY_ANALYSIS: [&str; 8] = [
     settings::CURRENT_SETTINGS_FOR_VIEWS.key,
     settings::DUPLICATE_VARIANT_KEYS.key,
     settings::HASH_OF_MAPS.key,
     settings::MULTIPLE_TABLE_ARGUMENTS.key,
     settings::NO_CHAR_PADDING_IN_PREDICATE.key,
     settings::READ_SIDE_CHAR_PADDING.key,
-    settings::STRICT_COLUMN_RESOLUTION.key,
     settings::VIEW_SCHEMA_COMPENSATION.key,
     settings::VIEW_SCHEMA_MODES.key,
 ];

@@ -1,15 +1,17 @@
-//! References to the columns of a DataFrame. A session gets Spark Connect's rules for `df.column` by setting [`STRICT`].
-//! They refuse references that a local Spark resolves, so by default any column of that name will do.
+//! Gives the columns of DataFrames their identities, by which `expressions::frames` resolves `frame.column`.
 
-use andiron_plan::spec::{Expr, Relation, RelationNode as Node, SetOperationKind};
+use std::sync::Arc;
+
+use andiron_plan::spec::{Expr, Join, JoinKind, Relation, RelationNode as Node, SetOperationKind};
 use andiron_planner::Resolved;
 use andiron_values::{SparkError, settings};
 
-use super::scope::{is_visible, not_in_frame};
+use super::scope::is_visible;
 use super::walk::parts;
 use super::{Resolver, pretty, zip};
+use crate::expressions::frames::{FrameOutput, not_in_frame};
 
-/// Whether Spark finds a DataFrame below a node. It does not look into a union, and `zip` dissolves projections.
+/// Whether Spark Connect finds a DataFrame below a node. It does not look into a union, and `zip` dissolves projections.
 fn has_frame(node: &Node, id: i64) -> bool {
     let mut inputs: Vec<&Relation> = node.inputs();
     match node {
@@ -20,36 +22,67 @@ fn has_frame(node: &Node, id: i64) -> bool {
     inputs.iter().any(|input| input.plan_id == Some(id) || has_frame(&input.node, id))
 }
 
-/// Whether a node may read a temporary view. Spark finds a DataFrame inside a view, whose plan has no ids here.
+/// Whether a node may read a temporary view, in which Spark finds DataFrames too.
 fn reads_by_name(node: &Node) -> bool {
     matches!(node, Node::ReadTable { .. }) || node.inputs().iter().any(|input| reads_by_name(&input.node))
 }
 
-/// Tags the columns with the plan id of their relation, by which the client can refer to them.
+/// The inputs whose columns a node can pass on.
+fn passed_inputs(node: &Node) -> Vec<&Relation> {
+    match node {
+        Node::SetOperation { left, .. } => vec![left],
+        Node::Join(Join { left, kind: JoinKind::LeftSemi | JoinKind::LeftAnti, .. }) => vec![left],
+        other => other.inputs(),
+    }
+}
+
+/// Makes the columns those of the DataFrame with a plan id.
 pub(super) fn add_plan_id(rows: &mut Resolved, id: Option<i64>) {
     let Some(id) = id else { return };
-    for column in rows.columns.iter_mut().filter(|column| !column.plan_ids.contains(&id)) {
-        column.plan_ids.push(id);
+    for (position, column) in rows.columns.iter_mut().enumerate() {
+        column.identity.enter(id, position);
     }
 }
 
 impl Resolver<'_> {
-    /// Notes the names of a DataFrame's columns for `df["*"]`.
-    pub(super) fn note_frame(&self, rows: &Resolved, id: Option<i64>) {
-        let names = || rows.columns.iter().filter(|c| is_visible(c)).map(|c| c.name.clone()).collect();
-        self.frames.lock().extend(id.map(|id| (id, names())));
+    /// Notes the columns of a relation that is a DataFrame, and returns them.
+    pub(super) fn note_frame(&self, rows: &Resolved, relation: &Relation) -> Option<Arc<FrameOutput>> {
+        let plan_id = relation.plan_id?;
+        let mut frames = self.frames.lock();
+
+        let mut inputs = Vec::new();
+        let mut pending = passed_inputs(&relation.node);
+        while let Some(input) = pending.pop() {
+            match input.plan_id {
+                Some(id) => inputs.extend(frames.get(&id).cloned()),
+                None => pending.extend(passed_inputs(&input.node)),
+            }
+        }
+
+        let visible = rows.columns.iter().filter(|column| is_visible(column));
+        let columns = visible.map(|column| (column.name.clone(), column.identity.origin())).collect();
+        let output = Arc::new(FrameOutput { plan_id, columns, inputs });
+        frames.insert(plan_id, Arc::clone(&output));
+        Some(output)
     }
 
+    /// Spark Connect also refuses references that a local Spark resolves. A client gets that by setting
+    /// [`settings::STRICT_COLUMN_RESOLUTION`] to any value.
     pub(super) fn check_frame_columns(&self, node: &Node, input: &Resolved) -> Result<(), SparkError> {
-        let is_strict = self.session.conf().given(settings::STRICT_COLUMN_RESOLUTION);
-        let Some(is_strict) = is_strict.filter(|_| !matches!(node, Node::Drop { .. })) else { return Ok(()) };
+        if self.session.conf().given(settings::STRICT_COLUMN_RESOLUTION).is_none() || matches!(node, Node::Drop { .. })
+        {
+            return Ok(());
+        }
 
-        let (scope, mut pending) = (self.scope(input), node.expressions());
+        let scope = self.scope(input);
+        let mut pending = node.expressions();
         while let Some(expr) = pending.pop() {
             pending.extend(parts(expr));
             if let Expr::Attribute { name, plan_id: Some(id), .. } = expr
-                && let Ok((_, Some(found))) = scope.attribute(name, Some(*id))
-                && if has_frame(node, *id) { is_strict && !found.plan_ids.contains(id) } else { !reads_by_name(node) }
+                && !scope.is_local_frame(*id)
+                && let Ok((_, Some(_))) = scope.attribute(name, Some(*id))
+                && !has_frame(node, *id)
+                && !reads_by_name(node)
             {
                 return Err(not_in_frame(&pretty(expr)));
             }

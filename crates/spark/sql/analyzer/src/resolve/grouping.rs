@@ -34,9 +34,6 @@ use crate::rewrites::decorrelate;
 use crate::rewrites::grouping_sets::keys_of_sessions;
 use crate::strings::groups as collated;
 
-/// Follows the plan ids that a key had before grouping sets. `drop` does not find it by those.
-pub(super) const SET_KEY: i64 = -1;
-
 impl Resolver<'_> {
     /// A global aggregation: a select list of aggregates without GROUP BY.
     pub(super) fn aggregate_all(&self, input: Resolved, expressions: &[spec::Expr]) -> Result<Resolved, SparkError> {
@@ -55,13 +52,15 @@ impl Resolver<'_> {
         self.check_python_aggregates(&input, aggregate)?;
         check_lateral_keys(&self.scope(&input), aggregate)?;
         let grouping = if has_sets(aggregate) { Grouping::Sets } else { Grouping::Plain };
-        self.with_laterals(input, &aggregate.aggregates, grouping, |input, list| {
+        let keys = self.with_local_names(&input, aggregate, &aggregate.grouping);
+        let list = self.with_local_names(&input, aggregate, &aggregate.aggregates);
+        self.with_laterals(input, &list, grouping, |input, list| {
             self.with_generators(input, list, |input, list| {
                 // The input is resolved, and a copy of it would take time for each level below.
                 let aggregate = spec::Aggregate {
                     input: Box::new(spec::RelationNode::OneRow.into()),
                     kind: aggregate.kind.clone(),
-                    grouping: aggregate.grouping.clone(),
+                    grouping: keys.clone(),
                     aggregates: list.to_vec(),
                     is_select_list: aggregate.is_select_list,
                     having: aggregate.having.clone(),
@@ -69,6 +68,19 @@ impl Resolver<'_> {
                 self.aggregate_list(input, &aggregate)
             })
         })
+    }
+
+    /// Gives the keys or the aggregates of a program for a local Spark the names that they have there.
+    fn with_local_names(&self, input: &Resolved, aggregate: &spec::Aggregate, list: &[spec::Expr]) -> Vec<spec::Expr> {
+        if aggregate.is_select_list || !self.session.conf().is_of_local_program() {
+            return list.to_vec();
+        }
+        let scope = self.scope(input);
+        let named = |element: &spec::Expr| match scope.name_in_groups(element) {
+            Some(name) if time_windows::find(element).is_none() => element.clone().alias(name),
+            _ => element.clone(),
+        };
+        list.iter().map(named).collect()
     }
 
     fn aggregate_list(&self, input: Resolved, aggregate: &spec::Aggregate) -> Result<Resolved, SparkError> {
@@ -140,8 +152,9 @@ impl Resolver<'_> {
             plan = decorrelate::filter(&self.ids, plan, condition)?;
         }
         output.extend(items);
+        // A key of grouping sets is null in some rows, so it is another column.
         for item in output.iter_mut().filter(|_| !is_plain) {
-            item.plan_ids.push(SET_KEY);
+            item.identity = Default::default();
         }
         self.projection(plan, output)
     }
@@ -235,14 +248,14 @@ impl Resolver<'_> {
             items.iter().try_for_each(|item| windows::check_none_in(&item.value.expr, &item.name))?;
             items.iter().try_for_each(|item| check_group_key(&item.name, &item.value.data_type))?;
             let keys =
-                items.into_iter().map(|Item { value, name, qualifiers, plan_ids, metadata, interval_fields, udt }| {
+                items.into_iter().map(|Item { value, name, qualifiers, identity, metadata, interval_fields, udt }| {
                     let is_repeated = |known: &&Key| is_repetition(known, &value.expr, &name, aggregate);
                     let internal = match (all.iter().flatten().find(is_repeated), scope.key(value.clone()).expr) {
                         (Some((_, known)), _) => known.internal.clone(),
                         (None, Expr::Column(plain)) if is_plain => plain.name,
                         _ => self.ids.column(),
                     };
-                    (value.expr, OutputColumn { name, internal, qualifiers, plan_ids, metadata, interval_fields, udt })
+                    (value.expr, OutputColumn { name, internal, qualifiers, identity, metadata, interval_fields, udt })
                 });
             all.push(keys.collect());
         }

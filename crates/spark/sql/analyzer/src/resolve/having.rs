@@ -97,7 +97,7 @@ impl Resolver<'_> {
             name: self.ids.alias(),
             internal: self.ids.column(),
             qualifiers: Vec::new(),
-            plan_ids: Vec::new(),
+            identity: Default::default(),
             metadata: Arc::clone(&item.metadata),
             interval_fields: item.interval_fields,
             udt: item.udt.clone(),

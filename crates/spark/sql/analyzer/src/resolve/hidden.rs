@@ -6,12 +6,13 @@ use std::collections::{HashMap, HashSet};
 use andiron_plan::spec::{self, RelationNode as Node};
 use andiron_planner::Resolved;
 use andiron_planner::column_ids::ColumnIds;
+use andiron_planner::identity::Origin;
 use andiron_planner::plans::projected;
 use andiron_planner::resolved::OutputColumn;
 use andiron_values::SparkError;
 
 use super::python_calls::has_part;
-use super::scope::{HIDDEN, REPLACED, column, has_id_after, is_visible};
+use super::scope::{HIDDEN, Scope, column, is_visible};
 use super::walk::parts;
 use super::{Resolver, subqueries};
 use crate::rewrites::columns::{Renaming, pull_up_renamed};
@@ -40,7 +41,7 @@ impl Hidden {
             && has(&|part| matches!(part, spec::Expr::Attribute { name, plan_id: Some(_), .. } if name.len() > 1))
             && !has(&|part| matches!(part, spec::Expr::Star { plan_id: Some(_), .. }))
         {
-            keys.iter_mut().for_each(|key| key.plan_ids.extend(&self.frames));
+            keys.iter_mut().for_each(|key| key.identity.add_frames(&self.frames));
         }
         keys
     }
@@ -64,10 +65,15 @@ impl Hidden {
             return Self::default();
         }
         self.is_deduplicated |= matches!(node, Node::Deduplicate { .. });
-        let kept: HashSet<_> = output.iter().map(|c| (&c.internal, &c.name, &c.qualifiers)).collect();
-        self.dropped.extend(input.into_iter().filter(|c| !kept.contains(&(&c.internal, &c.name, &c.qualifiers))));
+        let kept: HashSet<_> = output.iter().map(sameness).collect();
+        self.dropped.extend(input.into_iter().filter(|c| !kept.contains(&sameness(c))));
         self
     }
+}
+
+/// What is equal for a column below and above a node that passes it on.
+fn sameness(column: &OutputColumn) -> (&str, &str, &[String], Option<Origin>) {
+    (&column.internal, &column.name, &column.qualifiers, column.identity.origin())
 }
 
 /// The qualified names in a relation and its subqueries. Some may be columns of an outer query.
@@ -91,6 +97,19 @@ pub(super) fn qualified_names(relation: &spec::Relation) -> Vec<&spec::Expr> {
         }
     }
     found
+}
+
+fn refers_to(scope: &Scope<'_>, expr: &spec::Expr, c: &OutputColumn) -> bool {
+    match expr {
+        spec::Expr::Attribute { name, plan_id, .. } => {
+            let is_named_at =
+                |index: usize| scope.same_name(&name[index], &c.name) && scope.has_qualifier(c, &name[..index]);
+            (0..name.len()).any(is_named_at) && plan_id.is_none_or(|frame| scope.is_of_frame(c, frame))
+        }
+        spec::Expr::Star { plan_id: Some(frame), .. } => scope.is_of_frame(c, *frame),
+        spec::Expr::Star { target, .. } => !target.is_empty() && scope.has_qualifier(c, target),
+        _ => false,
+    }
 }
 
 impl Resolver<'_> {
@@ -140,14 +159,16 @@ impl Resolver<'_> {
         let mut pending = if candidates.is_empty() { Vec::new() } else { expressions.to_vec() };
         while let Some(expr) = pending.pop() {
             pending.extend(parts(expr));
-            for referenced in candidates.iter().filter(|c| self.refers_to(expr, c)) {
-                if input.columns.iter().any(|c| self.same_name(&c.name, &referenced.name) && self.refers_to(expr, c)) {
+            for referenced in candidates {
+                let scope = self.scope(&input);
+                let is_meant =
+                    |c: &OutputColumn| self.same_name(&c.name, &referenced.name) && refers_to(&scope, expr, c);
+                if !is_meant(referenced) || input.columns.iter().any(is_meant) {
                     continue;
                 }
                 if !super::joins::is_reachable(referenced, expr)? {
                     continue;
                 }
-                // Otherwise `frame.name` would mean another column of that name.
                 let is_of_frame = matches!(expr, spec::Expr::Attribute { plan_id: Some(_), .. });
                 let is_key = hidden.join_keys.iter().any(|key| key.internal == referenced.internal);
                 let passes_distinct = is_of_frame || (is_key && hidden.is_deduplicated);
@@ -163,19 +184,6 @@ impl Resolver<'_> {
             }
         }
         Ok(input)
-    }
-
-    fn refers_to(&self, expr: &spec::Expr, c: &OutputColumn) -> bool {
-        let qualifies = |parts: &[String]| c.has_qualifier(parts, |a, b| self.same_name(a, b));
-        match expr {
-            spec::Expr::Attribute { plan_id: Some(id), .. } if !has_id_after(c, REPLACED, *id) => false,
-            spec::Expr::Attribute { name, .. } => {
-                (0..name.len()).any(|index| self.same_name(&name[index], &c.name) && qualifies(&name[..index]))
-            }
-            spec::Expr::Star { plan_id: Some(id), .. } => c.plan_ids.contains(id),
-            spec::Expr::Star { target, .. } => !target.is_empty() && qualifies(target),
-            _ => false,
-        }
     }
 
     /// Appends a hidden column, and returns an expression that refers to it.

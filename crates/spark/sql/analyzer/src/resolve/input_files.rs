@@ -99,7 +99,7 @@ impl Resolver<'_> {
             name: name.to_owned(),
             internal: self.ids.column(),
             qualifiers: [&beside.qualifiers[..], &[HIDDEN.to_owned()]].concat(),
-            plan_ids: Vec::new(),
+            identity: Default::default(),
             metadata: Default::default(),
             interval_fields: None,
             udt: None,

@@ -1,14 +1,14 @@
 //! Joins.
 
 use andiron_plan::spec::{self, JoinCriteria, JoinKind, RelationNode as Node};
-use andiron_planner::Resolved;
 use andiron_planner::plans::{joined, projected};
 use andiron_planner::resolved::OutputColumn;
 use andiron_planner::streaming::{is_stream, with_column_names};
-use andiron_values::{Exception, SparkError, settings};
+use andiron_planner::{Resolved, products};
+use andiron_values::{SparkError, settings};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{Expr, JoinType, Operator};
+use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, Operator};
 
 use super::coerce::sql_name;
 use super::hidden::{Hidden, qualified_names, trimmed};
@@ -38,19 +38,6 @@ pub(super) fn is_reachable(hidden: &OutputColumn, reference: &spec::Expr) -> Res
         .with_note("Use the key's plain name, or select it under an alias before the second join."))
 }
 
-/// Whether a node can have a condition that the optimizer moves into a join below it.
-pub(super) fn may_add_condition(node: &Node) -> bool {
-    match node {
-        Node::Aggregate(aggregate) => aggregate.having.is_some(),
-        _ => matches!(node, Node::Filter { .. } | Node::Join(_) | Node::With { .. } | Node::WithRelations { .. }),
-    }
-}
-
-/// Spark applies a Python function of both sides after a cross join.
-fn is_product(criteria: &JoinCriteria) -> bool {
-    matches!(criteria, JoinCriteria::None | JoinCriteria::On(spec::Expr::PythonUdf(_)))
-}
-
 /// Makes IN of a null unknown even for a subquery without rows, as a legacy setting does in an outer join.
 fn with_null_in_empty(condition: &spec::Expr) -> spec::Expr {
     match condition {
@@ -66,7 +53,6 @@ impl Resolver<'_> {
     pub(super) async fn join(
         &self,
         join: &spec::Join,
-        refuses_product: bool,
         names: &Names,
         depth: usize,
     ) -> Result<(Resolved, Hidden), SparkError> {
@@ -114,11 +100,7 @@ impl Resolver<'_> {
         let is_legacy = self.has_null_in_empty_subquery();
         let legacy = on.first().filter(|_| is_legacy && kind != JoinType::Inner).map(|on| with_null_in_empty(on));
         let condition = self.join_condition(&both, &keys, &legacy.as_ref().map_or(on, |on| vec![on]))?;
-        if refuses_product && join.kind == JoinKind::Inner && !join.is_lateral && is_product(&join.criteria) {
-            let message = "Detected implicit cartesian product for INNER join. Use crossJoin or CROSS JOIN, or set \
-                spark.sql.crossJoin.enabled=true.";
-            return Err(SparkError::plain(Exception::Analysis, message));
-        }
+        let condition = self.with_product_mark(join, condition, [&left.plan, &right.plan]);
 
         let plan = match join.is_lateral {
             // The distinct values of a stream, for which the right side is computed, would be state.
@@ -137,6 +119,29 @@ impl Resolver<'_> {
         let is_hidden = |key: &OutputColumn| rows.columns.iter().all(|c| c.internal != key.internal);
         hidden.join_keys.extend(keys.into_iter().flatten().filter(is_hidden));
         Ok((trimmed(rows)?, hidden))
+    }
+
+    /// Marks the condition of a join that needs `spark.sql.crossJoin.enabled` if that is off; see [`products`].
+    fn with_product_mark(
+        &self,
+        join: &spec::Join,
+        condition: Option<Expr>,
+        [left, right]: [&LogicalPlan; 2],
+    ) -> Option<Expr> {
+        let is_exempt =
+            matches!(join.kind, JoinKind::Cross | JoinKind::LeftSemi | JoinKind::LeftAnti) || join.is_lateral;
+        if is_exempt || self.session.conf().value(settings::CROSS_JOINS) {
+            return condition;
+        }
+        let Some(condition) = condition else { return Some(products::mark()) };
+        let is_product = match &join.criteria {
+            // Spark applies a Python function of both sides after a cross join.
+            JoinCriteria::On(spec::Expr::PythonUdf(_)) => true,
+            JoinCriteria::On(spec::Expr::Literal(literal)) => *literal == spec::Literal::Boolean(true),
+            JoinCriteria::On(written) if subqueries::occurs_in(written) => false,
+            _ => !products::relates(&condition, left, right),
+        };
+        Some(if is_product { condition.and(products::mark()) } else { condition })
     }
 
     /// Whether the settings ask for [`with_null_in_empty`].

@@ -64,6 +64,7 @@ impl KeptRows {
         for (column, original) in relation.columns.iter_mut().zip(&rows.columns) {
             column.metadata = original.metadata.clone();
             column.udt.clone_from(&original.udt);
+            column.identity.clone_from(&original.identity);
         }
         Ok(relation)
     }

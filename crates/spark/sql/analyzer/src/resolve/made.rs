@@ -9,10 +9,12 @@ use andiron_catalog::{Definition, bindings, views};
 use andiron_connector_api::connector::{Capability, SourceRead};
 use andiron_plan::spec::{DataType, Options, ReadSource, Relation, RelationNode, StructField};
 use andiron_planner::Resolved;
+use andiron_values::error::quote_name;
 use andiron_values::{SparkError, settings};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
+use super::items::Item;
 use super::{Hidden, Names, Resolver};
 use crate::kept::{Frame, Kept, Lookups, TimeParsing};
 use crate::routines::lookup::{self, Owner};
@@ -65,13 +67,16 @@ impl Resolver<'_> {
 
             let session = self.session.as_of(&frame);
             let resolver = Box::new(self.within(&session)?);
-            let (rows, hidden) = resolver.node(relation, names, depth).await?;
-            match frame.kept.as_deref() {
-                Some(Kept::Names(_, Some(seeds))) => Ok((rows.with_seeds(seeds)?, hidden)),
-                _ => Ok((rows, hidden)),
-            }
+            resolver.node(relation, names, depth).await
         }
         .boxed()
+    }
+
+    /// Gives the random functions of a DataFrame the same seeds in each action. Its inputs have theirs already.
+    pub(super) fn with_frame_seeds(&self, rows: Resolved, relation: &Relation) -> Result<Resolved, SparkError> {
+        let Some(frame) = self.session.kept().get(relation.plan_id) else { return Ok(rows) };
+        let summary = self.summaries.of(&rows.plan)?;
+        if summary.lacks_seed && !summary.reads_stream { rows.with_seeds(&frame.seeds) } else { Ok(rows) }
     }
 
     async fn stored_again(&self, rows: &Resolved, sources: &[Source], names: &Names) -> Result<Resolved, SparkError> {
@@ -194,7 +199,7 @@ impl Resolver<'_> {
         Ok(function)
     }
 
-    /// The columns that a table had when the DataFrame was made, provided that it still has them all.
+    /// The columns that a table had when the DataFrame was made. Fails if it has lost one, or one has another type.
     pub(super) fn in_first_columns(
         &self,
         name: &[String],
@@ -202,17 +207,25 @@ impl Resolver<'_> {
         rows: Resolved,
     ) -> Result<Resolved, SparkError> {
         let Some(lookups) = self.session.lookups().filter(|_| !rows.is_streaming()) else { return Ok(rows) };
-        let current = Vec::from_iter(rows.columns.iter().map(|column| column.name.clone()));
+        let current = rows.schema()?;
         let table = lookup_key(name, options);
         lookups.columns.note(&table, &current);
         let Some(first) = lookups.columns.get(&table).filter(|first| *first != current) else { return Ok(rows) };
+        if let Some(change) = bindings::incompatibility(&first, &current) {
+            let name = quote_name(&name.join("."));
+            let message =
+                format!("The table {name} has changed since the DataFrame was made. Read it again.\n{change}");
+            let class = "INCOMPATIBLE_TABLE_CHANGE_AFTER_ANALYSIS.COLUMNS_MISMATCH";
+            return Err(SparkError::analysis(class, "51024", message).with("tableName", name).with("errors", change));
+        }
 
         let mut items = Vec::from_iter(self.scope(&rows).kept_items()?.into_iter().map(Some));
-        let take = |name: &String| items.iter_mut().find_map(|item| item.take_if(|item| item.name == *name));
-        match first.iter().map(take).collect::<Option<Vec<_>>>() {
-            Some(items) => self.projection(rows.plan, items),
-            None => Ok(rows),
-        }
+        let take = |field: &StructField| {
+            let is_same = |item: &mut Item| item.name.eq_ignore_ascii_case(&field.name);
+            let item = items.iter_mut().find_map(|item| item.take_if(is_same))?;
+            Some(Item { name: field.name.clone(), ..item })
+        };
+        self.projection(rows.plan, first.fields.iter().filter_map(take).collect())
     }
 }
 

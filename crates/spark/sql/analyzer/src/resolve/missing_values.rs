@@ -12,7 +12,7 @@ use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
 
 use super::Resolver;
 use super::items::Item;
-use super::scope::{REPLACED, Scope, Typed, column};
+use super::scope::{Scope, Typed, column};
 
 /// Resolves the names of columns or nested fields.
 fn named(scope: &Scope<'_>, names: &[String]) -> Result<Vec<Expr>, SparkError> {
@@ -57,7 +57,7 @@ impl Resolver<'_> {
                         item.value = scope.call_named("nanvl", vec![item.value, value.clone()])?;
                     }
                     // `df.column` still refers to the values before they were filled.
-                    item.plan_ids.clear();
+                    item.identity = Default::default();
                     item.metadata = Default::default();
                     let filled = coalesce(vec![item.value.expr, value.expr], data_type.clone());
                     item.value = Typed { expr: filled, data_type };
@@ -158,7 +158,7 @@ impl Resolver<'_> {
             if !conditions.is_empty() {
                 values.push(item.value.clone());
                 item.value = scope.case(conditions, values, "replace")?;
-                item.plan_ids.push(REPLACED);
+                item.identity = Default::default();
                 item.metadata = Default::default();
             }
             items.push(item);

@@ -47,6 +47,7 @@ pub(super) struct ViewContext {
     /// Whether the view is being created.
     is_new: bool,
     is_function: bool,
+    has_earlier_names: bool,
 }
 
 impl ViewContext {
@@ -59,13 +60,21 @@ impl ViewContext {
         }
         let database = function.database.clone();
         let temporary_views = function.temporary_views.clone();
-        Ok(Self { path, database, temporary_views, is_new, is_function: true })
+        Ok(Self {
+            path,
+            database,
+            temporary_views,
+            is_new,
+            is_function: true,
+            has_earlier_names: function.has_earlier_names,
+        })
     }
 
     /// The session in which the definition is resolved, with the `settings` of its creation.
     pub(super) fn session(&self, caller: &ResolverSession, settings: &Settings) -> ResolverSession {
         let session = caller.with_settings(settings);
         session.conf().unset(VIEW_COLLATION.key);
+        session.conf().insert(settings::EARLIER_NAMES.key, self.has_earlier_names.to_string());
         let is_permanent = self.temporary_views.is_none();
         if is_permanent && !self.is_new {
             session.conf().insert(settings::STORED_TEXT.key, "true");
@@ -74,7 +83,7 @@ impl ViewContext {
     }
 
     pub(super) fn owner(&self) -> lookup::Owner<'_> {
-        let Self { path, database, temporary_views, is_new, is_function } = self;
+        let Self { path, database, temporary_views, is_new, is_function, .. } = self;
         let name = path.last().map_or("", |name| name.trim_end_matches("()"));
         let is_permanent = temporary_views.is_none();
         lookup::Owner { name, is_function: *is_function, database, is_permanent, is_new: *is_new }
@@ -130,7 +139,7 @@ impl Resolver<'_> {
             }
             for column in &mut view.columns {
                 column.qualify(name);
-                column.plan_ids.clear();
+                column.identity.enter_view();
             }
             return self.distinct_from_outer(view);
         }
@@ -368,6 +377,7 @@ impl Resolver<'_> {
             temporary_views: view.temporary_views.clone(),
             is_new,
             is_function: false,
+            has_earlier_names: view.has_earlier_names,
         };
         let stored = view.settings.clone().filter(|_| !self.session.conf().value(settings::CURRENT_SETTINGS_FOR_VIEWS));
         let settings = stored.unwrap_or_else(|| self.session.conf().settings());

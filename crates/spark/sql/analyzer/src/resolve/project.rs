@@ -1,6 +1,6 @@
 //! Projections: select lists, and adding, dropping, renaming and casting columns.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use andiron_plan::spec::{self, NamedExpr, RelationNode as Node};
@@ -10,15 +10,15 @@ use andiron_planner::resolved::OutputColumn;
 use andiron_values::limits::{COPIED_OPERAND_NODES_MAX, EXPANDED_ALIAS_NODES_MAX};
 use andiron_values::{SparkError, settings};
 use arrow::datatypes::DataType;
-use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
+use datafusion::common::{Column, DFSchema, Result as DataFusionResult};
+use datafusion::logical_expr::{Expr, ExprSchemable as _, LogicalPlan, Projection};
 
 use super::Resolver;
 use super::aliases::replace_aliases;
-use super::grouping::SET_KEY;
 use super::items::Item;
 use super::names::{column_name, pretty};
 use super::python_calls::has_part;
-use super::scope::{REPLACED, Scope, has_id_after, is_visible};
+use super::scope::{Scope, is_visible};
 use super::walk::{map_children, parts};
 use super::{size, time_windows, windows};
 use crate::rewrites::{decorrelate, shared_calls};
@@ -132,6 +132,11 @@ impl Resolver<'_> {
                 spec::Expr::Alias { .. } => replaced,
                 _ if !is_changed => replaced,
                 spec::Expr::Attribute { .. } => replaced.alias(column_name(element)),
+                spec::Expr::Cast { expr, .. }
+                    if matches!(**expr, spec::Expr::Attribute { .. }) && !scope.has_earlier_names() =>
+                {
+                    replaced.alias(column_name(element))
+                }
                 other => replaced.alias(column_name(&with_lateral_references(other, &is_column))),
             };
 
@@ -214,7 +219,8 @@ impl Resolver<'_> {
                     // A hidden column that is selected by name becomes visible.
                     Some(source) if !is_visible(source) => {
                         let qualifiers = source.qualifiers.iter().filter(|name| *name != super::scope::HIDDEN);
-                        Item { qualifiers: qualifiers.cloned().collect(), ..Item::new(requested_name, value) }
+                        let identity = source.identity.revealed();
+                        Item { qualifiers: qualifiers.cloned().collect(), identity, ..Item::new(requested_name, value) }
                     }
                     Some(source) => Item { value, name: requested_name, ..Item::kept(source, DataType::Null) },
                     None => scope.item(requested_name, expression, value)?,
@@ -261,15 +267,26 @@ impl Resolver<'_> {
                 name: item.name,
                 internal,
                 qualifiers: item.qualifiers,
-                plan_ids: item.plan_ids,
+                identity: item.identity,
                 metadata: item.metadata,
                 interval_fields: item.interval_fields,
                 udt: item.udt,
             });
         }
 
-        let plan = LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(plan))?);
-        Ok(Resolved { plan, columns })
+        Ok(Resolved { plan: LogicalPlan::Projection(wide_projection(exprs, plan)?), columns })
+    }
+
+    pub(super) fn check_distinct_names<'n>(&self, names: impl Iterator<Item = &'n str>) -> Result<(), SparkError> {
+        let mut seen = HashSet::new();
+        for name in names {
+            if !seen.insert(self.folded_name(name)) {
+                let message =
+                    format!("The column `{name}` already exists. Choose another name or rename the existing column.");
+                return Err(SparkError::analysis("COLUMN_ALREADY_EXISTS", "42711", message));
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn with_columns(&self, input: Resolved, columns: &[NamedExpr]) -> Result<Resolved, SparkError> {
@@ -278,17 +295,7 @@ impl Resolver<'_> {
             names: vec![c.name.clone()],
             metadata: c.metadata.clone(),
         };
-        if let Some((_, duplicate)) = columns
-            .iter()
-            .enumerate()
-            .find(|(i, c)| columns[..*i].iter().any(|other| self.same_name(&other.name, &c.name)))
-        {
-            let message = format!(
-                "The column `{}` already exists. Choose another name or rename the existing column.",
-                duplicate.name
-            );
-            return Err(SparkError::analysis("COLUMN_ALREADY_EXISTS", "42711", message));
-        }
+        self.check_distinct_names(columns.iter().map(|column| column.name.as_str()))?;
 
         let star = spec::Expr::Star { target: Vec::new(), plan_id: None, except: Vec::new() };
         let list: Vec<_> = std::iter::once(star).chain(columns.iter().map(aliased)).collect();
@@ -330,16 +337,14 @@ impl Resolver<'_> {
         for expression in columns {
             if let spec::Expr::Attribute { name, plan_id, .. } = expression {
                 match scope.attribute(name, *plan_id) {
-                    Ok((_, Some(source))) if plan_id.is_some_and(|id| is_other_column(&scope, source, id)) => {}
+                    // The fallback to names of Spark Connect does not apply here.
+                    Ok((_, Some(source))) if plan_id.is_some_and(|frame| !scope.is_of_frame(source, frame)) => {}
                     Ok((_, Some(source))) => {
                         dropped.insert(original(&source.internal).to_owned());
                     }
                     // Dropping a column that does not exist is not an error.
                     Ok((_, None)) => {}
-                    Err(error)
-                        if error
-                            .class()
-                            .is_some_and(|c| c.starts_with("UNRESOLVED_COLUMN") || c == "FIELD_NOT_FOUND") => {}
+                    Err(error) if is_ignored_by_drop(&scope, &error, *plan_id) => {}
                     Err(error) => return Err(error),
                 }
             }
@@ -354,11 +359,38 @@ impl Resolver<'_> {
     }
 }
 
-/// Whether a column only has the name of one of a DataFrame. Spark 3 also takes the columns of a DataFrame that is no part
-/// of the plan, of which only the name is known here.
-fn is_other_column(scope: &Scope<'_>, column: &OutputColumn, frame: i64) -> bool {
-    let is_same = has_id_after(column, SET_KEY, frame) && has_id_after(column, REPLACED, frame);
-    !is_same && (scope.settings().spark_4 || scope.frames.lock().contains_key(&frame))
+/// Equals [`Projection::try_new`], which searches the input's schema twice for each column that is passed on.
+fn wide_projection(exprs: Vec<Expr>, input: LogicalPlan) -> DataFusionResult<Projection> {
+    let input = Arc::new(input);
+    let available = input.schema();
+    if !available.functional_dependencies().is_empty() {
+        return Projection::try_new(exprs, input);
+    }
+
+    let unqualified = available.iter().filter(|(qualifier, _)| qualifier.is_none());
+    let by_name: HashMap<_, _> = unqualified.map(|(_, field)| (field.name(), field)).collect();
+    let field_of = |expr: &Expr| match expr {
+        Expr::Column(Column { relation: None, name, .. }) if let Some(field) = by_name.get(name) => {
+            Ok((None, Arc::clone(field)))
+        }
+        other => other.to_field(available),
+    };
+    let fields = exprs.iter().map(field_of).collect::<DataFusionResult<_>>()?;
+    let schema = DFSchema::new_with_metadata(fields, available.metadata().clone())?;
+    Projection::try_new_with_schema(exprs, input, Arc::new(schema))
+}
+
+/// Whether the error of a column in `drop` only says that the input lacks it.
+fn is_ignored_by_drop(scope: &Scope<'_>, error: &SparkError, frame: Option<i64>) -> bool {
+    let class = error.class().unwrap_or_default();
+    match class.split('.').next().unwrap_or(class) {
+        "MISSING_ATTRIBUTES" => true,
+        // A local Spark has failed at `frame["name"]` already.
+        "UNRESOLVED_COLUMN" | "FIELD_NOT_FOUND" => frame.is_none_or(|frame| !scope.is_local_frame(frame)),
+        // The columns of this DataFrame are unknown. Only Spark Connect 4 takes them all for missing.
+        "CANNOT_RESOLVE_DATAFRAME_COLUMN" => scope.settings().spark_4,
+        _ => false,
+    }
 }
 
 /// Checks that a relation with `count` columns gets as many `aliases`, or none.

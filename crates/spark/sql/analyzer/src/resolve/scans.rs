@@ -51,7 +51,7 @@ impl Resolver<'_> {
                 name: field.name().clone(),
                 internal,
                 qualifiers: Vec::new(),
-                plan_ids: Vec::new(),
+                identity: Default::default(),
                 metadata: Arc::new(field_metadata(field)),
                 interval_fields: None,
                 udt: None,

@@ -80,7 +80,7 @@ impl Resolver<'_> {
         let is_compared = kind != SetOperationKind::Union || !all;
         let mut columns = Vec::new();
         let mut sides = [Vec::new(), Vec::new()];
-        for (position, (Item { value, name, qualifiers, plan_ids, mut metadata, interval_fields, udt }, other)) in
+        for (position, (Item { value, name, qualifiers, identity, mut metadata, interval_fields, udt }, other)) in
             pairs.into_iter().enumerate()
         {
             let udt = match (udt, other.udt) {
@@ -88,8 +88,15 @@ impl Resolver<'_> {
                 (Some(a), Some(b)) if !a.has_udt() && !b.has_udt() => Some(widest(&a, &b).into()),
                 (a, b) => a.or(b).filter(|declared| declared.has_udt()),
             };
-            let interval_fields = widest_fields(interval_fields, other.interval_fields);
-            let other = other.value;
+            let (value, other_value) = if self.session.conf().ansi() {
+                (value, other.value)
+            } else {
+                let value = scope.interval_text_for(&other.value.data_type, value, interval_fields);
+                let other = scope.interval_text_for(&value.data_type, other.value, other.interval_fields);
+                (value, other)
+            };
+            let interval_fields = widest_fields(interval_fields, other.interval_fields).filter(|_| !value.is_text());
+            let other = other_value;
             let first = sql_name(&value.data_type);
             let second = sql_name(&other.data_type);
             if is_compared && andiron_values::keys::has_map(&value.data_type) {
@@ -118,7 +125,7 @@ impl Resolver<'_> {
             for ((side, value), name) in sides.iter_mut().zip(values).zip(names) {
                 side.push(if is_compared { scope.normalized(value) } else { value }.expr.alias(name));
             }
-            columns.push(OutputColumn { name, internal, qualifiers, plan_ids, metadata, interval_fields, udt });
+            columns.push(OutputColumn { name, internal, qualifiers, identity, metadata, interval_fields, udt });
         }
 
         let [left_exprs, right_exprs] = sides;

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use andiron_values::SparkError;
-use andiron_values::limits::{COLUMN_NAME_BYTES_MAX, COLUMNS_MAX, PLAN_NODES_MAX, TYPE_NODES_MAX};
+use andiron_values::limits::{COLUMN_NAME_BYTES_MAX, COLUMNS_MAX, PLAN_DEPTH_MAX, PLAN_NODES_MAX, TYPE_NODES_MAX};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 
@@ -27,6 +27,10 @@ impl PlanSize {
             is used several times";
         Err(SparkError::too_large("The plan", PLAN_NODES_MAX, unit))
     }
+}
+
+pub(super) fn too_deep() -> SparkError {
+    SparkError::unsupported(format!("a plan of more than {PLAN_DEPTH_MAX} levels"))
 }
 
 pub(super) fn check_columns(items: &[Item]) -> Result<(), SparkError> {

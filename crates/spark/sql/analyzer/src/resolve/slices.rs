@@ -2,7 +2,7 @@
 
 use std::any::Any;
 
-use andiron_functions::scalar::{random, udf::is_random};
+use andiron_functions::scalar::udf::is_random;
 use andiron_operators::MemoryTable;
 use andiron_plan::spec::{CastMode, DataType, Expr, Literal, RelationNode as Node, SetOperationKind, walk};
 use andiron_planner::{Resolved, layout};
@@ -22,11 +22,6 @@ const CALL_RAND: [&str; 2] = ["random", "uniform"];
 const PICKLED_ROWS_MAX: i64 = 1024;
 /// A range of up to this many partitions is a union of ranges, which stores no rows.
 const UNITED_RANGES_MAX: i32 = 64;
-
-/// The names of the functions that draw random values.
-pub fn seeded_functions() -> Vec<&'static str> {
-    random::TABLE.iter().filter(|function| !function.args.is_empty()).map(|it| it.name).chain(CALL_RAND).collect()
-}
 
 fn has(expr: &Expr, test: &dyn Fn(&Expr) -> bool) -> bool {
     test(expr) || walk::parts(expr).into_iter().any(|part| has(part, test))

@@ -86,6 +86,8 @@ impl Resolver<'_> {
         let (Some(relation), Some((rows, hidden))) = (node.input(), aggregated.map(|both| *both)) else {
             return Ok((input, exprs));
         };
+        let analysis = self.placeholder_for(relation);
+        let relation = analysis.as_ref().and_then(|analysis| analysis.aggregation.as_ref()).unwrap_or(relation);
         let is_missing = |expr: &spec::Expr| {
             let (scope, below) = (self.scope(&input), self.scope(&rows));
             // A key that is not selected takes precedence over an outer column.

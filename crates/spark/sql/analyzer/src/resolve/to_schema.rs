@@ -27,10 +27,12 @@ impl Resolver<'_> {
             let mut metadata = source.map(|source| source.metadata.clone()).unwrap_or_default();
             metadata.extend(field.metadata.clone());
             let kept = input.columns.iter().find(|column| self.same_name(&column.name, &field.name));
-            let plan_ids = kept.map(|column| column.plan_ids.clone()).unwrap_or_default();
+            // A column that is cast is another column.
+            let kept = kept.filter(|column| value.expr == super::scope::column(&column.internal));
+            let identity = kept.map(|column| column.identity.clone()).unwrap_or_default();
             items.push(Item {
                 metadata: metadata.into(),
-                plan_ids,
+                identity,
                 udt: udt_of(&field.data_type),
                 ..Item::new(&field.name, value)
             });

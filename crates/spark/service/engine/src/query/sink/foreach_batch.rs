@@ -91,11 +91,14 @@ impl MicroBatchSink for ForeachBatchSink {
             let is_on_workers = batch.planned.as_ref().is_some_and(|input| {
                 cluster::of(input.context.session_config()).is_some_and(|cluster| cluster.is_distributed(&input.plan))
             });
-            let rows = if is_on_workers || self.too_large.load(Ordering::Relaxed) {
+            let mut rows = if is_on_workers || self.too_large.load(Ordering::Relaxed) {
                 batch.rows.clone()
             } else {
                 KeptRows::relation(session, batch.rows, FOREACH_BATCH_KEPT_BYTES_MAX, Arc::clone(&self.too_large))?
             };
+            for column in &mut rows.columns {
+                column.identity.enter_view();
+            }
             // Removes the relation when the batch ends, even if the query is stopped during the batch.
             let _guard = RelationGuard { session, relation_id: &relation_id };
             session.catalog().remember(&relation_id, rows)?;
