@@ -58,12 +58,14 @@ class Placeholder(plan.LogicalPlan):
 
     def __init__(self, node: Any) -> None:
         self.node = node
-        # The node of `observe` in PySpark 3.5 reads this of its input.
-        self.__dict__["_plan_id"] = node._plan_id
+
+    @property
+    def _plan_id(self) -> Any:
+        return self.node._plan_id
 
     def plan(self, session: Any) -> Any:
         relation = proto.Relation()
-        relation.common.plan_id = self.node._plan_id
+        relation.common.plan_id = self._plan_id
         relation.extension.type_url = PLACEHOLDER
         return relation
 

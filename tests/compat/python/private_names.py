@@ -11,7 +11,7 @@ PYSPARK = {
         "accumulators": "_accumulatorRegistry",
         "sql.connect.catalog": "_sparkSession",
         "sql.connect.client.core": "_analyze _analyze_plan_request_with_metadata _builder _channel _config_request_with_metadata "
-                                   "_execute_plan_request_with_metadata _handle_error _metrics _stub _user_id",
+                                   "_execute_plan_request_with_metadata _handle_error _metrics _session_id _stub _user_id",
         "sql.connect.column": "_expr",
         "sql.connect.dataframe": "_plan _session _show_string",
         "sql.connect.expressions": "_alias _args _arguments _ascending _branches _child _dataType _data_type _else_value _extraction _fieldName "
@@ -55,7 +55,7 @@ PYSPARK = {
         "sql.connect.dataframe": "_cached_schema _check_same_session _merge_cached_schema",
         "sql.connect.expressions": "_eval_mode",
         "sql.connect.functions.builtin": "_options_to_col",
-        "sql.connect.plan": "_relation_id",
+        "sql.connect.plan": "_references _relation_id",
         "sql.connect.streaming.query": "_lock _sqlb",
     },
     ((4, 2), NEWEST): {
@@ -69,8 +69,9 @@ PYSPARK = {
 # The other private names of the package: its own, those of the classes that it replaces whole, and those of Python and Py4J.
 OWN = """
     _SPARK_CONNECT_PYTHON
-    _active _active_spark_context _attach _cached _checkpoint_dir _clauses _compute _condition _conf _evolves _fetch _fetch_submitted _fields _filters
-    _forget_added _fqn _gateway _gateway_client _getframe _hadoop _id _in_tasks _is_analyzed _is_cached _is_noted _is_used _items _keep_folder
-    _least_partitions _listener_bus _load _location _lock _of _of_tasks _origin _own_schema _pickled _random_call _relations _released_checkpoints
-    _released_models _replace _reports _root _root_directory _rows _size _source _spark _split _sql_name _table _target _when _with _with_ids
+    _active _active_spark_context _analyzed_in _attach _cached _checkpoint_dir _clauses _compute _condition _conf _evolves _fetch _fetch_submitted
+    _fields _filters _forget_added _fqn _gateway _gateway_client _getframe _hadoop _id _in_tasks _is_cached _is_deferred _is_noted _is_used _items
+    _keep_folder _least_partitions _listener_bus _load _location _lock _names_json _of _of_tasks _origin _own_schema _pickled _relations
+    _released_checkpoints _released_models _replace _reports _root _root_directory _rows _source _spark _split _sql_name _table _target _when _with
+    _with_ids
 """

@@ -111,10 +111,11 @@ def test_a_python_function_in_a_pivot_gets_the_rows_of_its_cell(spark):
     assert spark.range(2).groupBy().pivot("id", [0, 1]).agg(text).collect() == [("[0]", "[1]")]
 
 
-def test_a_key_of_a_join_is_read_from_the_cache_above_distinct(spark):
+def test_a_key_that_a_cached_distinct_lacks_is_not_taken_for_the_other_key(spark):
     right = spark.range(3)
-    cached = spark.range(3).join(right, "id").distinct().withColumn("u", functions.expr("uuid()")).cache()
-    assert sorted(cached.select(right.id, "u").collect()) == sorted(cached.collect())
+    cached = spark.range(4).join(right, "id", "left").distinct().withColumn("u", functions.expr("uuid()")).cache()
+    with pytest.raises(Exception, match="MISSING_ATTRIBUTES|CANNOT_RESOLVE_DATAFRAME_COLUMN"):
+        cached.select(right.id, "u").collect()
     cached.unpersist()
 
 

@@ -233,3 +233,22 @@ def test_state_on_workers_is_converted(three_workers, tmp_path, no_cloud):
     assert list(tmp_path.glob("state/shards/*"))
     assert job.run(query(["k", "s"]), ansi=True) == [(1, 7)]
     assert job.run(query(["s", "k"]), ansi=True) == [(1, 13)]
+
+
+def test_a_stream_does_not_resume_under_other_names_than_an_earlier_release_gave(spark, tmp_path):
+    source, output, checkpoint = (tmp_path / name for name in ["source", "output", "checkpoint"])
+    source.mkdir()
+
+    def resume(number, column):
+        (source / str(number)).write_text(f'{{"s": {{"id": {number}}}}}')
+        rows = spark.readStream.schema("s STRUCT<id: LONG>").json(str(source)).selectExpr(column)
+        rows.writeStream.trigger(availableNow=True).start(str(output), "json", checkpointLocation=str(checkpoint)).awaitTermination()
+
+    resume(1, "CAST(s.id AS INT)")
+    resume(2, "CAST(s.id AS INT)")
+    # An earlier release has left no such file.
+    (checkpoint / "spark-names").unlink()
+    with pytest.raises(Exception, match="earlier releases of Andiron named it `id`"):
+        resume(3, "CAST(s.id AS INT)")
+    resume(4, "CAST(s.id AS INT) AS `CAST(s.id AS INT)`")
+    assert sorted(row[0] for row in spark.read.json(str(output)).collect()) == [1, 2, 3, 4]

@@ -23,6 +23,8 @@ const SOURCES: &str = "sources";
 const SINK: &str = "sink";
 /// A log of [`Output`]s, of which the last applies. Spark ignores it.
 const OUTPUTS: &str = "outputs";
+/// An empty file, which says that the columns without an alias have Spark's names. Spark ignores it.
+const SPARK_NAMES: &str = "spark-names";
 /// In the folder of a source. Spark ignores it.
 const IDENTIFIED: &str = "identified";
 
@@ -116,6 +118,16 @@ impl CheckpointStore {
         }
         let previous = self.read(&entry(OFFSETS, next - 1), OffsetSeq::decode).await?;
         Ok(previous.is_some_and(|seq| seq.sources.iter().all(Option::is_none)))
+    }
+
+    /// Whether a run has called [`Self::note_spark_names`].
+    pub async fn has_spark_names(&self) -> Result<bool, SparkError> {
+        Ok(self.store.get(SPARK_NAMES).await?.is_some())
+    }
+
+    /// Notes that the query's columns without an alias have Spark's names in all its batches.
+    pub async fn note_spark_names(&self) -> Result<(), SparkError> {
+        self.create(SPARK_NAMES, Vec::new()).await.map(drop)
     }
 
     /// The last output that a run has stored.

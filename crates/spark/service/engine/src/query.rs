@@ -6,6 +6,7 @@
 #[cfg(feature = "tested")]
 mod crash;
 mod driver;
+mod earlier_names;
 mod evolution;
 mod progress;
 mod recomputed;

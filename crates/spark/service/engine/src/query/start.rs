@@ -127,6 +127,7 @@ pub(super) async fn prepare(
 
     let mut observers: Vec<Box<dyn QueryObserver>> = Vec::new();
     if !is_temporary {
+        Box::pin(super::earlier_names::check(session, &start.input, &rows, &store)).await?;
         observers.push(Box::new(StaleCheckpoint(store.clone())));
         let query = NewQuery {
             id: &id,
