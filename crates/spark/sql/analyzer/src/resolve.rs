@@ -317,6 +317,9 @@ impl<'a> Resolver<'a> {
             }
 
             if !names.only_analyzes {
+                if matches!(node, Node::WithColumns { .. }) && !self.reads_stream(&resolved.plan)? {
+                    resolved.plan = project::with_merged_additions(resolved.plan)?;
+                }
                 resolved = self.with_frame_seeds(resolved, relation)?;
             }
             frame_columns::add_plan_id(&mut resolved, relation.plan_id);

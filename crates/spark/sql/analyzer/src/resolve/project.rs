@@ -9,7 +9,7 @@ use andiron_planner::column_ids::original;
 use andiron_planner::resolved::OutputColumn;
 use andiron_values::limits::{COPIED_OPERAND_NODES_MAX, EXPANDED_ALIAS_NODES_MAX};
 use andiron_values::{SparkError, settings};
-use arrow::datatypes::DataType;
+use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::{Column, DFSchema, Result as DataFusionResult};
 use datafusion::logical_expr::{Expr, ExprSchemable as _, LogicalPlan, Projection};
 
@@ -378,6 +378,26 @@ fn wide_projection(exprs: Vec<Expr>, input: LogicalPlan) -> DataFusionResult<Pro
     let fields = exprs.iter().map(field_of).collect::<DataFusionResult<_>>()?;
     let schema = DFSchema::new_with_metadata(fields, available.metadata().clone())?;
     Projection::try_new_with_schema(exprs, input, Arc::new(schema))
+}
+
+/// Merges a projection that only adds columns into the one below, if it reads only what that one passes on. For a long
+/// chain of `withColumn`, DataFusion would take time by the cube of its length to do the same.
+pub(super) fn with_merged_additions(plan: LogicalPlan) -> Result<LogicalPlan, SparkError> {
+    let LogicalPlan::Projection(upper) = &plan else { return Ok(plan) };
+    let LogicalPlan::Projection(lower) = &*upper.input else { return Ok(plan) };
+    let Some((kept, added)) = upper.expr.split_at_checked(lower.expr.len()) else { return Ok(plan) };
+
+    let is_kept = |(expr, field): (&Expr, &FieldRef)| expr.try_as_col().is_some_and(|it| it.name == *field.name());
+    let passed: HashSet<&Column> = lower.expr.iter().filter_map(Expr::try_as_col).collect();
+    let reads_passed = |expr: &Expr| expr.column_refs().is_subset(&passed);
+    // The projection of a scan passes nothing on, and must stay as it is.
+    if passed.is_empty() || !kept.iter().zip(lower.schema.fields()).all(is_kept) || !added.iter().all(reads_passed) {
+        return Ok(plan);
+    }
+
+    let exprs = [&lower.expr, added].concat();
+    let merged = Projection::try_new_with_schema(exprs, Arc::clone(&lower.input), Arc::clone(&upper.schema))?;
+    Ok(LogicalPlan::Projection(merged))
 }
 
 /// Whether the error of a column in `drop` only says that the input lacks it.
