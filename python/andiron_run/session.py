@@ -19,7 +19,6 @@ from pyspark.sql.connect.client import core
 from andiron_run import CHILD_AGENT, instantiated, launch, launcher, warehouse
 from andiron_run.context import SparkContext, SparkFiles, default_parallelism
 from andiron_run.patching import Method, around
-from andiron_run.probes import callers, module_of
 
 # The settings of the command line.
 SUBMITTED: dict[str, str] = json.loads(launch.ENVIRONMENT.get("ANDIRON_RUN_CONF", "{}"))
@@ -273,9 +272,11 @@ def note_use(original: Method, self: Any, *arguments: Any, **keywords: Any) -> A
 
 
 def set_before_use(session: Any, key: str, value: str) -> None:
-    """A local session takes the settings of its context at its first use, except for those of its builder."""
+    """A local session takes the settings of its context at its first use, except for those of its builder or of `conf.set`."""
     is_used = session.is_stopped or vars(session.client).get("_is_used")
-    if not is_used and key not in origin_of(session).of_builder:
+    if is_used or key in origin_of(session).of_builder:
+        return
+    if session.conf.get(key, None) in (None, options_of(session).get(key)):
         set_all(session, {key: value})
 
 
@@ -314,8 +315,6 @@ def adapt() -> None:
 
     def conf(self: Any) -> Any:
         settings = original_conf(self)
-        if not module_of(next(callers())).startswith(("andiron_run.", "pyspark.")):
-            self.client._is_used = True
         # The finalizer of a session that nothing else refers to would close the connection.
         settings._session = self
         return settings

@@ -98,7 +98,7 @@ fn slices(batch: &RecordBatch) -> Vec<RecordBatch> {
     (0..rows).step_by(step).map(|offset| batch.slice(offset, step.min(rows - offset))).collect()
 }
 
-pub(crate) fn encode(schema: &SchemaRef, batches: &[RecordBatch]) -> Result<Chunk, SparkError> {
+fn encode(schema: &SchemaRef, batches: &[RecordBatch]) -> Result<Chunk, SparkError> {
     let internal = |error: arrow::error::ArrowError| SparkError::internal(error);
     let mut writer = StreamWriter::try_new(Vec::new(), schema).map_err(internal)?;
     let mut rows = 0;

@@ -16,6 +16,8 @@ use andiron_values::options::times;
 use andiron_values::{Options, SparkError, types};
 use arrow::array::{ArrayRef, RecordBatch, StructArray};
 use arrow::datatypes::{DataType, Field, Schema};
+use arrow::ipc::writer::StreamWriter;
+use bytes::Bytes;
 use datafusion::common::ScalarValue;
 
 /// The message for a client.
@@ -53,8 +55,10 @@ pub(crate) fn to_arrow_text(observation: &Observation) -> Result<(String, String
         columns.push((name, in_client_type(value)?, true));
     }
     let row = RecordBatch::try_from_iter_with_nullable(columns)?;
-    let encoded = crate::ipc::encode(&row.schema(), &[row])?;
-    Ok((observation.name.clone(), format!("{:x}", encoded.data)))
+    let mut writer = StreamWriter::try_new(Vec::new(), &row.schema())?;
+    writer.write(&row)?;
+    let encoded = Bytes::from(writer.into_inner()?);
+    Ok((observation.name.clone(), format!("{encoded:x}")))
 }
 
 /// The first value as a literal of an unresolved plan.

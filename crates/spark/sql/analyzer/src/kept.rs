@@ -2,8 +2,10 @@
 //! relations that it makes and drops, by their plan ids.
 
 mod lookups;
+mod output;
 mod state;
 
+use std::any::Any;
 use std::collections::HashMap;
 use std::hash::RandomState;
 use std::sync::{Arc, Weak};
@@ -17,8 +19,8 @@ use andiron_values::conf::Conf;
 use andiron_values::datetime::ParserPolicy;
 use parking_lot::{Mutex, RwLock};
 
-use crate::resolve::Analysis;
 pub(crate) use lookups::Lookups;
+pub use output::FrameOutput;
 pub(crate) use state::FrameState;
 
 /// Each step of a DataFrame that is still in use counts.
@@ -44,11 +46,18 @@ pub(crate) enum Kept {
 }
 
 #[derive(Clone)]
+pub(crate) struct Analyzed {
+    pub(crate) output: Arc<FrameOutput>,
+    /// Its type is private to the resolver, which stands above this module.
+    pub(crate) analysis: Arc<dyn Any + Send + Sync>,
+}
+
+#[derive(Clone)]
 pub(crate) struct Frame {
     pub(crate) state: Arc<FrameState>,
     pub(crate) seeds: RandomState,
     pub(crate) kept: Option<Arc<Kept>>,
-    analysis: Option<Arc<Analysis>>,
+    analyzed: Option<Analyzed>,
     /// The session or the copy that has made it.
     owner: usize,
 }
@@ -80,8 +89,8 @@ impl KeptRelations {
         self.frames.read().by_plan_id.get(&plan_id?).cloned()
     }
 
-    pub(crate) fn analysis(&self, plan_id: i64) -> Option<Arc<Analysis>> {
-        self.frames.read().by_plan_id.get(&plan_id)?.analysis.clone()
+    pub(crate) fn analyzed(&self, plan_id: i64) -> Option<Analyzed> {
+        self.frames.read().by_plan_id.get(&plan_id)?.analyzed.clone()
     }
 
     /// Gives the session's state to the relations that have none yet, up to [`FRAMES_MAX`].
@@ -103,20 +112,20 @@ impl KeptRelations {
                 state: Arc::clone(&state),
                 seeds: RandomState::new(),
                 kept: None,
-                analysis: None,
+                analyzed: None,
                 owner: self.owner,
             });
         }
     }
 
     /// Fails for a relation that [`Self::add`] has had no room for.
-    pub(crate) fn keep(&self, analysis: Analysis, found: Option<Kept>) -> Result<(), SparkError> {
+    pub(crate) fn keep(&self, analyzed: Analyzed, found: Option<Kept>) -> Result<(), SparkError> {
         let mut frames = self.frames.write();
-        let Some(frame) = frames.by_plan_id.get_mut(&analysis.output.plan_id) else {
+        let Some(frame) = frames.by_plan_id.get_mut(&analyzed.output.plan_id) else {
             return Err(SparkError::too_large("The session", FRAMES_MAX, "steps of DataFrames in use"));
         };
-        if frame.analysis.is_none() {
-            frame.analysis = Some(Arc::new(analysis));
+        if frame.analyzed.is_none() {
+            frame.analyzed = Some(analyzed);
             frame.kept = found.map(Arc::new);
         }
         Ok(())

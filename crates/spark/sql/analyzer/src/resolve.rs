@@ -77,7 +77,6 @@ use crate::names;
 use crate::routines::Routines;
 use crate::routines::references::References;
 use crate::session::ResolverSession;
-pub(crate) use analysis::Analysis;
 pub use analysis::analyze;
 pub use cached::keyed;
 pub use calls::is_built_in;

@@ -3,38 +3,16 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use andiron_planner::identity::Origin;
 use andiron_planner::resolved::OutputColumn;
 use andiron_values::{SparkError, settings};
 use parking_lot::Mutex;
 
 use super::file_properties::is_metadata_column;
 use super::scope::{Scope, Typed, is_visible};
+use crate::kept::FrameOutput;
 
 /// The DataFrames of a plan that are resolved already, by their plan ids.
 pub type Frames = Mutex<HashMap<i64, Arc<FrameOutput>>>;
-
-/// The columns of a DataFrame.
-#[derive(Debug)]
-pub struct FrameOutput {
-    pub plan_id: i64,
-    pub columns: Vec<(String, Option<Origin>)>,
-    /// The inputs that can give it columns. The right side of a union or a semi join cannot.
-    pub inputs: Vec<Arc<FrameOutput>>,
-}
-
-impl FrameOutput {
-    fn is_built_on(&self, plan_id: i64) -> bool {
-        let mut pending = vec![self];
-        while let Some(frame) = pending.pop() {
-            if frame.plan_id == plan_id {
-                return true;
-            }
-            pending.extend(frame.inputs.iter().map(Arc::as_ref));
-        }
-        false
-    }
-}
 
 /// Spark Connect's error for `df.column` or `df["*"]` in a DataFrame that does not have that column.
 pub fn not_in_frame(name: &str) -> SparkError {
@@ -47,7 +25,7 @@ impl Scope<'_> {
     /// The columns of a DataFrame of this plan, or of one that `andiron run` has had analyzed.
     pub(super) fn frame_output(&self, frame: i64) -> Option<Arc<FrameOutput>> {
         let in_plan = self.frames.lock().get(&frame).cloned();
-        in_plan.or_else(|| Some(Arc::clone(&self.session.kept().analysis(frame)?.output)))
+        in_plan.or_else(|| Some(self.session.kept().analyzed(frame)?.output))
     }
 
     /// Whether a DataFrame is one of a local Spark, as opposed to one of Spark Connect.

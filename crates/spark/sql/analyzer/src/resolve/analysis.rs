@@ -11,8 +11,7 @@ use andiron_values::SparkError;
 use andiron_values::limits::PLAN_DEPTH_MAX;
 
 use super::{Hidden, Names, Resolver, size, sorting};
-use crate::expressions::frames::FrameOutput;
-use crate::kept::{Kept, Lookups, TimeParsing};
+use crate::kept::{Analyzed, FrameOutput, Kept, Lookups, TimeParsing};
 use crate::session::ResolverSession;
 
 /// The type of the extension that stands for an analyzed DataFrame.
@@ -20,10 +19,10 @@ const PLACEHOLDER: &str = "andiron/AnalyzedRelation";
 
 /// The resolved plan of a DataFrame, from which those that are built on it get their columns and types. It never runs:
 /// an action must see the caches, the rows of tables and some settings as they are then.
-pub(crate) struct Analysis {
+pub(super) struct Analysis {
     rows: Resolved,
     hidden: Hidden,
-    pub(crate) output: Arc<FrameOutput>,
+    output: Arc<FrameOutput>,
     /// The node, if a filter or sort above it may add aggregates to it.
     pub(super) aggregation: Option<Relation>,
     ids: ColumnIds,
@@ -62,13 +61,13 @@ pub fn analyze<'a>(session: &'a ResolverSession, relation: &'a Relation) -> Pend
         let analysis = Analysis {
             rows,
             hidden,
-            output,
+            output: Arc::clone(&output),
             aggregation: sorting::is_aggregation(&relation.node).then(|| relation.clone()),
             ids: resolver.ids.clone(),
             operators: resolver.size.get(),
             levels: resolver.levels(relation),
         };
-        session.kept().keep(analysis, kept)?;
+        session.kept().keep(Analyzed { output, analysis: Arc::new(analysis) }, kept)?;
         Ok(column_names)
     })
 }
@@ -77,7 +76,8 @@ impl Resolver<'_> {
     /// The analysis that a relation stands for, if it is a placeholder.
     pub(super) fn placeholder_for(&self, relation: &Relation) -> Option<Arc<Analysis>> {
         let is_placeholder = matches!(&relation.node, Node::Extension(extension) if extension.type_url == PLACEHOLDER);
-        self.session.kept().analysis(relation.plan_id.filter(|_| is_placeholder)?)
+        let analyzed = self.session.kept().analyzed(relation.plan_id.filter(|_| is_placeholder)?)?;
+        analyzed.analysis.downcast().ok()
     }
 
     /// Makes an analyzed DataFrame a part of this plan.

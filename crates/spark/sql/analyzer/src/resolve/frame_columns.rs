@@ -9,7 +9,8 @@ use andiron_values::{SparkError, settings};
 use super::scope::is_visible;
 use super::walk::parts;
 use super::{Resolver, pretty, zip};
-use crate::expressions::frames::{FrameOutput, not_in_frame};
+use crate::expressions::frames::not_in_frame;
+use crate::kept::FrameOutput;
 
 /// Whether Spark Connect finds a DataFrame below a node. It does not look into a union, and `zip` dissolves projections.
 fn has_frame(node: &Node, id: i64) -> bool {
