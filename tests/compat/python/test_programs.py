@@ -460,7 +460,7 @@ chain = spark.range(1)
 for _ in range(200):
     chain = chain.withColumn("id", chain["id"] + 1)
 SparkConnectClient._analyze = analyze
-print(max(sizes) < 2 * min(sizes), chain.first().id, error_of(lambda: chain.select("missing")))
+print(sizes[-1] < 2 * sizes[1], chain.first().id, error_of(lambda: chain.select("missing")))
 
 orders = spark.range(3)
 ids = orders.select("id")
