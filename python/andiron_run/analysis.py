@@ -26,7 +26,7 @@ MADE, DROPPED = "andiron/MadeRelations", "andiron/DroppedRelations"
 PLACEHOLDER = "andiron/AnalyzedRelation"
 MAKE_FRAMES = (dataframe.DataFrame, dataframe.DataFrameNaFunctions, dataframe.DataFrameStatFunctions, group.GroupedData,
                group.PandasCogroupedOps, readwriter.DataFrameReader, streaming.DataStreamReader, session.SparkSession)
-# To resolve these nodes, the server runs their inputs or looks into them. The last two are those of `pyspark.ml`.
+# To resolve these nodes, the server runs their inputs or looks into them. The last two come from `pyspark.ml`.
 NEED_WHOLE_INPUTS = {"StatCrosstab", "Transpose", "Parse", "Zip", "TransformerRelation", "Relation"}
 
 
@@ -173,7 +173,7 @@ def analyze(frame: Any) -> None:
         if not (has_outer_columns and ("UNRESOLVED_COLUMN" in str(error) or "MISSING_ATTRIBUTES" in str(error))):
             raise
     except (Deferred, PySparkException):
-        # Other errors, such as the refusal of a feature, are left to an action.
+        # Other errors, such as an unsupported feature, are left to an action.
         node._is_deferred = True
 
 

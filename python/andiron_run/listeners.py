@@ -158,7 +158,7 @@ def progress_event(original: Method, j: dict[str, Any]) -> Any:
     event = original(j)
     for name, encoded in rows.items():
         table = pa.ipc.open_stream(bytes.fromhex(encoded)).read_all()
-        # PySpark has no type for some intervals of Arrow. Their row stays that of the JSON.
+        # PySpark has no type for some intervals of Arrow. Their row keeps the values of the JSON.
         with contextlib.suppress(PySparkException):
             schema = from_arrow_schema(table.schema, prefer_timestamp_ntz=True)
             event.progress.observedMetrics[name] = results.to_rows(table, schema, BINARY)[0]

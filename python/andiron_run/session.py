@@ -272,7 +272,7 @@ def note_use(original: Method, self: Any, *arguments: Any, **keywords: Any) -> A
 
 
 def set_before_use(session: Any, key: str, value: str) -> None:
-    """A local session takes the settings of its context at its first use, except for those of its builder or of `conf.set`."""
+    """A local session takes the settings of its context at its first use, unless its builder or `conf.set` has given them."""
     is_used = session.is_stopped or vars(session.client).get("_is_used")
     if is_used or key in origin_of(session).of_builder:
         return

@@ -93,7 +93,7 @@ enum DeployMode {
 }
 
 impl SparkOptions {
-    /// What goes on the script's path: an archive or a folder itself, and for a module the folder `modules`, which gets a copy.
+    /// The entries of the script's path: an archive or a folder itself, and for a module the folder `modules`, which gets a copy.
     /// The script fetches the files of the setting that are not local.
     pub(crate) fn python_path(
         &self,

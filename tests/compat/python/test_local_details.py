@@ -1,4 +1,4 @@
-"""Names, arguments and lifetimes in which a local Spark differs from Spark Connect. The expected values are those of Spark 3.5 and 4.3."""
+"""Names, arguments and lifetimes in which a local Spark differs from Spark Connect. The expected values come from Spark 3.5 and 4.3."""
 import pytest
 from pyspark_programs import VERSION, run
 

@@ -52,7 +52,7 @@ EXAMPLES = [
 class Frame:
     variable: str
     columns: list
-    # The sources that it reads. Spark refuses most references after a join of two frames that share one.
+    # The sources that it reads. Spark rejects most references after a join of two frames that share one.
     sources: set
 
 

@@ -182,7 +182,7 @@ impl Job {
         started.await_termination(None).await.map(drop)
     }
 
-    /// Starts such a stream with any trigger.
+    /// Starts the stream with any trigger.
     pub async fn start_stream(
         &self,
         query: &str,

@@ -34,7 +34,7 @@ pub struct Dialect {
     pub stream_is_keyword: bool,
     /// The aggregation of a DataFrame returns only its aggregates.
     pub omits_group_columns: bool,
-    /// The plan is that of a program for a local Spark, whose `select` names some columns in another way than Spark Connect.
+    /// The plan comes from a program for a local Spark, whose `select` names some columns in another way than Spark Connect.
     pub is_of_local_program: bool,
     /// The text is a stored definition. Its query may have `TABLESAMPLE (10)`, types in column aliases, and repeated keys or
     /// bare words in options.

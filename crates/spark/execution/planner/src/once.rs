@@ -57,7 +57,7 @@ pub fn is_deterministic(plan: &LogicalPlan) -> Result<bool> {
     Ok(Summaries::default().of(plan)?.is_deterministic)
 }
 
-/// Whether each copy of a plan would draw its own random values, because [`Once`] has not marked them.
+/// Whether each copy of a plan would draw different random values, because [`Once`] has not marked them.
 pub fn has_unshared_random_values(plan: &LogicalPlan) -> Result<bool> {
     let end = plan.apply(|node| {
         Ok(if extension::<Shared>(node).is_some() {

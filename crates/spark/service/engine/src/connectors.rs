@@ -60,8 +60,8 @@ pub(crate) const CODECS: &[&[Codec]] = &[
     andiron_stateful::CODECS,
 ];
 
-/// Refuses a collated column that would be new in a table with a log, which would then compare it by bytes. A column
-/// that the table at `path` has already keeps its own type.
+/// Rejects a collated column that would be new in a table with a log, which would then compare it by bytes. A column
+/// that the table at `path` has already keeps its type.
 pub(crate) async fn check_new_collations(
     sink: &dyn Connector,
     rows: &Resolved,
@@ -70,7 +70,7 @@ pub(crate) async fn check_new_collations(
 ) -> Result<(), SparkError> {
     let columns = rows.columns.iter().zip(rows.plan.schema().fields());
     let collated = Vec::from_iter(columns.filter(|(_, field)| collation::occurs_in(field.data_type())));
-    // The tables of a format with its own catalogs need not have a path.
+    // The tables of a format with catalogs need not have a path.
     let Some(format) = sink.table_format().filter(|format| !collated.is_empty() && format.catalogs().is_none()) else {
         return Ok(());
     };

@@ -80,7 +80,7 @@ fn inner_type(of: &DataType, index: usize) -> Cow<'_, DataType> {
     }
 }
 
-/// Java's `stripTrailingZeros`, which also strips those of the integral part: 1000 is written as `1E+3`.
+/// Java's `stripTrailingZeros`, which also strips zeros of the integral part: 1000 is written as `1E+3`.
 fn without_trailing_zeros(mut unscaled: i128, mut scale: i8) -> (i128, i8) {
     if unscaled == 0 {
         return (0, 0);

@@ -1,4 +1,4 @@
-//! Earlier releases gave some columns without an alias other names than Spark does. If such a query resumed under
+//! Earlier releases gave some columns without an alias other names than Spark does. If the query resumed under
 //! Spark's names, its table or files would get a second column, and the first would be null from then on.
 
 use andiron_analyzer::{ResolverSession, resolve};

@@ -128,7 +128,7 @@ impl Scope<'_> {
         Ok(Some(Typed { expr: Expr::OuterReferenceColumn(field, Column::new_unqualified(name)), data_type }))
     }
 
-    /// Refuses an aggregate of outer columns, which SQL computes over the outer query. The parameters of a function are
+    /// Rejects an aggregate of outer columns, which SQL computes over the outer query. The parameters of a function are
     /// constants for its body.
     fn check_only_parameters(&self, call: &Expr) -> Result<(), SparkError> {
         let is_read = |outer: &&OutputColumn| {
@@ -137,7 +137,7 @@ impl Scope<'_> {
             call.exists(|part| Ok(is_reference(part))).unwrap_or(true)
         };
         let mut columns = self.outer.columns().filter(|outer| !outer.qualifiers.iter().any(|it| it == PARAMETER));
-        // Views and functions that were stored with such a call must stay readable.
+        // Views and functions that were stored with this aggregate must stay readable.
         let Some(outer) = columns.find(is_read).filter(|_| !self.session.conf().value(settings::STORED_TEXT)) else {
             return Ok(());
         };

@@ -37,7 +37,7 @@ fn passed_inputs(node: &Node) -> Vec<&Relation> {
     }
 }
 
-/// Makes the columns those of the DataFrame with a plan id.
+/// Notes that the DataFrame with a plan id has these columns.
 pub(super) fn add_plan_id(rows: &mut Resolved, id: Option<i64>) {
     let Some(id) = id else { return };
     for (position, column) in rows.columns.iter_mut().enumerate() {
@@ -67,7 +67,7 @@ impl Resolver<'_> {
         Some(output)
     }
 
-    /// Spark Connect also refuses references that a local Spark resolves. A client gets that by setting
+    /// Spark Connect also rejects references that a local Spark resolves. A client gets that by setting
     /// [`settings::STRICT_COLUMN_RESOLUTION`] to any value.
     pub(super) fn check_frame_columns(&self, node: &Node, input: &Resolved) -> Result<(), SparkError> {
         if self.session.conf().given(settings::STRICT_COLUMN_RESOLUTION).is_none() || matches!(node, Node::Drop { .. })

@@ -34,7 +34,7 @@ pub(super) fn is_repetition((key, column): &Key, value: &Expr, name: &str, aggre
         && (column.name.eq_ignore_ascii_case(name) || (Effects::of(key).is_deterministic() && !has_alias()))
 }
 
-/// Refuses separate keys with equal expressions, because the stored state of a stream has each expression once.
+/// Rejects separate keys with equal expressions, because the stored state of a stream has each expression once.
 pub(super) fn check_stream_keys(keys: &[Key]) -> Result<(), SparkError> {
     for (at, (key, column)) in keys.iter().enumerate() {
         if let Some((_, first)) = keys[..at].iter().find(|(earlier, _)| is_same(earlier, key)) {
@@ -46,7 +46,7 @@ pub(super) fn check_stream_keys(keys: &[Key]) -> Result<(), SparkError> {
     Ok(())
 }
 
-/// Refuses a lateral alias of a key of sets whose expression another element has too, because a copy could mean either.
+/// Rejects a lateral alias of a key of sets whose expression another element has too, because a copy could mean either.
 pub(super) fn check_lateral_keys(scope: &Scope<'_>, aggregate: &spec::Aggregate) -> Result<(), SparkError> {
     let list = if has_sets(aggregate) { aggregate.aggregates.as_slice() } else { &[] };
     for (at, element) in list.iter().enumerate() {

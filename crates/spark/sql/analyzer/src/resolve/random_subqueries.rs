@@ -64,7 +64,7 @@ impl Resolver<'_> {
     }
 }
 
-/// Puts a hint with a number of its own above each of the `repeated` subqueries that was `seen` before.
+/// Puts a hint with a unique number above each of the `repeated` subqueries that was `seen` before.
 fn numbered(expr: &spec::Expr, repeated: &[&SubqueryRef], seen: &RefCell<Vec<SubqueryRef>>) -> spec::Expr {
     let mut expr = map_children(expr, &|part| numbered(part, repeated, seen));
     if let spec::Expr::Subquery { query, .. } = &mut expr

@@ -36,7 +36,7 @@ pub fn lateral_join(
     once.finish(DependentJoin { ids, left: &left, outer: &left }.rows(right, kind, condition)?)
 }
 
-/// Refuses to copy a plan whose copies would draw other random values. Those that refer to no outer query are shared.
+/// Rejects a plan whose copies would draw other random values. Those that refer to no outer query are shared.
 fn check_copy(plan: &LogicalPlan) -> Result<(), SparkError> {
     if has_unshared_random_values(plan)? {
         let error = SparkError::unsupported("a random value in a correlated subquery that must be computed twice");

@@ -42,7 +42,7 @@ fn fixed(node: LogicalPlan) -> Result<Transformed<LogicalPlan>, SparkError> {
 
 fn fixed_limit(limit: Limit) -> Result<LogicalPlan, SparkError> {
     let (input, mut order) = with_input_order(LogicalPlan::clone(&limit.input))?;
-    // A new sort would replace an order that comes from further down, such as that of a cache.
+    // A new sort would replace an order that comes from further down, such as a cache's order.
     if order.is_empty() && input.exists(|node| Ok(matches!(node, LogicalPlan::Sort(_))))? {
         return Ok(LogicalPlan::Limit(limit));
     }
@@ -55,7 +55,7 @@ fn fixed_limit(limit: Limit) -> Result<LogicalPlan, SparkError> {
     projected(LogicalPlan::Limit(Limit { input: Arc::new(sorted), ..limit }), output)
 }
 
-/// Gives each call a node of its own, because the calls of a node must have the same order.
+/// Gives each call a separate node, because the calls of a node must have the same order.
 fn fixed_window(window: Window) -> Result<LogicalPlan, SparkError> {
     let mut plan = Arc::unwrap_or_clone(window.input);
     for call in window.window_expr {

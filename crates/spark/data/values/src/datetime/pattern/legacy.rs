@@ -218,7 +218,7 @@ fn historical_offset(name: NamedOffset, local_us: i64) -> i32 {
     name.offset + region.standard_offset_at(utc_us) - region.standard_offset_at(JANUARY_2024_US)
 }
 
-/// Reads a zone name, trying those of the session time zone first. A name denotes one offset in all seasons.
+/// Reads a zone name, trying the names of the session time zone first. A name denotes one offset in all seasons.
 fn read_zone_name(session: Zone, is_fast: bool, reader: &mut Reader<'_>) -> Option<ParsedZone> {
     let seasons = seasonal_offsets(session);
     let offsets = [seasons[0].min(seasons[1]), seasons[0].max(seasons[1])];
@@ -238,7 +238,7 @@ fn read_zone_name(session: Zone, is_fast: bool, reader: &mut Reader<'_>) -> Opti
     })
 }
 
-/// Whether a name is that of a daylight saving time which the region no longer has. It then stands for the region's own time.
+/// Whether a name denotes a daylight saving time which the region no longer has. It then stands for the region's own time.
 fn is_former_daylight_name(region: Zone, name: &[u8]) -> bool {
     let [january, july] = seasonal_offsets(region);
     let mut names = [NameLength::Long, NameLength::Short].into_iter().filter_map(|length| names_of(region, length));

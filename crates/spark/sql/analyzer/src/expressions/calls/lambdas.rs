@@ -83,7 +83,7 @@ fn declared_keys(map: &SparkType) -> SparkType {
     if let SparkType::Map { key, .. } = map { (**key).clone() } else { SparkType::Null }
 }
 
-/// The [`Variable::declared`] of each variable, from those of the first and the last argument before the lambdas.
+/// The [`Variable::declared`] of each variable, from the types of the first and the last argument before the lambdas.
 fn declared_variables(kind: Kind, first: &SparkType, last: &SparkType) -> Vec<SparkType> {
     let element = declared_values(first);
     match kind {

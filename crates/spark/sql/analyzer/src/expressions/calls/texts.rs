@@ -182,7 +182,7 @@ fn to_number(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     scope.apply(args.name, KernelId::ToNumber, nulls, DataType::Decimal128(precision, scale), vec![value, format])
 }
 
-/// The user that the client names. Otherwise it is that of the process, as in Spark. The session's user in a job only tells the run.
+/// The user that the client names. Otherwise it is the user of the process, as in Spark. The session's user in a job only tells the run.
 fn current_user(scope: &Scope<'_>, _: &mut Args<'_>) -> Resolution {
     if !scope.user.is_empty() && scope.session.conf().job().is_none() {
         return Ok(Typed::text(scope.user));

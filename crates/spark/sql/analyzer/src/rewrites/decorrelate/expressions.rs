@@ -401,7 +401,7 @@ impl<'a> OuterQuery<'a> {
             value = column(&self.add_column(value)?);
         }
         let mut rows = Arc::unwrap_or_clone(test.subquery.subquery);
-        // `finish` would refuse the marks above an operator with state.
+        // `finish` would reject the marks above an operator with state.
         let is_marked = !is_stream(&self.input);
         if is_marked {
             self.marks.push(Once::mark_before_copies(&mut rows)?);
