@@ -128,7 +128,7 @@ def test_a_recovery_without_checkpoints_keeps_the_records_after_a_gap_of_compact
 def test_the_records_that_follow_a_cut_below_the_cleaner_checkpoint_are_compacted(server):
     topic, _ = formerly_compacted(server)
     checkpoint = server.log_dir / "cleaner-offset-checkpoint"
-    wait_for("the checkpoint", lambda: f"{TOPIC} 0 2" in checkpoint.read_text())
+    wait_for("the checkpoint", lambda: checkpoint.exists() and f"{TOPIC} 0 2" in checkpoint.read_text())
     server.stop()
     for segment in list(server.log_dir.glob(f"{TOPIC}-0/*.log")):
         segment.unlink()

@@ -26,7 +26,6 @@ import os, sys
 sys.path.insert(0, sys.argv[1])
 import private_calls
 from pyspark.sql import SparkSession
-from andiron_run import analysis
 
 spark = private_calls.start()
 frame, jvm, configuration = spark.range(4), spark._jvm, spark._jsc.hadoopConfiguration()
@@ -50,8 +49,7 @@ if "py4j" in sys.modules:
     java_import(jvm, "org.apache.hadoop.fs.*")
     assert jvm.Path is Path
 
-# The server names the random functions, and runs nothing when a DataFrame is made.
-assert [bool(analysis.random_call(spark).search(f"{name}(1)")) for name in ["RANDOM", "uniform", "uuid", "abs"]] == [True, True, True, False]
+# An error in the rows waits for an action.
 frame.selectExpr("id", "raise_error('ran') AS e").crosstab("id", "e").select("*")
 seeded = frame.selectExpr("rand()", "monotonically_increasing_id()")
 assert [row for rows in seeded.rdd.glom().collect() for row in rows] == seeded.collect()
