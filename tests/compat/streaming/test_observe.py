@@ -146,3 +146,12 @@ def test_a_listener_gets_all_events_until_it_is_removed(spark, andiron, tmp_path
     events = [json.loads(line) for line in (tmp_path / "events").read_text().splitlines()]
     assert sorted(events, key=lambda event: event[0] != "started") == [
         ["started", "heard"], *(["progress", metrics] for metrics in METRICS), ["terminated", None]]
+
+
+def test_the_columns_of_an_observed_dataframe_can_be_named_by_it(spark):
+    numbers = spark.range(3)
+    observed = numbers.observe("seen", F.count("*"))
+    other = spark.range(2)
+    joined = observed.join(other, observed.id == other.id).where(numbers.id > 0)
+    assert joined.select(observed.id).groupBy("id").count().collect() == [(1, 1)]
+    assert observed.groupBy("id").count().count() == 3

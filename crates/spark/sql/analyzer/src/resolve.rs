@@ -321,7 +321,7 @@ impl<'a> Resolver<'a> {
                 }
                 resolved = self.with_frame_seeds(resolved, relation)?;
             }
-            frame_columns::add_plan_id(&mut resolved, relation.plan_id);
+            frame_columns::add_plan_id(&mut resolved, frame_columns::own_plan_id(relation));
             hidden.frames.extend(relation.plan_id.filter(|_| !hidden.join_keys.is_empty()));
             Ok((resolved, hidden))
         }

@@ -14,6 +14,10 @@ use crate::kept::FrameOutput;
 /// The DataFrames of a plan that are resolved already, by their plan ids.
 pub type Frames = Mutex<HashMap<i64, Arc<FrameOutput>>>;
 
+/// Stands for a plan id that the client has not sent. PySpark 3.5 gives the node of `observe` the id of its input, but
+/// refers to the node's columns by the real one.
+pub const UNSENT_ID: i64 = -1;
+
 /// Spark Connect's error for `df.column` or `df["*"]` in a DataFrame that does not have that column.
 pub fn not_in_frame(name: &str) -> SparkError {
     let name = format!("\"{name}\"");
@@ -40,7 +44,9 @@ impl Scope<'_> {
         if is_added || column.identity.distance_from(frame).is_some() {
             return true;
         }
-        let Some(output) = self.frame_output(frame) else { return column.identity.has_passed(frame) };
+        let Some(output) = self.frame_output(frame) else {
+            return column.identity.has_passed(frame) || column.identity.has_passed(UNSENT_ID);
+        };
 
         // Another DataFrame may pass on the same column, as a filter of the input does. But if that DataFrame is an
         // input itself, this column has come through the other side of a self-join.

@@ -9,7 +9,7 @@ use andiron_values::{SparkError, settings};
 use super::scope::is_visible;
 use super::walk::parts;
 use super::{Resolver, pretty, zip};
-use crate::expressions::frames::not_in_frame;
+use crate::expressions::frames::{UNSENT_ID, not_in_frame};
 use crate::kept::FrameOutput;
 
 /// Whether Spark Connect finds a DataFrame below a node. It does not look into a union, and `zip` dissolves projections.
@@ -42,6 +42,16 @@ pub(super) fn add_plan_id(rows: &mut Resolved, id: Option<i64>) {
     let Some(id) = id else { return };
     for (position, column) in rows.columns.iter_mut().enumerate() {
         column.identity.enter(id, position);
+    }
+}
+
+/// The plan id by which the client refers to the columns of a relation.
+pub(super) fn own_plan_id(relation: &Relation) -> Option<i64> {
+    match &relation.node {
+        Node::CollectMetrics { input, .. } if input.plan_id == relation.plan_id => {
+            relation.plan_id.and(Some(UNSENT_ID))
+        }
+        _ => relation.plan_id,
     }
 }
 
