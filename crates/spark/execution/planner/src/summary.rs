@@ -53,10 +53,11 @@ impl Summaries {
 
 impl Known {
     fn of_root(&mut self, plan: &LogicalPlan) -> Result<Summary> {
+        let is_deterministic = is_deterministic_operator(plan)?;
         let mut summary = Summary {
             operators: 1,
-            is_deterministic: is_deterministic_operator(plan)?,
-            lacks_seed: lacks_seed(plan)?,
+            is_deterministic,
+            lacks_seed: !is_deterministic && lacks_seed(plan)?,
             reads_stream: streaming_scan(plan).is_some(),
         };
         plan.apply_subqueries(|subquery| {

@@ -237,7 +237,7 @@ impl Caller<'_> {
             return Ok(());
         }
         Err(SparkError::illegal_argument(
-            "This process has lost the PYTHONPATH of `andiron run`, so its relative paths would be those of its parent. Append to \
+            "This process has lost the PYTHONPATH of `andiron run`, so relative paths would start in its parent's directory. Append to \
              the variable, as in PYTHONPATH=$PYTHONPATH:src. To be a plain client of Spark Connect, unset SPARK_CONNECT_USER_AGENT.",
         ))
     }
